@@ -3,43 +3,31 @@
 //!
 //! An async runtime plugs in by implementing [`Platform`].
 
-mod acceptor;
+// The layers, lowest first. A module imports only from the modules above it in this list, which
+// `.ci/purity` checks. Blank lines keep rustfmt from sorting them.
+mod sys;
+
+mod parse;
+
+pub mod log;
+
+mod transport;
+
+pub mod driver;
+
+mod http_client;
+
 pub mod auth;
-mod client;
-#[cfg(unix)]
-mod cluster;
-mod compat;
-mod connection;
-mod connection_balancer;
-mod datagrams;
-mod demo;
-mod endpoints;
-#[cfg(unix)]
-mod hangup;
-mod mail;
-mod names;
-mod notsent_lowat;
-mod process;
-mod read_buffer;
-mod ready;
-mod reload;
-mod screen;
-mod sockets;
-mod srv;
-mod table;
+
+pub mod config;
 
 pub mod admin;
-pub mod balancer;
-pub mod bench;
-pub mod clock;
-pub mod command;
-pub mod config;
-pub mod driver;
-pub mod listen;
-pub mod log;
-pub mod platform;
-pub mod tls;
-pub mod wire;
+
+pub mod run;
+
+mod cli;
+
+mod compat;
 
 /// Items for Pico's own crates. They are not part of the stable API and can change in any release.
 #[doc(hidden)]
@@ -47,8 +35,9 @@ pub mod internal {
     pub use crate::auth::verifier::Verifier;
 }
 
-pub use clock::Clock;
-pub use command::main;
+pub use cli::main;
+pub use compat::paths::*;
+pub use driver::mail::Post;
 pub use driver::{Driver, Notes, Wiring};
-pub use mail::Post;
-pub use platform::Platform;
+pub use sys::clock::Clock;
+pub use sys::platform::Platform;

@@ -1,14 +1,15 @@
 //! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
 use super::source::{Location, Remote, Source};
-use crate::client::{Event, Handle};
-use crate::clock::Clock;
-use crate::config::{read_secret_line, split_tls};
+use crate::driver::mail::Post;
+use crate::driver::names;
+use crate::http_client::{Event, Handle};
 use crate::log;
-use crate::mail::Post;
-use crate::names;
-use crate::platform::Platform;
-use crate::tls::{Profile, ReloadedConfig};
+use crate::parse::address::split_tls;
+use crate::parse::secret::read_secret_line;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::tls::{Profile, ReloadedConfig};
 use http::Method;
 use pico_core::Instant;
 use pico_core::head::{Fields, RequestHead};
@@ -79,7 +80,7 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
 fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
     let ((host, port), path, secure) = split_tls(url, &["http"])?;
     let mut fields = Fields::new();
-    fields.push(b"Host", names::format_host_port(&host, port).as_bytes());
+    fields.push(b"Host", crate::parse::address::format_host_port(&host, port).as_bytes());
     fields.push(b"Accept", b"application/json");
     if let Some(file) = &remote.token_file {
         let token = read_secret_line("keys-token-file", file)?;

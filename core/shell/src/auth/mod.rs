@@ -20,11 +20,12 @@ pub use verifier::Timer;
 
 pub use crate::compat::verifier::Verifier;
 
-use crate::config::{decode, parse_key_file};
+use crate::driver::mail::Post;
 use crate::log;
-use crate::mail::Post;
-use crate::platform::Platform;
-use crate::reload::{Change, Reloaded, read};
+use crate::parse::cluster_keys::parse_key_file;
+use crate::parse::text::decode;
+use crate::sys::platform::Platform;
+use crate::sys::reload::{Change, Reloaded, read};
 use keys::KeySet;
 use pico_core::auth::Grant;
 use pico_core::gossip::Ring;

@@ -4,9 +4,10 @@
 use super::claims::{Claim, Template};
 use super::keys::KeySet;
 use super::source::{Keys, Location, Remote, Source};
-use crate::config::{FileErrors, Items, list, parse_each, split_tls};
-use crate::reload::read;
-use crate::tls::ClientTls;
+use crate::parse::address::split_tls;
+use crate::parse::list::{FileErrors, Items, list, parse_each};
+use crate::sys::reload::read;
+use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use serde::Deserialize;
 use serde_json::Value;

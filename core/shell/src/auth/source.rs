@@ -1,8 +1,8 @@
 //! The location of an issuer's signing keys, and a cache of the keys last loaded from there.
 
 use super::keys::KeySet;
-use crate::reload::read;
-use crate::tls::ClientTls;
+use crate::sys::reload::read;
+use crate::transport::tls::ClientTls;
 use pico_core::Instant;
 use std::fmt;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use super::keys::{Claims, KeySet};
 use super::policy;
-use crate::clock::Clock;
+use crate::sys::clock::Clock;
 use jsonwebtoken::{EncodingKey, Header, decode_header, encode};
 use pico_core::auth::EndpointPattern;
 use pico_core::gossip::Key;

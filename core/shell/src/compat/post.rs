@@ -1,7 +1,7 @@
 //! A running node's mailboxes, with the released message type.
 
-use crate::command::server::Plan;
-use crate::mail::{Forward, Post};
+use crate::driver::mail::{Forward, Post};
+use crate::run::server::Plan;
 use pico_core::host::Address;
 use pico_core::internal::server::Message;
 use pico_core::server::Letter;

@@ -8,21 +8,20 @@ use access::ServiceAccess;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
 
-use super::address::service;
 use super::layers::ListenerItem;
-use super::proxy::{ProxyChoice, ProxyUrl};
-use super::secret;
 use super::server::{FIELDS_MAX, HEAD_MAX};
-use super::suggest::unknown;
 use super::tls::{file, name};
 use super::value::flag;
-use super::yaml::{Entry, LISTENERS};
-use super::{ConfigErrors, Level, Logs, Refusal, Setting};
-use crate::log;
-use crate::names::format_host_port;
-use crate::process;
-use crate::tls::{ClientTls, Profile, ReloadedConfig};
-use crate::wire::{ConnectRequest, DialProfile};
+use super::{ConfigErrors, Refusal, Setting};
+use crate::driver::process;
+use crate::log::{self, Level, Logs};
+use crate::parse::address::{format_host_port, service};
+use crate::parse::secret;
+use crate::parse::suggest::unknown;
+use crate::parse::yaml::{Entry, LISTENERS};
+use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::wire::{ConnectRequest, DialProfile};
 use clap::ArgMatches;
 use pico_core::Limits;
 use pico_core::agent::{HostHeader, Listener, Proxy, Server, Service, Settings, service_name};
@@ -137,7 +136,7 @@ impl Agent {
         layers.locate(&mut errors);
         errors.finish()?;
         let mut settings = KEYS.settings(&layers);
-        agent.proxy.show(&agent.proxy_url, &mut settings);
+        show_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
         Ok((agent, settings))
     }
 
@@ -322,6 +321,24 @@ impl Default for Agent {
             access: ServiceAccess::default(),
             users: BTreeMap::new(),
         }
+    }
+}
+
+/// Replaces the masked value of `connect.proxy-url` in `settings` with the effective proxy URL,
+/// without credentials.
+fn show_proxy(choice: &ProxyChoice, url: &ProxyUrl, settings: &mut [Setting]) {
+    let Some(setting) = settings.iter_mut().find(|setting| setting.key == proxy::KEY) else {
+        return;
+    };
+    match choice {
+        ProxyChoice::By(proxy, from) => {
+            setting.value = proxy.to_string();
+            if *from != proxy::KEY {
+                (*from).clone_into(&mut setting.from);
+            }
+        }
+        ProxyChoice::Direct if *url == ProxyUrl::Off => "off".clone_into(&mut setting.value),
+        ProxyChoice::Direct | ProxyChoice::Unusable(..) => {}
     }
 }
 

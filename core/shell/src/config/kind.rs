@@ -1,9 +1,11 @@
 //! Selects the set of configuration keys by command: server, agent or cluster.
 
-use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting, yaml};
+use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting};
 #[cfg(unix)]
 use super::{CLUSTER_KEYS, Cluster};
-use crate::{log, process};
+use crate::driver::process;
+use crate::log;
+use crate::parse::yaml;
 use clap::{Arg, ArgMatches};
 use std::path::Path;
 

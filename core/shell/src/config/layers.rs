@@ -2,10 +2,10 @@
 //! value.
 
 use super::key::{CONFIG, Key, Keys, variable};
-use super::suggest::{has_prefix, unknown};
-use super::text::trim_value;
-use super::yaml::{self, Entry};
 use super::{ConfigErrors, Refusal, UNAVAILABLE};
+use crate::parse::suggest::{has_prefix, unknown};
+use crate::parse::text::trim_value;
+use crate::parse::yaml::{self, Entry};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use std::collections::BTreeMap;

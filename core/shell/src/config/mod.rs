@@ -4,44 +4,28 @@
 //! Each key is defined once, as a row in a table. Its flag, environment variable, position in the
 //! file, and entries in `--help` and the reference are all derived from that row.
 
-mod address;
 mod agent;
 mod auth;
 #[cfg(unix)]
 mod cluster;
-mod cluster_keys;
+pub(crate) mod endpoints;
 mod key;
 mod kind;
 mod layers;
-mod list;
-mod logs;
-mod no_proxy;
-mod proxy;
 mod reference;
-mod secret;
 mod server;
-mod suggest;
-mod text;
 mod tls;
 mod value;
-mod yaml;
-mod yaml_errors;
 
-pub(crate) use address::split_tls;
+pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use agent::Agent;
 pub(crate) use agent::{listener, read_token};
 #[cfg(unix)]
 pub(crate) use cluster::Cluster;
-pub(crate) use cluster_keys::{parse_key_file, read_key_file};
 pub(crate) use kind::Kind;
 pub(crate) use layers::Setting;
-pub(crate) use list::{FileErrors, Items, list, parse_each};
-pub use logs::{Format, Level, Levels, Logs, Part};
-pub(crate) use proxy::ProxyChoice;
 pub(crate) use reference::reference;
-pub(crate) use secret::{read_secret_line, token as read_token_file};
 pub use server::Server;
-pub(crate) use text::decode;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 
 pub(crate) use agent::KEYS as AGENT_KEYS;

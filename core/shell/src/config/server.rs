@@ -6,12 +6,13 @@ mod quotas;
 pub(crate) use keys::KEYS;
 
 use super::auth::Auth;
-use super::cluster_keys::{read_key_file, ring};
 use super::tls::Tls;
-use super::{ConfigErrors, Level, Logs, Part, Refusal, Setting};
+use super::{ConfigErrors, Refusal, Setting};
 use crate::auth::{AuthPort, Saved};
-use crate::endpoints::EndpointsFile;
-use crate::tls::TlsPort;
+use crate::config::endpoints::EndpointsFile;
+use crate::log::{Level, Logs, Part};
+use crate::parse::cluster_keys::{read_key_file, ring};
+use crate::transport::tls::TlsPort;
 use clap::ArgMatches;
 use pico_core::Limits;
 use pico_core::auth::Revocation;

@@ -2,8 +2,8 @@
 
 use super::key::{Key, Keys};
 use super::{ConfigErrors, tls};
-use crate::clock::Clock;
-use crate::tls::{ClientAuth, ClientTls, Files, TlsPort};
+use crate::sys::clock::Clock;
+use crate::transport::tls::{ClientAuth, ClientTls, Files, TlsPort};
 use pico_core::host::Port;
 use std::path::PathBuf;
 use std::sync::Arc;

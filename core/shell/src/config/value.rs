@@ -1,6 +1,6 @@
 //! Parsers for configuration values: durations, sizes, numbers and addresses.
 
-use crate::srv;
+use crate::driver::srv;
 use ipnet::{IpNet, Ipv4Net};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Converts the state machines' events ([`Note`]) to `tracing` events.
 
-use crate::config::Part;
-use crate::screen::{describe_outage, millis, refusal};
+use super::Part;
+use super::outage::{describe_outage, millis, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::note::{Gone, Note, Request, TlsError, Why};

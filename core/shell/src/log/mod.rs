@@ -6,21 +6,22 @@
 
 mod access;
 mod event;
+mod levels;
+pub(crate) mod outage;
 mod pending;
 
-use crate::auth::Refusal;
-use crate::config::{Format, Level, Logs, Part};
-use crate::driver::Notes;
-use crate::screen;
 pub(crate) use access::AccessFile;
 use event::PROCESS;
 pub(crate) use event::event;
+pub use levels::{Format, Level, Levels, Logs, Part};
 use pending::OutputQueue;
 use pico_core::host::{Fault, Port};
+use pico_core::note::Note;
+use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -147,7 +148,7 @@ pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
 }
 
 /// Logs why a token was refused. `suppressed` counts the similar refusals that were not logged.
-pub(crate) fn token_refused(port: Port, why: &Refusal, suppressed: u64) {
+pub(crate) fn token_refused(port: Port, why: &dyn Display, suppressed: u64) {
     let port = format!("{port:?}").to_lowercase();
     tracing::warn!(target: PROCESS, port, %why, suppressed, "a token was refused");
 }
@@ -292,8 +293,8 @@ pub(crate) fn forced_exit() {
     );
 }
 
-/// Returns an event handler that writes each [`Note`](pico_core::note::Note) to the log.
-pub fn events() -> Notes {
+/// Returns an event handler that writes each [`Note`] to the log.
+pub fn events() -> Arc<dyn Fn(Note) + Send + Sync> {
     Arc::new(|note| event(&note))
 }
 
@@ -349,9 +350,26 @@ fn is_broken_pipe(error: &io::Error) -> bool {
 pub(crate) fn finish() {
     access::finish();
     ERRORS.finish(errors);
-    screen::finish();
+    if let Some(screen) = SCREEN.get() {
+        (screen.finish)();
+    }
     LINES.finish(io::stdout);
 }
+
+/// A live screen that shares the terminal with the log.
+pub(crate) struct Screen {
+    /// Displays log lines. Returns `false` if the screen is no longer active.
+    pub(crate) scroll: fn(&str) -> bool,
+    /// Draws the last frame and restores the terminal.
+    pub(crate) finish: fn(),
+}
+
+/// Routes log lines through `screen` whenever standard error is a terminal.
+pub(crate) fn attach_screen(screen: Screen) {
+    let _ = SCREEN.set(screen);
+}
+
+static SCREEN: OnceLock<Screen> = OnceLock::new();
 
 /// The output queue for standard error. It always uses the short delay between writes: the agent's
 /// live terminal screen shows a limited number of lines per frame and would drop part of a large
@@ -372,7 +390,9 @@ struct Errors {
 
 impl Write for Errors {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        if self.terminal && screen::scroll(&String::from_utf8_lossy(text)) {
+        if self.terminal
+            && SCREEN.get().is_some_and(|screen| (screen.scroll)(&String::from_utf8_lossy(text)))
+        {
             return Ok(text.len());
         }
         io::stderr().write(text)

@@ -1,9 +1,9 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
+use crate::config::endpoints::{add_method, path, read_users_file, unrestricted};
 use crate::config::tls::file;
 use crate::config::value::networks;
-use crate::config::yaml::Entry;
-use crate::endpoints::{add_method, path, read_users_file, unrestricted};
+use crate::parse::yaml::Entry;
 use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;

@@ -1,13 +1,13 @@
 //! The configuration keys of `pico agent`.
 
 use super::{Agent, HttpVersion, host_header_of};
-use crate::config::address::split_tls;
 use crate::config::key::{Key, Keys};
-use crate::config::proxy::{self, ProxyUrl};
 use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
 use crate::config::value::{count, duration, flag, positive, timeout};
-use crate::config::{Format, Levels, Part};
+use crate::log::{Format, Levels, Part};
+use crate::parse::address::split_tls;
+use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
 

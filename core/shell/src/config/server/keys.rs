@@ -2,14 +2,14 @@
 
 use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, quotas};
 use crate::config::auth::port_auth;
-use crate::config::cluster_keys::keys;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
     FOREVER, address, count, duration, flag, name, networks, or_off, permille, positive, reachable,
     seed_nodes, size, timeout,
 };
-use crate::config::{Format, Levels, Part};
+use crate::log::{Format, Levels, Part};
+use crate::parse::cluster_keys::keys;
 use pico_core::Limits;
 use pico_core::routing::PublicUrl;
 

@@ -1,0 +1,102 @@
+//! `pico agent`: runs an agent that opens tunnels to a server.
+
+use super::pause::Pause;
+use super::screen::{Screen, Show, access_line};
+use super::token_hint::PresentedToken;
+use crate::config::{Agent, Refusal, Server};
+use crate::driver::{Notes, process};
+use crate::log::{self, AccessFile, Level, Part};
+use crate::parse::address::format_host_port;
+use crate::run::Failure;
+use crate::run::agent::{Ended, Plan};
+use crate::sys::platform::Platform;
+use crate::transport::proxy::ProxyChoice;
+use pico_core::agent::Settings;
+use pico_core::host::Wire;
+use pico_core::note::Note;
+use std::io;
+use std::sync::Arc;
+
+pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failure> {
+    log::start(agent.logs);
+    fit_connections(&mut agent.settings)?;
+    agent.warn();
+    let access_log = agent.access_log.clone();
+    if let Some(file) = access_log.file.clone() {
+        let wrong = |why| format!("access-log.file: {}: {why}", file.display());
+        AccessFile::start(file.clone()).map_err(|why| Refusal(wrong(why)))?;
+    }
+    let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
+    agent.settings.log_requests &= logged || show != Show::Nothing;
+    let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
+    PresentedToken { first, file }.explain();
+    let screen = Arc::new(Screen::open(show, &agent.settings, curl_target(&agent)));
+    if let ProxyChoice::By(proxy, from) = &agent.proxy {
+        screen.using_proxy(&proxy.to_string(), from);
+        log::using_proxy(&proxy.to_string(), from);
+    }
+    let shown = Arc::clone(&screen);
+    let notes: Notes = Arc::new(move |note| {
+        if let (Note::Request(request), Some(_)) = (&note, &access_log.file) {
+            AccessFile::add(&access_line(request, access_log.json));
+        }
+        shown.show(&note);
+        log::event(&note);
+    });
+    let plan = Plan::new(agent, notes)?;
+    log::on_stdout_closed(plan.drain());
+    let pause = Pause::listen_for_signals(plan.mailboxes(), screen)?;
+    // Read the keyboard only after the signal handlers are installed. An earlier signal would exit
+    // without restoring the terminal.
+    match plan.run_with_hook::<P>(true, || pause.listen_for_keys())? {
+        Ended::Drained => Ok(()),
+        Ended::Refused => {
+            let why =
+                "the server permanently refused every endpoint; see the reason reported above";
+            Err(Failure::Runtime(io::Error::other(why)))
+        }
+    }
+}
+
+/// Lowers the number of tunnels per endpoint to fit the file descriptor limit.
+///
+/// Each tunnel needs one descriptor, so this fails if the limit does not allow one tunnel per
+/// endpoint. Beyond that minimum, tunnels may use only half of the descriptors, which leaves the
+/// rest for connections to services.
+fn fit_connections(settings: &mut Settings) -> Result<(), Refusal> {
+    let endpoints = settings.listeners.len();
+    let most = process::raise_descriptors().and_then(|most| usize::try_from(most).ok());
+    let most = most.unwrap_or(usize::MAX);
+    if endpoints >= most {
+        return Err(Refusal(format!(
+            "{endpoints} endpoints need one connection each, but the file descriptor limit is \
+             {most}; raise ulimit -n, or split the endpoints across several agents"
+        )));
+    }
+    let tunnels = (most / 2 / endpoints.max(1)).max(1);
+    if tunnels < settings.tunnels {
+        settings.tunnels = tunnels;
+        log::descriptor_limit_low(most, settings.tunnels);
+    }
+    // Linux becomes slow at finding a free ephemeral port once half of them are in use.
+    let wanted = u64::try_from(endpoints.saturating_mul(settings.tunnels)).unwrap_or(u64::MAX);
+    if let Some(ports) = process::ephemeral_port_count().filter(|ports| wanted > ports / 2) {
+        log::ephemeral_ports_low(endpoints, ports);
+    }
+    Ok(())
+}
+
+/// Returns the curl arguments that reach the endpoints, if the server appears to use the default
+/// ports. Assumes that the proxy port uses TLS if the upstream port does.
+fn curl_target(agent: &Agent) -> Option<String> {
+    let (defaults, server) = (Server::default(), &agent.settings.server);
+    if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
+        return None;
+    }
+    let place = format_host_port(&server.host, defaults.proxy.port());
+    Some(match (agent.settings.wire, agent.root_cas()) {
+        (Wire::Plain | Wire::Cluster, _) => format!("http://{place}/"),
+        (Wire::Profile(_), None) => format!("https://{place}/"),
+        (Wire::Profile(_), Some(file)) => format!("--cacert '{}' https://{place}/", file.display()),
+    })
+}

@@ -1,0 +1,504 @@
+//! The state machine that generates load for one benchmark worker.
+
+#[cfg(test)]
+mod tests;
+
+use super::plan::Plan;
+use super::tally::Tally;
+use super::tls_errors;
+use crate::http_client::machine::{self, Client};
+use bytes::BytesMut;
+use pico_core::head::ResponseHead;
+use pico_core::host::{Action, App, Fault, Input, Io, Wire};
+use pico_core::http1::client as http1;
+use pico_core::http2::StreamId;
+use pico_core::id::ConnId;
+use pico_core::{Instant, Limits, Reason};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+/// A control message for [`Load`].
+#[doc(alias("command", "message"))]
+#[derive(Clone, Copy, Debug)]
+pub enum Word {
+    /// Starts the benchmark.
+    Start,
+    /// Stops sending requests, and finishes once the outstanding responses have arrived.
+    Stop,
+}
+
+/// One worker's part of the benchmark.
+#[derive(Clone, Debug)]
+pub struct Share {
+    /// The benchmark's settings.
+    pub plan: Arc<Plan>,
+    /// The target's addresses. After a failed connection attempt, the next address is used.
+    pub places: Vec<SocketAddr>,
+    /// Number of connections that this worker opens.
+    pub connections: usize,
+    /// This worker's zero-based index and the total number of workers.
+    pub me: (u64, u64),
+}
+
+/// A worker's periodic progress report.
+#[derive(Debug)]
+pub struct Report {
+    /// The index of the worker that sent the report.
+    pub worker: u64,
+    /// The counters since the worker's previous report.
+    pub tally: Tally,
+    /// The outstanding responses, or `None` while the worker is still sending.
+    pub late: Option<Late>,
+}
+
+/// The responses that a worker is still waiting for after it stopped sending.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Late {
+    /// Number of outstanding responses.
+    pub answers: usize,
+    /// Time remaining until the worker stops waiting.
+    pub patience: Duration,
+}
+
+/// A load generator: the HTTP client connections of one benchmark worker.
+#[derive(Debug)]
+pub struct Load {
+    share: Share,
+    limits: Arc<Limits>,
+    io: Io<Self>,
+    /// Connections that can send a request, longest idle first. A connection appears once per free
+    /// stream.
+    idle: VecDeque<ConnId>,
+    /// For each HTTP/2 connection, the number of requests held back by the server's limit on
+    /// concurrent streams.
+    blocked: BTreeMap<ConnId, usize>,
+    /// The scheduled times of pending connection attempts.
+    pending_dials: VecDeque<Instant>,
+    dialing: usize,
+    /// Connections that are established but have not finished the TLS handshake.
+    handshaking: BTreeSet<ConnId>,
+    /// Number of finished connection attempts, successful or not.
+    tried: usize,
+    stage: Stage,
+    /// When the first request was scheduled.
+    from: Instant,
+    /// The sequence number of this worker's next request.
+    next: u64,
+    tally: Tally,
+    report: Instant,
+    reports: Sender<Report>,
+    /// Total number of failed connection attempts.
+    failures: usize,
+    /// Number of failed connection attempts since the last successful one.
+    consecutive_failures: usize,
+}
+
+/// The phase of a benchmark run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    New,
+    /// Opening the initial connections, until the given deadline at the latest.
+    Opening(Instant),
+    /// Sending requests until the given time.
+    Sending(Instant),
+    /// Waiting for outstanding responses until the given deadline.
+    Ending(Instant),
+    Done,
+}
+
+/// A request in flight.
+#[doc(alias = "request")]
+#[derive(Debug)]
+pub struct Asked {
+    due: Instant,
+    sent: Instant,
+    status: u16,
+    /// The start of an error response's body, which may contain an error code.
+    body: Vec<u8>,
+}
+
+impl Load {
+    /// Creates a load generator that waits for [`Word::Start`] and sends its counters to `reports`.
+    pub fn new(share: Share, reports: Sender<Report>) -> Self {
+        let limits = Limits {
+            response_timeout: share.plan.timeout,
+            idle_timeout: FOREVER,
+            ..Limits::default()
+        };
+        Self {
+            share,
+            limits: Arc::new(limits),
+            io: Io::default(),
+            idle: VecDeque::new(),
+            blocked: BTreeMap::new(),
+            pending_dials: VecDeque::new(),
+            dialing: 0,
+            handshaking: BTreeSet::new(),
+            tried: 0,
+            stage: Stage::New,
+            from: Instant::ZERO,
+            next: 0,
+            tally: Tally::default(),
+            report: Instant::ZERO,
+            reports,
+            failures: 0,
+            consecutive_failures: 0,
+        }
+    }
+
+    fn start(&mut self) {
+        if self.stage == Stage::New {
+            let now = self.io.clock.now();
+            self.stage = Stage::Opening(now + OPENING_TIMEOUT);
+            self.report = now + REPORT;
+            self.pending_dials = std::iter::repeat_n(now, self.share.connections).collect();
+        }
+    }
+
+    fn stop(&mut self) {
+        let now = self.io.clock.now();
+        match self.stage {
+            Stage::Sending(to) => self.end(now.min(to)),
+            Stage::New | Stage::Opening(_) | Stage::Ending(_) => self.finish(),
+            Stage::Done => {}
+        }
+    }
+
+    /// Stops sending, counts the unsent requests, and starts waiting for outstanding responses.
+    fn end(&mut self, to: Instant) {
+        while self.due().is_some_and(|due| due < to) {
+            self.tally.unsent += 1;
+            self.next += 1;
+        }
+        self.tally.span = self.tally.span.max(to.since(self.from));
+        self.stage = Stage::Ending(self.io.clock.now() + self.share.plan.timeout);
+    }
+
+    fn finish(&mut self) {
+        for _ in 0..self.waiting() {
+            self.tally.error(UNANSWERED);
+        }
+        self.stage = Stage::Done;
+        self.count();
+        for conn in self.io.conns.ids().collect::<Vec<_>>() {
+            self.io.forget(conn);
+        }
+        self.io.actions.push_back(Action::Done);
+    }
+
+    /// Returns whether sending has stopped, so that responses no longer count toward throughput.
+    fn is_late(&self) -> bool {
+        matches!(self.stage, Stage::Ending(_))
+    }
+
+    /// Returns the number of requests in flight.
+    fn waiting(&self) -> usize {
+        self.io.conns.iter().map(|(_, conn)| conn.len()).sum()
+    }
+
+    fn count(&mut self) {
+        let tally = std::mem::take(&mut self.tally);
+        let late = if let Stage::Ending(until) = self.stage {
+            Some(Late { answers: self.waiting(), patience: until.since(self.io.clock.now()) })
+        } else {
+            None
+        };
+        // The receiver is dropped only when the process exits, so ignore send errors.
+        let _ = self.reports.send(Report { worker: self.share.me.0, tally, late });
+    }
+
+    /// Returns when the next request is scheduled, or `None` if there is no fixed rate.
+    fn due(&self) -> Option<Instant> {
+        let rate = u128::from(self.share.plan.rate?);
+        let (me, all) = self.share.me;
+        let number = u128::from(self.next) * u128::from(all) + u128::from(me);
+        let after = number * NANOS / rate.max(1);
+        Some(self.from + Duration::from_nanos(u64::try_from(after).unwrap_or(u64::MAX / 4)))
+    }
+
+    /// Does all work that is due: reporting, connecting, sending and changing phase.
+    fn advance(&mut self) {
+        let now = self.io.clock.now();
+        if self.stage != Stage::New && self.stage != Stage::Done && self.report <= now {
+            self.count();
+            self.report = now + REPORT;
+        }
+        self.dial(now);
+        if let Stage::Opening(until) = self.stage
+            && (self.tried >= self.share.connections || now >= until)
+        {
+            self.from = now;
+            self.stage = Stage::Sending(now + self.share.plan.duration);
+        }
+        if let Stage::Sending(to) = self.stage {
+            if now >= to {
+                self.end(to);
+            } else {
+                self.send(now);
+            }
+        }
+        if let Stage::Ending(until) = self.stage
+            && (now >= until || self.waiting() == 0)
+        {
+            self.finish();
+        }
+    }
+
+    fn dial(&mut self, now: Instant) {
+        if matches!(self.stage, Stage::Ending(_) | Stage::Done) {
+            self.pending_dials.clear();
+        }
+        while self.dialing < DIALS_MAX && self.pending_dials.front().is_some_and(|at| *at <= now) {
+            self.pending_dials.pop_front();
+            let places = &self.share.places;
+            let Some(to) = places.get(self.failures % places.len().max(1)).copied() else { return };
+            let wire = self.share.plan.wire();
+            let (http2, tls) = (self.share.plan.streams > 0, wire != Wire::Plain);
+            let http = Client::new(now, Arc::clone(&self.limits), http2, tls);
+            let conn = self.io.reserve(http, BTreeMap::new());
+            self.io.actions.push_back(Action::Dial { conn, to, wire });
+            self.dialing += 1;
+        }
+    }
+
+    fn connected(&mut self, id: ConnId) {
+        self.dialing -= 1;
+        self.tried += 1;
+        self.consecutive_failures = 0;
+        self.idle.extend(std::iter::repeat_n(id, self.share.plan.streams.max(1)));
+    }
+
+    fn unreachable(&mut self, id: ConnId, fault: Fault) {
+        self.dialing -= 1;
+        self.failures += 1;
+        self.tried += 1;
+        if let Fault::Tls(why) = fault {
+            // The server is reachable, so report the specific TLS error, which the user can fix.
+            self.tally.error(tls_errors::key(why));
+        } else {
+            self.tally.error(UNREACHABLE);
+        }
+        // Exponential backoff: the delay doubles after each round of consecutive failures. A round
+        // is as many attempts as this worker has connections.
+        let rounds = self.consecutive_failures / self.share.connections.max(1);
+        self.consecutive_failures += 1;
+        let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
+        self.replace(id, RETRY.saturating_mul(2_u32.saturating_pow(rounds)).min(RETRY_MAX));
+    }
+
+    fn send(&mut self, now: Instant) {
+        while let Some(id) = self.idle.front().copied() {
+            let due = self.due().unwrap_or(now);
+            if due > now {
+                return;
+            }
+            self.idle.pop_front();
+            let conn = self.io.conns.get_mut(id);
+            let Some((conn, stream)) =
+                conn.and_then(|conn| conn.machine.next_stream().map(|stream| (conn, stream)))
+            else {
+                *self.blocked.entry(id).or_default() += 1;
+                continue;
+            };
+            let asked = Asked { due, sent: now, status: 0, body: Vec::new() };
+            conn.insert(stream, asked);
+            let plan = Arc::clone(&self.share.plan);
+            let (me, all) = self.share.me;
+            let number = self.next.wrapping_mul(all).wrapping_add(me);
+            let count = u64::try_from(plan.endpoints.len()).unwrap_or(u64::MAX);
+            let turn = number.checked_rem(count).and_then(|turn| usize::try_from(turn).ok());
+            let endpoint = turn.and_then(|turn| plan.endpoints.get(turn));
+            let head = plan.head(endpoint.map(String::as_str));
+            self.next += 1;
+            let end = plan.body == 0;
+            self.tally.bytes_out += u64::try_from(plan.body).unwrap_or(u64::MAX);
+            let mut say = |input| self.io.say(id, machine::Input(stream, input));
+            say(http1::Input::Request { head, end, upgrade: false });
+            say(http1::Input::Credit(CREDIT));
+            if !end {
+                say(http1::Input::Data { bytes: BytesMut::zeroed(plan.body), end: true });
+            }
+            self.run(id);
+        }
+    }
+
+    /// Returns the request in flight on a stream.
+    fn asked(&mut self, id: ConnId, stream: StreamId) -> Option<&mut Asked> {
+        self.io.conns.get_mut(id)?.get_mut(&stream)
+    }
+
+    fn response(&mut self, id: ConnId, stream: StreamId, head: &ResponseHead, end: bool) {
+        if let Some(asked) = self.asked(id, stream)
+            && !head.status.is_informational()
+        {
+            asked.status = head.status.as_u16();
+            if end {
+                self.answered(id, stream);
+            }
+        }
+    }
+
+    fn answered(&mut self, id: ConnId, stream: StreamId) {
+        let now = self.io.clock.now();
+        let asked = self.io.conns.get_mut(id).and_then(|conn| conn.remove(&stream));
+        let Some(asked) = asked else { return };
+        self.tally.answer(asked.status, now.since(asked.due), now.since(asked.sent));
+        if self.is_late() {
+            self.tally.late += 1;
+        } else {
+            self.tally.span = self.tally.span.max(now.since(self.from));
+        }
+        if asked.status >= 400 {
+            let text = String::from_utf8_lossy(&asked.body);
+            let named = text.split_once("\"code\":\"").and_then(|(_, rest)| rest.split('"').next());
+            let plain = |code: &&str| {
+                code.len() <= 40 && code.chars().all(|c| c.is_ascii_lowercase() || c == '_')
+            };
+            match named.filter(plain) {
+                Some(code) => self.tally.error(code),
+                None => self.tally.error(&asked.status.to_string()),
+            }
+        }
+    }
+
+    /// Records a request that got no response or an incomplete one.
+    fn failed(&mut self, id: ConnId, stream: StreamId, reason: Reason) {
+        let Some(conn) = self.io.conns.get_mut(id) else { return };
+        let Some(asked) = conn.remove(&stream) else { return };
+        if conn.machine.outlives_failures() {
+            self.idle.push_back(id);
+        }
+        // The response is truncated if its headers arrived and the connection closed before the
+        // body ended.
+        let ended = conn.ended || reason == Reason::ConnectionLost;
+        let cut = ended && asked.status > 0;
+        // This is the benchmark's own timeout. A timeout on a node arrives as a 504 response
+        // instead.
+        let late = reason == Reason::UpstreamTimeout;
+        let other = if late { UNANSWERED } else { reason.told().code };
+        self.tally.error(if cut { CUT } else { other });
+    }
+
+    /// Schedules a new connection to replace a closed or failed one.
+    fn replace(&mut self, id: ConnId, after: Duration) {
+        self.idle.retain(|idle| *idle != id);
+        self.blocked.remove(&id);
+        self.pending_dials.push_back(self.io.clock.now() + after);
+    }
+
+    /// Returns the next time at which the machine has scheduled work.
+    fn wake(&self) -> Option<Instant> {
+        let stage = match self.stage {
+            Stage::New | Stage::Done => return None,
+            Stage::Sending(to) if self.idle.is_empty() => to,
+            Stage::Sending(to) => self.due().map_or(to, |due| due.min(to)),
+            Stage::Opening(until) | Stage::Ending(until) => until,
+        };
+        let dial = self.pending_dials.front().copied().filter(|_| self.dialing < DIALS_MAX);
+        Some(dial.unwrap_or(stage).min(stage).min(self.report))
+    }
+}
+
+impl App for Load {
+    type Machine = Client;
+    type Own = BTreeMap<StreamId, Asked>;
+    type Key = ();
+    type Letter = Word;
+
+    fn io(&self) -> &Io<Self> {
+        &self.io
+    }
+
+    fn io_mut(&mut self) -> &mut Io<Self> {
+        &mut self.io
+    }
+
+    fn react(&mut self, input: Input<Word>) {
+        if self.stage == Stage::Done {
+            return;
+        }
+        if let Input::Letter(Word::Start) = input {
+            self.start();
+        } else if let Input::Letter(Word::Stop) = input {
+            self.stop();
+        } else if let Input::Connected { conn, .. } = input {
+            if self.share.plan.wire() == Wire::Plain {
+                self.connected(conn);
+            } else {
+                self.handshaking.insert(conn);
+            }
+        } else if let Input::Negotiated { conn, .. } = input {
+            self.handshaking.remove(&conn);
+            self.connected(conn);
+        } else if let Input::Unreachable { conn, fault } = input {
+            self.io.forget(conn);
+            self.unreachable(conn, fault);
+        }
+    }
+
+    fn act(&mut self, id: ConnId, machine::Action(stream, action): machine::Action) {
+        let more = self.blocked.remove(&id).unwrap_or_default();
+        self.idle.extend(std::iter::repeat_n(id, more));
+        match action {
+            http1::Action::Response { head, end } => self.response(id, stream, &head, end),
+            http1::Action::Data { bytes, end } => {
+                let count = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
+                self.tally.bytes_in += count;
+                self.tally.late_bytes_in += if self.is_late() { count } else { 0 };
+                self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
+                if let Some(asked) = self.asked(id, stream).filter(|asked| asked.status >= 400) {
+                    let room = BODY_KEPT.saturating_sub(asked.body.len());
+                    asked.body.extend(bytes.iter().take(room));
+                }
+                if end {
+                    self.answered(id, stream);
+                }
+            }
+            http1::Action::Trailers(_) => self.answered(id, stream),
+            http1::Action::Failed { reason, .. } => self.failed(id, stream, reason),
+            http1::Action::Idle => self.idle.push_back(id),
+            http1::Action::Closed(_) if self.handshaking.remove(&id) => {
+                let fault = self.io.conns.get(id).and_then(|conn| conn.fault);
+                self.unreachable(id, fault.unwrap_or(Fault::Reset));
+            }
+            http1::Action::Closed(_) => self.replace(id, Duration::ZERO),
+            http1::Action::Finish | http1::Action::Taken(_) => {}
+        }
+    }
+
+    fn settle(&mut self) {
+        if self.stage != Stage::Done {
+            self.advance();
+        }
+        match self.wake() {
+            Some(at) => self.io.timers.set((), at),
+            None => self.io.timers.clear(()),
+        }
+    }
+}
+
+/// Maximum number of concurrent connection attempts, to avoid overflowing the server's listen
+/// backlog.
+const DIALS_MAX: usize = 128;
+/// Maximum time to wait for the initial connections before sending starts.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
+/// Initial backoff after a failed connection attempt.
+const RETRY: Duration = Duration::from_millis(100);
+/// Maximum backoff between connection attempts.
+const RETRY_MAX: Duration = Duration::from_secs(2);
+/// Interval between a worker's reports.
+const REPORT: Duration = Duration::from_millis(250);
+/// Flow-control credit for each response, in bytes.
+const CREDIT: usize = 1 << 20;
+/// Number of bytes of an error response's body that are searched for an error code.
+const BODY_KEPT: usize = 512;
+/// An idle timeout long enough that idle connections are never closed.
+const FOREVER: Duration = Duration::from_hours(24 * 365);
+const NANOS: u128 = 1_000_000_000;
+const UNREACHABLE: &str = "unreachable";
+/// The error code for a truncated response.
+const CUT: &str = "cut";
+const UNANSWERED: &str = "unanswered";

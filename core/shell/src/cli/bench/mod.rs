@@ -1,0 +1,90 @@
+//! `pico bench`: an HTTP load generator that sends requests at a fixed rate or concurrency and
+//! measures latency and throughput.
+
+mod load;
+mod plan;
+mod report;
+mod tally;
+mod tls_errors;
+
+use crate::config::Refusal;
+use crate::driver::mail::Post;
+use crate::driver::process::{self, Threads};
+use crate::driver::{Wiring, names};
+use crate::log;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::wire::{DialProfile, Wires};
+use clap::{ArgMatches, Command};
+pub use load::{Late, Load, Report, Share, Word};
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+pub use plan::Plan;
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::thread::Builder;
+pub use tally::Tally;
+
+/// Defines `pico bench` and its subcommands.
+pub(crate) fn command() -> Command {
+    Command::new("bench")
+        .about("Measure latency and throughput")
+        .after_help(plan::EXAMPLES)
+        .subcommand_required(true)
+        .subcommand(plan::command())
+}
+
+/// Runs the benchmark and prints the report.
+pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some(("http", matches)) = matches.subcommand() else {
+        return Err(Refusal("expected pico bench http".into()).into());
+    };
+    let plan = Arc::new(Plan::read(matches)?);
+    process::raise_descriptors();
+    let places = names::resolve_blocking::<P>(&plan.host, plan.port)?;
+    let (clock, post) = (Clock::start(), Post::new(plan.workers));
+    let (sender, reports) = channel();
+    let mut threads = Threads::default();
+    let workers = usize::from(plan.workers);
+    let profiles: Arc<[_]> = plan.tls.iter().cloned().map(DialProfile::Tls).collect();
+    for worker in 0..plan.workers {
+        let number = usize::from(worker);
+        let connections =
+            plan.connections / workers + usize::from(number < plan.connections % workers);
+        let me = (u64::from(worker), u64::from(plan.workers));
+        let share = Share { plan: Arc::clone(&plan), places: places.clone(), connections, me };
+        let load = Load::new(share, sender.clone());
+        let wires = Wires::plain().dialling(Arc::clone(&profiles));
+        let me = Address::Worker(WorkerId(worker));
+        let wiring = Wiring { wires, ..Wiring::plain(clock, &post, me) };
+        threads.spawn::<P, _>(format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
+    }
+    drop(sender);
+    let theirs = Arc::clone(&plan);
+    let gathering = Builder::new()
+        .name("pico-report".into())
+        .spawn(move || report::gather(&reports, clock, &theirs))?;
+    post.send_to_workers(Word::Start);
+    P::block_on(async {
+        let stop = (P::signals()?, || post.send_to_workers(Word::Stop));
+        process::run_until_shutdown::<P>(vec![threads.ended()], Some(stop)).await
+    })
+    .flatten()?;
+    threads.join()?;
+    let tally = gathering
+        .join()
+        .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
+    log::write_stdout(&report::text(&tally, &plan))?;
+    match (tally.answers(), tally.successes()) {
+        (0, _) => Err(io::Error::other(
+            "no request received a response: check the URL and the failures in the report",
+        )
+        .into()),
+        (_, 0) => {
+            Err(io::Error::other("no request succeeded: see the failures in the report").into())
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,278 @@
+//! The command-line options of `pico bench http`.
+
+use crate::cli::{flag, tls};
+use crate::config::{Refusal, count, positive, size};
+use crate::parse::address::{format_host_port, split_tls};
+use crate::transport::tls::Profile;
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use http::Method;
+use pico_core::head::{Fields, RequestHead};
+use pico_core::host::Wire;
+use std::time::Duration;
+
+/// A benchmark's settings: the target, the request and the load.
+#[derive(Debug)]
+pub struct Plan {
+    /// The target's host name or IP address.
+    pub host: String,
+    /// The target's port.
+    pub port: u16,
+    /// The TLS settings, or `None` for plain HTTP.
+    pub tls: Option<Profile>,
+    /// The request target: the path and query.
+    pub target: String,
+    /// The request method.
+    pub method: Method,
+    /// Extra request headers.
+    pub fields: Vec<(String, String)>,
+    /// The endpoints to request in round-robin order. If empty, no `x-pico-endpoint` header is
+    /// sent.
+    pub endpoints: Vec<String>,
+    /// Size of each request body, in bytes.
+    pub body: usize,
+    /// Total number of connections.
+    pub connections: usize,
+    /// Concurrent requests per HTTP/2 connection. 0 selects HTTP/1, with one request at a time.
+    pub streams: usize,
+    /// The rate in requests per second, independent of response times (open loop). With `None`,
+    /// each connection sends its next request when it receives a response (closed loop).
+    pub rate: Option<u64>,
+    /// How long to send requests.
+    pub duration: Duration,
+    /// Maximum time to wait for response headers.
+    pub timeout: Duration,
+    /// Number of worker threads.
+    pub workers: u16,
+    /// Whether to print the result as JSON.
+    pub json: bool,
+}
+
+impl Plan {
+    /// Returns a plan that sends GET requests to one endpoint on one connection for one second.
+    pub fn with(rate: Option<u64>) -> Self {
+        Self {
+            host: "localhost".into(),
+            port: 8001,
+            tls: None,
+            target: "/".into(),
+            method: Method::GET,
+            fields: Vec::new(),
+            endpoints: vec!["shop".into()],
+            body: 0,
+            connections: 1,
+            streams: 0,
+            rate,
+            duration: Duration::from_secs(1),
+            timeout: Duration::from_secs(30),
+            workers: 1,
+            json: false,
+        }
+    }
+
+    pub(super) fn read(matches: &ArgMatches) -> Result<Self, Refusal> {
+        let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
+        let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
+        let ((host, port), target, secure) =
+            split_tls(word(URL), &["http"]).map_err(|why| Refusal(format!("URL: {why}")))?;
+        let tls = tls::profile(matches, &host, secure, "URL")?;
+        let target = if target.is_empty() { "/" } else { target }.to_owned();
+        let body = size(word(BODY)).map_err(flag_error(BODY))?;
+        if body > BODY_MAX {
+            return Err(Refusal(format!("--{BODY}: expected at most {BODY_MAX} bytes")));
+        }
+        let method = match word(METHOD) {
+            "" if body > 0 => Method::POST,
+            "" => Method::GET,
+            text => Method::from_bytes(text.as_bytes())
+                .map_err(|_| Refusal(format!("--{METHOD}: expected a method, not {text:?}")))?,
+        };
+        let mut endpoints = Vec::new();
+        for text in matches.get_many::<String>(ENDPOINT).into_iter().flatten() {
+            endpoints.extend(expand_range(text).map_err(flag_error(ENDPOINT))?);
+        }
+        let mut fields = Vec::new();
+        for text in matches.get_many::<String>(HEADER).into_iter().flatten() {
+            fields.push(field(text).map_err(flag_error(HEADER))?);
+        }
+        let rate = matches.get_one::<String>(RATE).map(|text| count(text, RATE_MAX));
+        let rate = rate.transpose().map_err(flag_error(RATE))?;
+        let workers = count(word(WORKERS), 64).map_err(flag_error(WORKERS))?;
+        let connections = count(word(CONNECTIONS), 65_536).map_err(flag_error(CONNECTIONS))?;
+        let streams = match word(STREAMS) {
+            "" => usize::from(matches.get_flag(tls::HTTP2)),
+            text => count(text, 1000).map_err(flag_error(STREAMS))?,
+        };
+        Ok(Self {
+            host,
+            port,
+            tls,
+            target,
+            method,
+            fields,
+            endpoints,
+            body,
+            connections,
+            streams,
+            rate: rate.map(|rate| u64::try_from(rate).unwrap_or(u64::MAX)),
+            duration: positive(word(DURATION)).map_err(flag_error(DURATION))?,
+            timeout: positive(word(TIMEOUT)).map_err(flag_error(TIMEOUT))?,
+            workers: u16::try_from(workers.min(connections)).unwrap_or(1),
+            json: matches.get_flag(JSON),
+        })
+    }
+
+    /// Returns the transport for new connections: TLS or plain TCP.
+    pub(super) fn wire(&self) -> Wire {
+        if self.tls.is_some() { Wire::Profile(0) } else { Wire::Plain }
+    }
+
+    /// Builds the request line and headers for an endpoint.
+    pub(super) fn head(&self, endpoint: Option<&str>) -> RequestHead {
+        let mut fields = Fields::new();
+        if !self.fields.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
+            fields.push(b"Host", format_host_port(&self.host, self.port).as_bytes());
+        }
+        if let Some(endpoint) = endpoint {
+            fields.push(b"x-pico-endpoint", endpoint.as_bytes());
+        }
+        for (name, value) in &self.fields {
+            fields.push(name.as_bytes(), value.as_bytes());
+        }
+        if self.body > 0 {
+            fields.push(b"Content-Length", self.body.to_string().as_bytes());
+        }
+        RequestHead::new(self.method.clone(), self.target.as_bytes(), fields)
+    }
+}
+
+/// Expands an endpoint range: `shop-{1..100}` yields 100 names, and `shop` yields one.
+fn expand_range(text: &str) -> Result<Vec<String>, String> {
+    let wrong = || format!("expected a name or a range such as shop-{{1..100}}, not {text:?}");
+    let Some((before, rest)) = text.split_once('{') else { return Ok(vec![text.to_owned()]) };
+    let (range, after) = rest.split_once('}').ok_or_else(wrong)?;
+    let (from, to) = range.split_once("..").ok_or_else(wrong)?;
+    let (from, to): (u32, u32) =
+        from.parse().ok().zip(to.parse().ok()).filter(|(from, to)| from <= to).ok_or_else(wrong)?;
+    if to - from >= ENDPOINTS_MAX {
+        return Err(format!("expected at most {ENDPOINTS_MAX} endpoints"));
+    }
+    Ok((from..=to).map(|number| format!("{before}{number}{after}")).collect())
+}
+
+/// Parses a `name: value` header, rejecting headers that control framing or the connection.
+fn field(text: &str) -> Result<(String, String), String> {
+    let wrong = || format!("expected NAME: VALUE, not {text:?}");
+    let (name, value) = text.split_once(':').ok_or_else(wrong)?;
+    let (name, value) = (name.trim(), value.trim());
+    let fine = http::HeaderName::from_bytes(name.as_bytes()).is_ok()
+        && http::HeaderValue::from_str(value).is_ok();
+    let framing = ["content-length", "transfer-encoding", "connection", "upgrade"];
+    if !fine {
+        return Err(wrong());
+    }
+    if framing.iter().any(|word| name.eq_ignore_ascii_case(word)) {
+        return Err(format!("cannot set {name}: pico bench manages this header; remove it"));
+    }
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+/// Defines `pico bench http` and its flags.
+pub(super) fn command() -> Command {
+    let word = |name: &'static str, shown: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(shown).help(help)
+    };
+    Command::new("http")
+        .about("Send HTTP requests and measure latency and throughput")
+        .after_help(EXAMPLES)
+        .arg(
+            Arg::new(URL)
+                .value_name("URL")
+                .value_hint(ValueHint::Url)
+                .default_value("http://localhost:8001/")
+                .help("URL to send requests to"),
+        )
+        .args([
+            word(ENDPOINT, "NAME", "Endpoint, or a range such as 'shop-{1..100}'; repeatable")
+                .action(ArgAction::Append),
+            word(CONNECTIONS, "NUMBER", "Number of connections").default_value("64"),
+            flag(tls::HTTP2, "Use HTTP/2"),
+            word(STREAMS, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
+                .requires(tls::HTTP2),
+            word(RATE, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
+            word(DURATION, "DURATION", "How long to send requests").default_value("10s"),
+            word(METHOD, "METHOD", "HTTP method [default: GET, or POST with a body]"),
+            word(BODY, "SIZE", "Size of each request body").default_value("0"),
+            word(HEADER, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
+                .action(ArgAction::Append),
+            word(TIMEOUT, "DURATION", "Maximum time to wait for response headers")
+                .default_value("30s"),
+            word(WORKERS, "NUMBER", "Number of worker threads").default_value("1"),
+            flag(JSON, "Print the result as JSON"),
+        ])
+        .args(tls::arguments())
+}
+
+const URL: &str = "url";
+const ENDPOINT: &str = "endpoint";
+const CONNECTIONS: &str = "connections";
+const STREAMS: &str = "streams";
+const RATE: &str = "rate";
+const DURATION: &str = "duration";
+const METHOD: &str = "method";
+const BODY: &str = "body";
+const HEADER: &str = "header";
+const TIMEOUT: &str = "timeout";
+const WORKERS: &str = "workers";
+const JSON: &str = "json";
+
+/// Maximum request body size. The body is allocated for each request.
+const BODY_MAX: usize = 64 << 20;
+const ENDPOINTS_MAX: u32 = 1_000_000;
+const RATE_MAX: usize = 10_000_000;
+
+pub(super) const EXAMPLES: &str = "\
+With --rate, latency is measured from the time a request was scheduled, so it includes any wait for
+a free connection (this avoids coordinated omission). Without --rate, each connection sends its next
+request as soon as it receives a response. After --duration, the command waits up to --timeout for
+outstanding responses.
+
+The report counts these as failures:
+  - a request without a response
+  - a truncated response (cut)
+  - a response with status 400 or above, listed by the error code in its body if there is one
+  - a failed connection attempt (unreachable, or the TLS error), even if no request needed it
+The exit code is 1 if no request succeeded.
+
+Examples:
+  pico bench http --endpoint my-endpoint
+      Send requests as fast as possible on 64 connections for 10 seconds
+  pico bench http --endpoint my-endpoint --rate 500 --connections 200 --duration 1m
+      Send 500 requests per second, regardless of response times
+  pico bench http http://pico.example.com --endpoint 'shop-{1..1000}' --body 10KiB --json
+      Send POST requests to 1,000 endpoints in turn and print the result as JSON
+  pico bench http --endpoint my-endpoint --http2 --connections 4 --streams 32
+      Send 128 concurrent requests on 4 HTTP/2 connections
+  pico bench http https://localhost:8001 --endpoint my-endpoint --tls.root-cas ca.pem
+      Use TLS and trust the CA in ca.pem";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_stand_for_many() {
+        assert_eq!(expand_range("shop"), Ok(vec!["shop".to_owned()]));
+        assert_eq!(expand_range("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
+        for wrong in ["{", "a{1}", "a{3..1}", "a{x..y}", "a{0..1000000}"] {
+            assert!(expand_range(wrong).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn a_field_that_would_change_the_framing_is_refused() {
+        assert_eq!(field("A: b: c"), Ok(("A".into(), "b: c".into())));
+        for wrong in ["A", "A b: c", "Content-Length: 3", "A: \u{7}"] {
+            assert!(field(wrong).is_err(), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Formats benchmark results as text or JSON.
+
+use super::tls_errors::label;
+use super::{Late, Plan, Report, Tally};
+use crate::sys::clock::Clock;
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+
+/// Merges the workers' reports until all workers finish. On a terminal, shows live progress.
+/// Without a terminal, prints a single line if responses are still outstanding after sending has
+/// stopped.
+pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Tally {
+    let (mut tally, mut recent) = (Tally::default(), Tally::default());
+    let mut late = BTreeMap::new();
+    let began = clock.now();
+    let mut shown = began;
+    let terminal = io::stderr().is_terminal();
+    let mut announced = false;
+    while let Ok(report) = reports.recv() {
+        tally.add(&report.tally);
+        recent.add(&report.tally);
+        late.insert(report.worker, report.late);
+        let now = clock.now();
+        let waiting = waiting(&late);
+        // Ignore write errors: the benchmark continues if the terminal is closed.
+        if terminal && now.since(shown) >= SECOND {
+            let line = waiting
+                .unwrap_or_else(|| progress(&recent, now.since(shown), now.since(began), plan));
+            let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
+            (shown, recent) = (now, Tally::default());
+        } else if let Some(line) = waiting.filter(|_| !terminal && !announced) {
+            let _ = writeln!(io::stderr(), "pico: {line}");
+            announced = true;
+        }
+    }
+    if terminal {
+        let _ = write!(io::stderr(), "\r\u{1b}[K");
+    }
+    tally
+}
+
+/// Returns a progress line if all workers have stopped sending and responses are outstanding.
+fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
+    let late = late.values().copied().collect::<Option<Vec<Late>>>()?;
+    let answers: usize = late.iter().map(|late| late.answers).sum();
+    let patience = late.iter().map(|late| late.patience).max()?.as_secs();
+    let word = if answers == 1 { "response" } else { "responses" };
+    (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
+}
+
+fn progress(recent: &Tally, span: Duration, since: Duration, plan: &Plan) -> String {
+    let rate = per_second(recent.answers(), span);
+    let quantile = |q| millis(&recent.latency, recent.latency.value_at_quantile(q));
+    let (p50, p99) = (quantile(0.5), quantile(0.99));
+    let failed = recent.failures();
+    let (at, of) = (since.as_secs(), plan.duration.as_secs());
+    format!("{at} of {of} s   {rate:.0} requests/s   p50 {p50}   p99 {p99}   {failed} failed")
+}
+
+/// Formats the result as text or, with `--json`, as JSON.
+pub(super) fn text(tally: &Tally, plan: &Plan) -> String {
+    if plan.json { json(tally, plan).to_string() } else { plain(tally, plan) }
+}
+
+fn plain(tally: &Tally, plan: &Plan) -> String {
+    let (answers, span) = (tally.in_time(), tally.span);
+    let (seconds, rate) = (span.as_secs_f64(), per_second(answers, span));
+    let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
+    if tally.late > 0 {
+        let _ = writeln!(text, "Late       {} more arrived after sending stopped", tally.late);
+    }
+    let statuses = tally.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
+    let _ = writeln!(text, "Statuses   {}", listed(statuses));
+    let errors = tally.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
+    let _ = writeln!(text, "Failures   {}", listed(errors));
+    if tally.unsent > 0 {
+        let unsent = tally.unsent;
+        let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
+    }
+    let mib = |bytes| format!("{:.1}", per_second(bytes, span) / f64::from(1 << 20));
+    let (sent, received) = (mib(tally.bytes_out), mib(tally.bytes_in - tally.late_bytes_in));
+    let _ = writeln!(text, "Bodies     {sent} MiB/s sent, {received} MiB/s received");
+    let _ = writeln!(text, "Latency    {}", quantiles(&tally.latency));
+    if plan.rate.is_some() {
+        let _ = writeln!(text, "  as sent  {}", quantiles(&tally.service));
+    }
+    text
+}
+
+fn json(tally: &Tally, plan: &Plan) -> Value {
+    json!({
+        "seconds": tally.span.as_secs_f64().max(0.001),
+        "connections": plan.connections,
+        "rate": plan.rate,
+        "endpoints": plan.endpoints.len(),
+        "answers": tally.answers(),
+        "answers_per_second": per_second(tally.in_time(), tally.span),
+        "late": tally.late,
+        "failures": tally.failures(),
+        "unsent": tally.unsent,
+        "statuses": tally.statuses,
+        "errors": tally.errors,
+        "bytes_sent": tally.bytes_out,
+        "bytes_received": tally.bytes_in,
+        "latency_us": times(&tally.latency),
+        "latency_as_sent_us": times(&tally.service),
+    })
+}
+
+fn listed(parts: impl Iterator<Item = String>) -> String {
+    let all: Vec<String> = parts.collect();
+    if all.is_empty() { "none".into() } else { all.join("   ") }
+}
+
+fn quantiles(histogram: &Histogram<u64>) -> String {
+    let parts = QUANTILES.iter().map(|(name, quantile)| {
+        format!("{name} {}", millis(histogram, histogram.value_at_quantile(*quantile)))
+    });
+    format!("{}   max {}", listed(parts), millis(histogram, histogram.max()))
+}
+
+fn times(histogram: &Histogram<u64>) -> Value {
+    let any = !histogram.is_empty();
+    let mut times = json!({
+        "max": any.then(|| histogram.max()),
+        "mean": any.then(|| histogram.mean()),
+    });
+    for (name, quantile) in QUANTILES {
+        times[name] = any.then(|| histogram.value_at_quantile(quantile)).into();
+    }
+    times
+}
+
+fn per_second(count: u64, span: Duration) -> f64 {
+    #[expect(clippy::cast_precision_loss, reason = "a displayed rate needs only a few digits")]
+    let count = count as f64;
+    count / span.as_secs_f64().max(0.001)
+}
+
+/// Formats a latency in milliseconds, or as a dash if the histogram is empty.
+fn millis(histogram: &Histogram<u64>, micros: u64) -> String {
+    if histogram.is_empty() {
+        return "-".into();
+    }
+    format!("{}.{:02} ms", micros / 1000, micros % 1000 / 10)
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];

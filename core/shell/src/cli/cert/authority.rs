@@ -1,0 +1,157 @@
+//! A local certificate authority (CA) and the certificates that it issues.
+//!
+//! The CA's name is derived from its key, so signing does not require parsing the name out of the
+//! CA certificate.
+
+use super::subject::{Name, Subject};
+use crate::transport::tls::certificate_expiry;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
+};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::time::Duration;
+use webpki::anchor_from_trusted_cert;
+
+/// A CA that can issue certificates.
+pub(super) struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// The expiration time of the CA certificate, in seconds since the Unix epoch.
+    pub(super) expires: u64,
+}
+
+/// A certificate and its private key, in PEM format.
+pub(super) struct Issued {
+    pub(super) cert: String,
+    pub(super) key: String,
+    /// The expiration time of the certificate, in seconds since the Unix epoch.
+    pub(super) expires: u64,
+}
+
+impl Authority {
+    /// Generates a CA and returns it with its self-signed certificate and key.
+    pub(super) fn new(now: u64) -> Result<(Self, Issued), rcgen::Error> {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let expires = now + CA_LIFETIME;
+        let params = params(&key, now, expires);
+        let issued =
+            Issued { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem(), expires };
+        Ok((Self { issuer: Issuer::new(params, key), expires }, issued))
+    }
+
+    /// Loads an existing CA from its PEM certificate and key. The error identifies the unusable
+    /// file.
+    pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, InvalidFile> {
+        // Discard the libraries' error messages, which may quote part of the private key.
+        let own = CertificateDer::from_pem_slice(cert.as_bytes());
+        let own = own.map_err(|_| {
+            InvalidFile::Cert(
+                "no PEM certificate found; restore the file, or create a new CA with another --dir",
+            )
+        })?;
+        let key = KeyPair::from_pem(key).map_err(|_| {
+            InvalidFile::Key(
+                "no PEM private key found; restore the file, or create a new CA with another --dir",
+            )
+        })?;
+        let expires = certificate_expiry(&own).ok_or(InvalidFile::Cert(
+            "the CA certificate is malformed; restore the file, or create a new CA with another \
+             --dir",
+        ))?;
+        let params = params(&key, now, expires);
+        let same = params.self_signed(&key).ok().is_some_and(|same| {
+            let [own, same] = [&own, same.der()].map(anchor_from_trusted_cert);
+            own.is_ok_and(|own| {
+                same.is_ok_and(|same| {
+                    own.subject == same.subject
+                        && own.subject_public_key_info == same.subject_public_key_info
+                })
+            })
+        });
+        if !same {
+            return Err(InvalidFile::Cert(
+                "the CA certificate does not match ca.key or was not created by pico cert; \
+                 create a new CA with another --dir",
+            ));
+        }
+        if expires <= now {
+            return Err(InvalidFile::Cert(
+                "the CA certificate has expired; create a new CA with another --dir",
+            ));
+        }
+        Ok(Self { issuer: Issuer::new(params, key), expires })
+    }
+
+    /// Issues a certificate that is valid for `lifetime`, or until the CA expires if that is
+    /// sooner.
+    pub(super) fn issue(
+        &self,
+        subject: &Subject,
+        now: u64,
+        lifetime: Duration,
+    ) -> Result<Issued, rcgen::Error> {
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let expires = self.expires.min(now + lifetime.as_secs());
+        let (common_name, names, usage) = match subject {
+            Subject::Server(names) => (
+                names.first().map(Name::to_string).unwrap_or_default(),
+                names.iter().map(subject_alt_name).collect::<Result<_, _>>()?,
+                ExtendedKeyUsagePurpose::ServerAuth,
+            ),
+            Subject::Client(name) => {
+                (name.clone(), Vec::new(), ExtendedKeyUsagePurpose::ClientAuth)
+            }
+        };
+        let mut params = valid(now, expires);
+        // A common name is limited to 64 characters (RFC 5280, appendix A). Omitting it is
+        // harmless, because clients ignore a server's common name.
+        if common_name.len() <= 64 {
+            params.distinguished_name.push(DnType::CommonName, common_name);
+        }
+        params.subject_alt_names = names;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![usage];
+        params.use_authority_key_identifier_extension = true;
+        let cert = params.signed_by(&key, &self.issuer)?.pem();
+        Ok(Issued { cert, key: key.serialize_pem(), expires })
+    }
+}
+
+/// Identifies which file of a CA is unusable, and why.
+pub(super) enum InvalidFile {
+    Cert(&'static str),
+    Key(&'static str),
+}
+
+fn subject_alt_name(name: &Name) -> Result<SanType, rcgen::Error> {
+    Ok(match name {
+        Name::Dns(name) => SanType::DnsName(name.as_str().try_into()?),
+        Name::Ip(ip) => SanType::IpAddress(*ip),
+    })
+}
+
+/// Returns the certificate parameters of the CA that has this key.
+fn params(key: &KeyPair, now: u64, expires: u64) -> CertificateParams {
+    let mut params = valid(now, expires);
+    let digits = params.key_identifier(key);
+    let digits = data_encoding::HEXLOWER.encode(digits.get(..4).unwrap_or_default());
+    params.distinguished_name.push(DnType::CommonName, format!("Pico CA {digits}"));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn valid(now: u64, expires: u64) -> CertificateParams {
+    let at = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    (params.not_before, params.not_after) = (at(now.saturating_sub(BACKDATE)), at(expires));
+    params
+}
+
+/// The validity period of a CA in seconds: ten years.
+const CA_LIFETIME: u64 = 3_650 * 24 * 60 * 60;
+/// The number of seconds by which certificates are backdated to tolerate clock skew.
+const BACKDATE: u64 = 60 * 60;

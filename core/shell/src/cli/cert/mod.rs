@@ -1,0 +1,232 @@
+//! `pico cert`: creates a local CA and certificates, for testing and private networks.
+
+mod authority;
+mod files;
+mod subject;
+
+use super::flag;
+use crate::config::Refusal;
+use crate::log;
+use crate::parse::address::format_host_port;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use authority::{Authority, InvalidFile, Issued};
+use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
+pub(super) use files::quoted;
+use files::write;
+use std::fmt::Write as _;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use subject::{Name, Subject};
+
+pub(super) fn command() -> Command {
+    let dir = Arg::new(DIR)
+        .long(DIR)
+        .value_name("DIR")
+        .value_hint(ValueHint::DirPath)
+        .default_value(CURRENT_DIR)
+        .value_parser(value_parser!(PathBuf))
+        .help("Directory for the CA, certificate and key files");
+    let days = Arg::new(DAYS)
+        .long(DAYS)
+        .value_name("NUMBER")
+        .default_value("365")
+        .value_parser(value_parser!(u64).range(1..=825))
+        .help("Validity period in days");
+    let issue = [
+        dir.clone(),
+        days,
+        flag(FORCE, "Overwrite an existing certificate, to renew it or change its names"),
+    ];
+    let names = Arg::new(NAME)
+        .value_name("NAME")
+        .num_args(1..)
+        .required(true)
+        .help("Host name, wildcard such as *.example.com, or IP address");
+    let name = Arg::new(NAME).value_name("NAME").required(true).help("Name of the client");
+    Command::new("cert")
+        .about("Create TLS certificates from a local CA, for testing and private networks")
+        .after_help(HELP)
+        .subcommand_required(true)
+        .subcommand(
+            Command::new(SERVER)
+                .about("Create a server certificate for the given names")
+                .after_help(HELP)
+                .arg(names)
+                .args(issue.clone()),
+        )
+        .subcommand(
+            Command::new(CLIENT)
+                .about("Create a client certificate (mTLS) for an agent or another client")
+                .after_help(HELP)
+                .arg(name)
+                .args(issue),
+        )
+        .subcommand(
+            Command::new(CA)
+                .about("Create only the CA (the other commands create it if it is missing)")
+                .after_help(HELP)
+                .arg(dir),
+        )
+}
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some((kind, matches)) = matches.subcommand() else {
+        return Err(Refusal("expected pico cert server, client or ca".into()).into());
+    };
+    let names = matches.try_get_many::<String>(NAME).ok().flatten().unwrap_or_default();
+    let subject = match kind {
+        SERVER => Some(Subject::server(names)),
+        _ => names.map(|name| Subject::client(name)).next(),
+    };
+    let subject = subject.transpose().map_err(Refusal)?;
+    // Use an empty path for the default directory, so that printed paths have no `./` prefix.
+    let dir = matches.get_one::<PathBuf>(DIR).filter(|dir| dir.as_os_str() != CURRENT_DIR);
+    let dir = dir.cloned().unwrap_or_default();
+    fs::create_dir_all(&dir).map_err(|error| file_error(&dir, &error))?;
+    let mut output = String::new();
+    let Some(subject) = subject else {
+        if let Some(file) = [CA_CERT, CA_KEY].map(|name| dir.join(name)).iter().find(|f| f.exists())
+        {
+            let why = "already exists, and the certificates that this CA issued depend on it; \
+                       use another --dir for a new CA";
+            return Err(Refusal(format!("{} {why}", file.display())).into());
+        }
+        authority(&dir, &mut output)?;
+        let there = if dir.as_os_str().is_empty() { "" } else { " --dir " };
+        let _ = writeln!(output, "\nNext:\n  pico cert server localhost{there}{}", quoted(&dir));
+        log::write_stdout(&output)?;
+        return Ok(());
+    };
+    let [cert, key] = ["pem", "key"].map(|kind| dir.join(format!("{}.{kind}", subject.stem())));
+    let replaces = matches.get_flag(FORCE);
+    if let Some(file) = [&cert, &key].into_iter().find(|file| !replaces && file.exists()) {
+        let why = "already exists; use --force to overwrite it";
+        return Err(Refusal(format!("{} {why}", file.display())).into());
+    }
+    let authority = authority(&dir, &mut output)?;
+    let days = matches.get_one::<u64>(DAYS).copied().unwrap_or(365);
+    let issued = authority.issue(&subject, now(), Duration::from_secs(days * 24 * 60 * 60));
+    let issued = issued.map_err(io::Error::other)?;
+    list_file(
+        &mut output,
+        &cert,
+        &format!("certificate for {subject}, expires {}", day(issued.expires)),
+    );
+    list_file(&mut output, &key, "private key");
+    save(&issued, &cert, &key)?;
+    output.push_str(&next(&subject, &dir.join(CA_CERT), &cert, &key));
+    log::write_stdout(&output)?;
+    Ok(())
+}
+
+/// Returns example commands that use the new certificate.
+fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
+    let [ca, cert, key] = [ca, cert, key].map(quoted);
+    let names = if let Subject::Server(names) = subject { &names[..] } else { &[] };
+    let host = names.iter().map(Name::to_string).find(|name| !name.contains('*'));
+    let host = host.or_else(|| names.first().map(|name| name.to_string().replace('*', "pico")));
+    let host = host.unwrap_or_else(|| "localhost".into());
+    let [clients, agents] =
+        [8001, 8002].map(|port| format!("https://{}", format_host_port(&host, port)));
+    let agent = format!(
+        "pico agent http my-endpoint 3000 --connect.url {agents} \\\n    --connect.tls.root-cas \
+         {ca}"
+    );
+    let curl = format!("curl --cacert {ca}");
+    let ask = format!("-H 'x-pico-endpoint: my-endpoint' {clients}/");
+    match subject {
+        Subject::Client(_) => format!(
+            "\nNext, require client certificates by adding these server flags:\n  \
+             --upstream.tls.client-ca {ca} --proxy.tls.client-ca {ca}\n\
+             Then present the certificate from an agent and from a client:\n  \
+             {agent} \\\n    --connect.tls.cert {cert} --connect.tls.key {key}\n  \
+             {curl} --cert {cert} --key {key} \\\n    {ask}\n"
+        ),
+        Subject::Server(names) => {
+            let wide = names.iter().find(|name| name.is_too_wide());
+            let wide = wide.map(|name| {
+                format!("\nWarning: most clients reject {name}. List each host name instead.\n")
+            });
+            format!(
+                "{}\nNext, start a server and an agent, and send a request:\n  \
+                 pico server --proxy.tls.cert {cert} --proxy.tls.key {key} \\\n    \
+                 --upstream.tls.cert {cert} --upstream.tls.key {key}\n  \
+                 {agent}\n  {curl} {ask}\n",
+                wide.unwrap_or_default()
+            )
+        }
+    }
+}
+
+/// Loads the CA in `dir`. If there is none, creates a CA and appends its files to the output.
+fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
+    let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
+    if !cert.exists() && !key.exists() {
+        let (authority, issued) = Authority::new(now()).map_err(io::Error::other)?;
+        let until = day(issued.expires);
+        list_file(
+            output,
+            &cert,
+            &format!("new CA certificate, expires {until}; give it to all peers"),
+        );
+        list_file(output, &key, "CA private key; keep it secret, as it can sign for any name");
+        save(&issued, &cert, &key)?;
+        return Ok(authority);
+    }
+    let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
+    Authority::read(&read(&cert)?, &read(&key)?, now()).map_err(|wrong| {
+        let (file, why) = match wrong {
+            InvalidFile::Cert(why) => (&cert, why),
+            InvalidFile::Key(why) => (&key, why),
+        };
+        Refusal(format!("{}: {why}", file.display())).into()
+    })
+}
+
+fn save(issued: &Issued, cert: &Path, key: &Path) -> io::Result<()> {
+    write(key, &issued.key, true).map_err(|error| file_error(key, &error))?;
+    write(cert, &issued.cert, false).map_err(|error| file_error(cert, &error))
+}
+
+fn file_error(file: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", file.display()))
+}
+
+fn list_file(output: &mut String, file: &Path, what: &str) {
+    let _ = writeln!(output, "{:<24} {what}", file.display().to_string());
+}
+
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
+}
+
+/// Formats a Unix time as a UTC date.
+fn day(seconds: u64) -> String {
+    let at = i64::try_from(seconds).ok().and_then(|at| jiff::Timestamp::from_second(at).ok());
+    at.map(|at| at.strftime("%Y-%m-%d").to_string()).unwrap_or_default()
+}
+
+const SERVER: &str = "server";
+const CLIENT: &str = "client";
+const CA: &str = "ca";
+const NAME: &str = "name";
+const DIR: &str = "dir";
+const CURRENT_DIR: &str = ".";
+const DAYS: &str = "days";
+const FORCE: &str = "force";
+const CA_CERT: &str = "ca.pem";
+const CA_KEY: &str = "ca.key";
+
+const HELP: &str = "\
+Creating the first certificate also creates a CA. Give ca.pem to every peer that must trust the
+certificates, and keep ca.key secret.
+
+Examples:
+  pico cert server localhost 127.0.0.1
+  pico cert server pico.example.com '*.pico.example.com' --dir /etc/pico
+  pico cert client my-laptop
+  pico cert server pico.example.com --force
+      Renew for another year. A running server reloads the certificate within 10s";

@@ -1,0 +1,155 @@
+//! `pico config`: validates a configuration, prints its effective values, or prints the reference.
+
+use super::flag;
+use crate::cli::table::Table;
+use crate::config::{Kind, Refusal, Setting, reference};
+use crate::log;
+use crate::run::Failure;
+use clap::builder::PossibleValuesParser;
+use clap::{Arg, ArgMatches, Command, ValueHint};
+use serde_json::json;
+
+/// Defines `pico config` and its subcommands.
+pub(super) fn command() -> Command {
+    let names = || PossibleValuesParser::new(Kind::ALL.iter().map(|kind| kind.name()));
+    let file = Arg::new(FILE)
+        .value_name("FILE")
+        .value_hint(ValueHint::FilePath)
+        .help("YAML configuration file to check")
+        .required(true);
+    let kind = Arg::new(FOR)
+        .long(FOR)
+        .value_name("KIND")
+        .value_parser(names())
+        .help("Command that the file configures [default: detected from its keys]");
+    let json = flag(JSON, "Print JSON");
+    let show = Kind::ALL.iter().map(|kind| {
+        Command::new(kind.name())
+            .about(format!("Print the effective configuration of pico {}", kind.name()))
+            .arg(json.clone())
+            .args(kind.arguments())
+            .after_help(kind.summary() + EXAMPLES)
+            .after_long_help(EXAMPLES)
+    });
+    Command::new("config")
+        .about("Validate a configuration file or print the effective configuration")
+        .after_help(EXAMPLES)
+        .subcommand_required(true)
+        .subcommand(
+            Command::new(CHECK)
+                .about(
+                    "Report all errors in a configuration file; exit with status 2 if there \
+                        are any",
+                )
+                .after_help(EXAMPLES)
+                .args([file, kind]),
+        )
+        .subcommand(
+            Command::new(SHOW)
+                .about("Print the effective value of each key and its source")
+                .after_help(EXAMPLES)
+                .subcommand_required(true)
+                .subcommands(show),
+        )
+        .subcommand(
+            Command::new(REFERENCE)
+                .about("Print the reference of all configuration keys as Markdown")
+                .after_help(EXAMPLES),
+        )
+}
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let text = match matches.subcommand() {
+        Some((CHECK, matches)) => check(matches)?,
+        Some((SHOW, matches)) => show(matches)?,
+        Some((REFERENCE, _)) => reference(),
+        Some(_) | None => return Err(Refusal("expected check, show or reference".into()).into()),
+    };
+    log::write_stdout(&text)?;
+    Ok(())
+}
+
+fn check(matches: &ArgMatches) -> Result<String, Refusal> {
+    let file = matches.get_one::<String>(FILE).map(String::as_str).unwrap_or_default();
+    let named = matches.get_one::<String>(FOR).and_then(|name| kind(name));
+    let kind = named.unwrap_or_else(|| Kind::of(file));
+    let flags = Command::new(CHECK).args(kind.arguments());
+    let given = flags.try_get_matches_from([CHECK, "--config", file]);
+    let given = given.map_err(|error| Refusal(error.to_string()))?;
+    kind.settings(&given, true)?;
+    Ok(format!("{file}: valid configuration for pico {}", kind.name()))
+}
+
+fn show(matches: &ArgMatches) -> Result<String, Refusal> {
+    let found = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
+    let (kind, matches) =
+        found.ok_or_else(|| Refusal("expected a command; see pico config show --help".into()))?;
+    let settings = kind.settings(matches, false)?;
+    if matches.get_flag(JSON) {
+        let all = settings.iter().map(|Setting { key, value, from }| {
+            json!({ "key": key, "value": json_value(value), "from": from })
+        });
+        return Ok(serde_json::Value::Array(all.collect()).to_string());
+    }
+    let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
+    for Setting { key, value, from } in settings {
+        table.row([key, value, from]);
+    }
+    Ok(table.text(None))
+}
+
+/// Returns a setting's value for `--json`, in which the descriptions of computed defaults keep the
+/// wording of release 0.1.1.
+fn json_value(value: &str) -> &str {
+    match value {
+        "(5s to connect, 10s for the handshake)" => "(5s to dial, 10s to shake hands)",
+        "(the https_proxy environment variable)" => "(what https_proxy says)",
+        "(the port of proxy.bind-addr)" => "(that of proxy.bind-addr)",
+        "(the bound address)" => "(as bound)",
+        "(pico- and a random suffix)" => "(pico- and 8 digits)",
+        other => other,
+    }
+}
+
+fn kind(name: &str) -> Option<Kind> {
+    Kind::ALL.iter().copied().find(|kind| kind.name() == name)
+}
+
+const CHECK: &str = "check";
+const SHOW: &str = "show";
+const REFERENCE: &str = "reference";
+const FILE: &str = "file";
+const FOR: &str = "for";
+const JSON: &str = "json";
+
+const EXAMPLES: &str = "\
+Examples:
+  pico config check pico.yaml
+      Report every error with its line and column
+  pico config show server --config pico.yaml --workers 2
+      Print the value and source of each key that the server would use
+  pico config reference
+      List every key with its environment variable, default and description";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_the_released_descriptions_of_defaults() {
+        let mut values = Vec::new();
+        for kind in Kind::ALL {
+            let matches = Command::new(SHOW).args(kind.arguments()).get_matches_from([SHOW]);
+            values.extend(kind.settings(&matches, false).unwrap().into_iter().map(|it| it.value));
+        }
+        for released in [
+            "(5s to dial, 10s to shake hands)",
+            "(what https_proxy says)",
+            "(that of proxy.bind-addr)",
+            "(as bound)",
+            "(pico- and 8 digits)",
+        ] {
+            assert!(values.iter().any(|value| json_value(value) == released), "{released}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! `pico demo`: runs three nodes, a load balancer, agents, services and a client in one process,
+//! over real sockets. Every printed result comes from real requests.
+
+mod caller;
+mod checks;
+mod grpc;
+mod service;
+mod setup;
+
+use crate::driver::process;
+use crate::log::outage::millis;
+use crate::log::{self, Logs};
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use caller::Caller;
+use console::{Term, style};
+use pico_core::Instant;
+use setup::Setup;
+use std::io::{self, IsTerminal as _};
+
+/// Runs the demo. On a terminal, the cluster then keeps running until a signal arrives, unless
+/// `once` is set.
+pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
+    log::start(logs);
+    let mut setup = Setup::build::<P>()?;
+    setup.announce();
+    let mut caller = Caller::start::<P>(setup.balancer.proxy)?;
+    let mut wrong = 0;
+    let wide = Term::stdout().size_checked().is_none_or(|(_, columns)| columns >= WIDE);
+    let (width, gap) = if wide { (52, "  ") } else { (0, "\n          ") };
+    for check in &checks::CHECKS {
+        let clock = Clock::start();
+        let seen = (check.run)(&mut caller, &mut setup);
+        let took = millis(clock.now() - Instant::ZERO);
+        match seen {
+            Ok(seen) => {
+                let ok = style("ok").green();
+                log::print(&format!("  {ok}      {:<width$}{gap}{seen}  ({took} ms)", check.name));
+            }
+            Err(why) => {
+                wrong += 1;
+                let failed = style("FAILED").red();
+                log::print(&format!("  {failed}  {:<width$}{gap}{why}  ({took} ms)", check.name));
+            }
+        }
+        log::flush();
+    }
+    drop(caller);
+    let count = checks::CHECKS.len();
+    log::print(&format!("\n{} of {count} checks passed.", count - wrong));
+    if wrong == 0 && !once && io::stdout().is_terminal() {
+        log::print(&format!(
+            "\nTry it:  curl -H 'x-pico-endpoint: demo' http://{}/\n\
+             Press Ctrl-C to exit. To experiment with node failures, run: pico cluster",
+            setup.balancer.proxy
+        ));
+        log::flush();
+        P::block_on(process::signal::<P>())??;
+    }
+    setup.stop()?;
+    if wrong == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::other("a check failed: see the lines marked FAILED").into())
+    }
+}
+
+/// Minimum terminal width for printing a check and its result on one line instead of two.
+const WIDE: u16 = 120;

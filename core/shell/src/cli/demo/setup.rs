@@ -1,0 +1,266 @@
+//! Starts and stops the demo's nodes, agents, services and load balancer.
+
+use super::grpc::Grpc;
+use super::service::Service;
+use crate::cli::load_balancer::{Backend, BalancerThread};
+use crate::driver::Notes;
+use crate::driver::mail::Post;
+use crate::driver::process::MachineThread;
+use crate::run::{Failure, agent, server};
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Wires;
+use crate::{config, log};
+use pico_core::agent::HostHeader;
+use pico_core::host::{App, Port};
+use pico_core::internal::server::{Message, ToNode};
+use pico_core::note::Note;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+/// The running demo: three nodes behind a load balancer, four agents and two services.
+pub(super) struct Setup {
+    /// The nodes that have not been killed.
+    pub(super) nodes: Vec<Node>,
+    agents: Vec<Agent>,
+    pub(super) balancer: BalancerThread,
+    services: [MachineThread<()>; 2],
+    threads: Vec<Thread>,
+}
+
+type Thread = JoinHandle<Result<(), Failure>>;
+
+/// A node of the demo cluster.
+pub(super) struct Node {
+    pub(super) name: String,
+    pub(super) backend: Backend,
+    gossip: SocketAddr,
+    post: Post<Message>,
+}
+
+/// A running agent.
+pub(super) struct Agent {
+    pub(super) name: &'static str,
+    endpoint: &'static str,
+    service: SocketAddr,
+    /// The nodes that hold the agent's tunnels, oldest first, according to the events received so
+    /// far.
+    pub(super) nodes: Vec<String>,
+    notes: Receiver<Note>,
+    drain: Box<dyn Fn()>,
+}
+
+impl Setup {
+    /// Starts all components and waits until every node is ready and every agent is online.
+    pub(super) fn build<P: Platform>() -> Result<Self, Failure> {
+        let (web, web_service) = serve::<P, Service>("demo-service")?;
+        let (grpc, grpc_service) = serve::<P, Grpc>("demo-grpc")?;
+        let mut threads = Vec::new();
+        let mut nodes: Vec<Node> = Vec::new();
+        for at in 1..=NODES {
+            let (node, thread) = Node::start::<P>(at, nodes.first().map(|node| node.gossip))?;
+            nodes.push(node);
+            threads.push(thread);
+        }
+        let (proxy, upstream) = (listen::bind(any())?, listen::bind(any())?);
+        let backends = nodes.iter().map(|node| node.backend).collect();
+        let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
+        let mut agents = Vec::new();
+        for (name, endpoint, tunnels) in AGENTS {
+            let (server, service) =
+                (balancer.upstream, if endpoint == "grpc" { grpc } else { web });
+            let (mut agent, thread) = Agent::start::<P>(name, endpoint, tunnels, server, service)?;
+            agent.await_tunnels(tunnels)?;
+            agents.push(agent);
+            threads.push(thread);
+        }
+        Ok(Self { nodes, agents, balancer, services: [web_service, grpc_service], threads })
+    }
+
+    pub(super) fn announce(&self) {
+        let Self { nodes, agents, balancer, .. } = self;
+        log::print(
+            "Running three nodes, a load balancer, four agents and two services in one process.\n",
+        );
+        for Node { name, backend: Backend { proxy, .. }, gossip, .. } in nodes {
+            log::print(&format!("  {name}     proxy http://{proxy}, gossip {gossip}"));
+        }
+        let BalancerThread { proxy, upstream, .. } = balancer;
+        log::print(&format!("  balancer   proxy http://{proxy}, upstream http://{upstream}"));
+        for Agent { name, endpoint, service, nodes, .. } in agents {
+            let nodes = nodes.join(" and ");
+            log::print(&format!("  {name}    on {nodes}: {endpoint}  ->  http://{service}"));
+        }
+        log::print("");
+    }
+
+    /// Returns the agent at a zero-based index.
+    pub(super) fn agent(&mut self, number: usize) -> Option<&mut Agent> {
+        self.agents.get_mut(number)
+    }
+
+    /// Kills a node as a crash would, without notifying its peers.
+    pub(super) fn kill(&mut self, name: &str) {
+        self.nodes.extract_if(.., |node| node.name == name).for_each(|node| node.post.cut());
+    }
+
+    /// Shuts down all components gracefully.
+    pub(super) fn stop(self) -> Result<(), Failure> {
+        for agent in &self.agents {
+            agent.leave();
+        }
+        for node in &self.nodes {
+            node.post.to_node(ToNode::Drain);
+        }
+        let mut result = Ok(());
+        for service in self.services {
+            service.send(());
+            result = result.and(service.join().map_err(Failure::from));
+        }
+        for thread in self.threads {
+            let broken = |_| Err(io::Error::other("a thread panicked").into());
+            result = result.and(thread.join().unwrap_or_else(broken));
+        }
+        result.and(Ok(self.balancer.stop()?))
+    }
+}
+
+impl Node {
+    /// Starts a node with two workers that joins the node at `join`, and waits until it is ready.
+    fn start<P: Platform>(
+        number: usize,
+        join: Option<SocketAddr>,
+    ) -> Result<(Self, Thread), Failure> {
+        let name = format!("node-{number}");
+        let mut settings = config::Server::default();
+        (settings.proxy, settings.upstream) = (any(), any());
+        (settings.admin, settings.gossip) = (any(), any());
+        settings.workers = 2;
+        settings.join = join.iter().map(|at| (at.ip().to_string(), at.port())).collect();
+        (settings.named, settings.node.node_id) = (true, name.clone());
+        settings.node.drain_delay = Duration::ZERO;
+        let (sender, ready) = channel();
+        let log = log::events();
+        let notes: Notes = Arc::new(move |note| {
+            if matches!(note, Note::Joined { .. }) {
+                // The receiver is dropped after the first `Joined` event, so ignore send errors.
+                let _ = sender.send(());
+            }
+            log(note);
+        });
+        let plan = server::Plan::bind(settings, notes)?;
+        let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
+        let (proxy, upstream, admin, gossip) = (proxy?, upstream?, admin?, gossip?);
+        let backend = Backend { proxy, upstream, admin };
+        let post = plan.mailboxes();
+        let thread = start(&format!("demo-{name}"), || Ok(plan.run::<P>(false)?))?;
+        ready
+            .recv_timeout(TIMEOUT)
+            .map_err(|_| io::Error::other(format!("{name} did not become ready")))?;
+        Ok((Self { name, backend, gossip, post }, thread))
+    }
+}
+
+impl Agent {
+    /// Starts an agent that connects to the load balancer at `server`.
+    fn start<P: Platform>(
+        name: &'static str,
+        endpoint: &'static str,
+        tunnels: usize,
+        server: SocketAddr,
+        service: SocketAddr,
+    ) -> Result<(Self, Thread), Failure> {
+        let (mut listener, _) = config::listener(endpoint, &service.to_string())?;
+        listener.host_header = HostHeader::Value(name.into());
+        let mut settings = config::Agent::default();
+        settings.settings.server.host = server.ip().to_string();
+        settings.settings.server.port = server.port();
+        settings.settings.identity.id = name.into();
+        settings.settings.listeners = vec![listener];
+        settings.settings.log_requests = false;
+        settings.settings.tunnels = tunnels;
+        let (sender, events) = channel();
+        let notes: Notes = Arc::new(move |note| {
+            // The receiver may have been dropped, so ignore send errors.
+            let _ = sender.send(note);
+        });
+        let plan = agent::Plan::new(settings, notes)?;
+        let drain = Box::new(plan.drain());
+        let thread = start(name, move || plan.run::<P>(false).map(|_| ()))?;
+        Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: events, drain }, thread))
+    }
+
+    /// Processes the agent's events until it has `count` tunnels.
+    pub(super) fn await_tunnels(&mut self, count: usize) -> io::Result<()> {
+        while self.nodes.len() != count {
+            let note = self.notes.recv_timeout(TIMEOUT);
+            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+        }
+        Ok(())
+    }
+
+    /// Processes the agent's events until it has no tunnel to `node`.
+    pub(super) fn await_loss(&mut self, node: &str) -> io::Result<()> {
+        while self.nodes.iter().any(|at| at == node) {
+            let note = self.notes.recv_timeout(TIMEOUT);
+            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+        }
+        Ok(())
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only tunnel events matter here")]
+    fn handle_event(&mut self, note: Note) {
+        match note {
+            Note::Online { node, .. } => self.nodes = vec![node],
+            Note::TunnelUp { node, .. } => self.nodes.push(node),
+            Note::TunnelDown { node, .. } => {
+                if let Some(at) = self.nodes.iter().position(|at| *at == node) {
+                    self.nodes.remove(at);
+                }
+            }
+            Note::Offline { .. } => self.nodes.clear(),
+            _ => {}
+        }
+    }
+
+    /// Starts a graceful shutdown of the agent.
+    pub(super) fn leave(&self) {
+        (self.drain)();
+    }
+}
+
+/// Starts a service and returns its address and handle.
+fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
+    name: &str,
+) -> io::Result<(SocketAddr, MachineThread<()>)> {
+    let socket = listen::bind(any())?;
+    let at = socket.local_addr()?;
+    let ports = vec![(Port::Proxy, socket)];
+    Ok((at, MachineThread::start::<P, _>(name, ports, Wires::plain(), |_| S::default())?))
+}
+
+fn start(
+    name: &str,
+    run: impl FnOnce() -> Result<(), Failure> + Send + 'static,
+) -> io::Result<Thread> {
+    thread::Builder::new().name(name.into()).spawn(run)
+}
+
+/// Returns a loopback address with port 0, so that the operating system picks a free port.
+fn any() -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, 0).into()
+}
+
+const NODES: usize = 3;
+
+/// Each agent's name, endpoint and number of tunnels. The load balancer sends successive tunnels to
+/// different nodes.
+const AGENTS: [(&str, &str, usize); 4] =
+    [("agent-1", "demo", 2), ("agent-2", "demo", 2), ("agent-3", "far", 1), ("agent-4", "grpc", 1)];
+
+/// Timeout for a node or tunnel to start, with a wide margin for busy machines.
+const TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,0 +1,371 @@
+//! The `pico` command-line interface.
+
+mod admin;
+mod agent;
+pub mod bench;
+mod cert;
+#[cfg(unix)]
+mod cluster;
+mod completions;
+mod config;
+mod demo;
+pub mod load_balancer;
+mod man;
+mod pause;
+mod random_name;
+mod revoke;
+mod screen;
+mod server;
+mod status;
+mod table;
+mod tls;
+mod token;
+mod token_hint;
+
+use crate::config::{self as settings, Refusal};
+use crate::driver::process;
+use crate::log::{self, Logs, Part};
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use clap::builder::styling::Styles;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use pico_core::gossip::Key;
+use screen::Show;
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+/// Runs the `pico` program on the runtime `P`: parses the command line and executes the command.
+///
+/// Returns exit code 0 on success, 1 on a runtime error, and 2 on a usage or configuration error.
+pub fn main<P: Platform>() -> ExitCode {
+    // Handle SIGXFSZ so that exceeding the file size limit (`ulimit -f`) fails the write, like a
+    // full disk, instead of killing the process.
+    #[cfg(unix)]
+    let _ = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, std::sync::Arc::default());
+    let result = match command(P::NAME).try_get_matches() {
+        Ok(matches) => run::<P>(&matches),
+        Err(error) if !error.use_stderr() => {
+            // Print the help or version. Ignore write errors: the reader may have closed the pipe.
+            let _ = error.print();
+            return ExitCode::SUCCESS;
+        }
+        Err(error) => Err(Failure::Usage(usage(&error, &command(P::NAME)))),
+    };
+    log::finish();
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            log::write_stderr(&failure.to_string());
+            ExitCode::from(match failure {
+                Failure::Usage(_) => 2,
+                Failure::Runtime(_) => 1,
+            })
+        }
+    }
+}
+
+fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("server", matches)) => {
+            #[cfg(unix)]
+            if let Some(parent) = matches.get_one::<u32>("parent") {
+                cluster::exit_with_parent(*parent)?;
+            }
+            server::run::<P>(settings::Server::load(matches, false)?.0)
+        }
+        #[cfg(unix)]
+        Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
+        Some(("agent", matches)) => {
+            let (agent, show) = agent_settings(matches)?;
+            agent::run::<P>(agent, show)
+        }
+        Some(("bench", matches)) => bench::run::<P>(matches),
+        Some(("cert", matches)) => cert::run(matches),
+        Some(("config", matches)) => config::run(matches),
+        Some(("keygen", _)) => {
+            Ok(log::write_stdout(&Key::new(process::random()?).reveal()).map(|_| ())?)
+        }
+        Some(("token", matches)) => token::run::<P>(matches),
+        Some(("revoke", matches)) => revoke::run::<P>(matches),
+        Some(("disconnect", matches)) => revoke::disconnect::<P>(matches),
+        Some(("completions", matches)) => Ok(completions::run(matches, &command(P::NAME))?),
+        Some(("man", matches)) => Ok(man::run(matches, command(P::NAME))?),
+        Some(("status", matches)) => status::run::<P>(matches),
+        Some(("demo", matches)) => demo::run::<P>(matches.get_flag("once"), Logs::quiet()),
+        Some(_) | None => Err(Refusal("expected a command; see pico --help".into()).into()),
+    }
+}
+
+fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refusal> {
+    let Some((name, matches)) = matches.subcommand() else {
+        return Err(Refusal("expected pico agent http or pico agent start".into()));
+    };
+    if name == "start" && !matches.contains_id("config") {
+        return Err(Refusal(
+            "pico agent start requires --config FILE with a list of listeners".into(),
+        ));
+    }
+    let word = |name: &str| matches.try_get_one::<String>(name).ok().flatten();
+    let loaded = settings::Agent::load(matches, name == "start");
+    let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
+    let named = word("addr").map(|addr| {
+        let endpoint = word("endpoint").cloned().map_or_else(|| random_name::generate(token), Ok);
+        settings::listener(&endpoint.map_err(|why| Refusal(why.to_string()))?, addr)
+    });
+    let named = named.transpose();
+    let ((mut agent, effective), named) = match (loaded, named) {
+        (Ok(loaded), Ok(named)) => (loaded, named),
+        (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
+        (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
+    };
+    if let Some((listener, tls)) = named {
+        agent.set_only_listener(listener, tls)?;
+    }
+    let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
+        (true, _) => Show::Nothing,
+        (_, true) => Show::Json,
+        (false, false) => Show::Auto,
+    };
+    // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
+    let asked = effective.iter().any(|row| row.key == "log.level" && row.from != "default");
+    if show != Show::Nothing && !asked {
+        agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
+    }
+    Ok((agent, show))
+}
+
+fn command(runtime: &'static str) -> Command {
+    let pico = Command::new("pico")
+        .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
+        .about("A clustered reverse tunnel for HTTP services behind NAT or a firewall")
+        .propagate_version(true)
+        .after_help(EXAMPLES)
+        .styles(Styles::plain())
+        .subcommand_required(true)
+        .subcommand(
+            Command::new("server")
+                .about("Run a server node that accepts connections from clients and agents")
+                .after_help(settings::SERVER_KEYS.summary() + SERVER_EXAMPLES)
+                .after_long_help(format!("{SERVER_NOTES}\n\n{SERVER_EXAMPLES}"))
+                .args(settings::SERVER_KEYS.arguments()),
+        )
+        .subcommand(agent_command())
+        .subcommand(status::command())
+        .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
+        .subcommand(config::command())
+        .subcommand(cert::command())
+        .subcommand(completions::command())
+        .subcommand(man::command())
+        .subcommand(
+            Command::new("keygen")
+                .about("Generate a key for encrypting cluster traffic or signing tokens")
+                .after_help(KEYGEN),
+        )
+        .subcommand(token::command())
+        .subcommand(revoke::command())
+        .subcommand(revoke::disconnect_command())
+        .subcommand(
+            Command::new("demo")
+                .about("Run a demo in one process: three nodes, agents, a service and requests")
+                .after_help(DEMO)
+                .arg(flag("once", "Exit after the checks, even on a terminal")),
+        );
+    #[cfg(unix)]
+    let pico = pico
+        .mut_subcommand("server", |server| server.arg(cluster::parent()))
+        .subcommand(cluster::command());
+    pico
+}
+
+/// Moves a command's notes and examples to `--help`, so that `-h` fits on one screen.
+fn notes_in_long_help(command: Command) -> Command {
+    let notes = command.get_after_help().cloned().unwrap_or_default();
+    command.after_long_help(notes).after_help("Use --help for details and examples.")
+}
+
+fn agent_command() -> Command {
+    let word = |name: &'static str, shown: &'static str, help: &'static str| {
+        Arg::new(name).value_name(shown).help(help)
+    };
+    let shown = [
+        flag(JSON, "Print events as JSON, one object per line"),
+        flag(QUIET, "Print only the log").conflicts_with(JSON),
+    ];
+    let short = settings::AGENT_KEYS.summary() + AGENT_EXAMPLES;
+    let long = format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}");
+    Command::new("agent")
+        .about("Run an agent that exposes local services through a server")
+        .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
+        .subcommand_required(true)
+        .subcommand(
+            Command::new("http")
+                .about("Expose one HTTP service as an endpoint")
+                .after_help(&short)
+                .after_long_help(&long)
+                .allow_missing_positional(true)
+                .arg(word(
+                    "endpoint",
+                    "ENDPOINT",
+                    "Endpoint name that clients use to reach the service [default: a random name]",
+                ))
+                .arg(
+                    word(
+                        "addr",
+                        "SERVICE",
+                        "Address of the service: a port, HOST:PORT, or an http:// or https:// URL",
+                    )
+                    .required(true),
+                )
+                .args(shown.clone())
+                .args(settings::AGENT_KEYS.arguments()),
+        )
+        .subcommand(
+            Command::new("start")
+                .about("Expose the services listed in a configuration file")
+                .after_help(short)
+                .after_long_help(long)
+                .args(shown)
+                .args(settings::AGENT_KEYS.arguments()),
+        )
+}
+
+/// Defines a boolean flag that takes no value.
+pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+/// Converts a clap error into a one-line usage error.
+fn usage(error: &clap::Error, pico: &Command) -> Refusal {
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+        || error.kind() == ErrorKind::MissingSubcommand
+    {
+        return Refusal(missing_command(error));
+    }
+    if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
+        if argument.contains("gossip.tls.") {
+            return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
+        }
+        if Key::parse(argument).is_ok() {
+            let why =
+                "unexpected argument that looks like a key (not shown); see pico server --help";
+            return Refusal(why.into());
+        }
+        let meant = flags_ending_in(argument, pico);
+        if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
+            return Refusal(format!("unknown flag {argument}; did you mean {}?", one_of(&meant)));
+        }
+    }
+    let text = error.to_string();
+    let lines = text.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
+    let lines = lines
+        .filter(|line| !line.is_empty() && !line.starts_with("For more information"))
+        .map(|line| line.trim_start_matches("error: "));
+    let mut message = String::new();
+    for line in lines {
+        let values = line.strip_prefix("[possible values: ").and_then(|v| v.strip_suffix(']'));
+        if let Some(values) = values {
+            message.push_str(": expected one of ");
+            message.push_str(values);
+            continue;
+        }
+        if !message.is_empty() {
+            message.push_str(if message.ends_with(':') { " " } else { "; " });
+        }
+        message.push_str(line);
+    }
+    Refusal(message)
+}
+
+/// Suggests replacements for the unknown flag `flag`: the subcommand's flags that end in the same
+/// name, such as `--connect.url` for `--url`. clap's own suggestions favor a common prefix and
+/// would miss such flags.
+fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
+    let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
+    let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
+    let words = std::env::args_os().skip(1).take_while(is_other);
+    let typed = words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let shown = typed.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
+    let is_meant = |name: &&str| name.trim_end_matches('s').ends_with(end.trim_end_matches('s'));
+    shown.filter(is_meant).map(|name| format!("--{name}")).collect()
+}
+
+fn one_of(names: &[String]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+        all => all.concat(),
+    }
+}
+
+/// Returns the error message for a missing command or subcommand.
+fn missing_command(error: &clap::Error) -> String {
+    if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand)
+        // Skip the first word, which is the name of the executable.
+        && let Some((_, below)) = command.split_once(' ')
+        && let Some(ContextValue::Strings(known)) = error.get(ContextKind::ValidSubcommand)
+    {
+        let known: Vec<_> = known.iter().filter(|name| *name != "help").cloned().collect();
+        return format!("expected {}; see pico {below} --help", one_of(&known));
+    }
+    "expected a command; see pico --help".into()
+}
+
+const JSON: &str = "json";
+const QUIET: &str = "quiet";
+
+const EXAMPLES: &str = "\
+Examples:
+  pico server
+      Run a node with the default ports: 8001 for clients, 8002 for agents
+  pico agent http my-endpoint 3000
+      Expose the service at localhost:3000 as my-endpoint
+  curl -H 'x-pico-endpoint: my-endpoint' http://localhost:8001/
+      Send a request to an endpoint
+
+Exit status: 0 on success, 1 on a runtime error, 2 on a usage or configuration error";
+
+const SERVER_NOTES: &str = "\
+Every key can be set in a YAML file (nested at the dots), as an environment variable
+(proxy.bind-addr is PICO_PROXY_BIND_ADDR) or as a flag. Flags override variables, and variables
+override the file. In the file, ${VAR} and ${VAR:default} expand to environment variables.";
+
+const SERVER_EXAMPLES: &str = "\
+Examples:
+  pico server
+  pico server --proxy.bind-addr :80 --upstream.bind-addr 10.0.0.1:8002
+  pico server --config pico.yaml --log.format json";
+
+const AGENT_NOTES: &str = "\
+Every key can be set in a YAML file (nested at the dots), as an environment variable
+(connect.url is PICO_CONNECT_URL) or as a flag. Flags override variables, and variables override
+the file. In the file, `listeners` lists the services to expose. Each has an `endpoint`, an `addr`
+and optional keys such as `host-header`; see pico config reference.
+
+On a terminal, the agent shows a live status screen. Otherwise it prints plain lines.";
+
+const AGENT_EXAMPLES: &str = "\
+Examples:
+  pico agent http my-endpoint 3000
+  pico agent http 3000
+  pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
+  pico agent start --config agent.yaml
+  pico agent http my-endpoint 3000 --json | jq .event";
+
+const KEYGEN: &str = "\
+A key is 32 random bytes in base64. Keep it secret: anyone with a key from cluster.keys can join
+the cluster and read traffic between nodes, and anyone with a key from an auth.keys-file can
+create tokens.
+
+Examples:
+  pico keygen > keys
+  pico server --cluster.keys-file keys --gossip.bind-addr 10.0.0.1:8004";
+
+const DEMO: &str = "\
+Each line of output is a check that sends real requests over real sockets. The exit status is 0
+only if all checks pass. On a terminal, the demo keeps running until you press Ctrl-C.
+
+Examples:
+  pico demo
+      Run the checks, then stay up so that you can send requests with curl
+  pico demo --once && echo works
+      Only check that Pico works on this machine";

@@ -1,0 +1,62 @@
+//! Pauses and resumes an agent. A paused agent rejects requests.
+
+use crate::cli::screen::Screen;
+use crate::driver::mail::Post;
+use crate::log;
+use pico_core::agent::Letter;
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The agent's paused state, and the workers and screen to notify when it changes.
+pub(super) struct Pause {
+    paused: Mutex<bool>,
+    post: Post<Letter>,
+    screen: Arc<Screen>,
+}
+
+impl Pause {
+    /// On Unix, starts a thread that pauses the agent on SIGUSR1 and resumes it on SIGUSR2. Call
+    /// this before the runtime installs its signal handlers.
+    #[cfg_attr(
+        not(unix),
+        expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
+    )]
+    pub(super) fn listen_for_signals(
+        post: Post<Letter>,
+        screen: Arc<Screen>,
+    ) -> io::Result<Arc<Self>> {
+        let pause = Arc::new(Self { paused: Mutex::new(false), post, screen });
+        #[cfg(unix)]
+        {
+            use signal_hook::consts::{SIGUSR1, SIGUSR2};
+            let mut signals = signal_hook::iterator::Signals::new([SIGUSR1, SIGUSR2])?;
+            let pause = Arc::clone(&pause);
+            let handle = move || {
+                signals.forever().for_each(|signal| pause.change(|_| signal == SIGUSR1));
+            };
+            std::thread::Builder::new().name("pico-pause".into()).spawn(handle)?;
+        }
+        Ok(pause)
+    }
+
+    /// Toggles the paused state whenever the user presses `p` on the status screen.
+    pub(super) fn listen_for_keys(self: Arc<Self>) {
+        let screen = Arc::clone(&self.screen);
+        screen.on_key_press(move |key| {
+            if key.eq_ignore_ascii_case(&'p') {
+                self.change(|paused| !paused);
+            }
+        });
+    }
+
+    fn change(&self, next: impl FnOnce(bool) -> bool) {
+        let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let next = next(*paused);
+        if std::mem::replace(&mut *paused, next) != next {
+            self.post.send_to_workers(Letter::Pause(*paused));
+            self.screen.paused(*paused);
+            log::paused(*paused);
+            log::flush();
+        }
+    }
+}

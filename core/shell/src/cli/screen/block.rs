@@ -1,0 +1,364 @@
+//! The content of the live screen: scrolling lines, and below them a status block that is redrawn
+//! in place.
+
+#[cfg(test)]
+mod tests;
+
+use super::{
+    Listed, Shared, append_size, describe_outage, millis, node_only_notes, plain, refusal,
+    sanitize, url,
+};
+use crate::cli::table::wrapped;
+use console::{Style, measure_text_width, truncate_str};
+use pico_core::Instant;
+use pico_core::Reason;
+use pico_core::note::{Note, Request};
+use std::time::Duration;
+
+/// The status block: the area at the bottom of the terminal that shows each listener's state and
+/// the request counts.
+#[derive(Debug)]
+pub(super) struct Block {
+    rows: Vec<Row>,
+    shared: Shared,
+    /// The URL of the server's proxy port, for the example `curl` command.
+    clients: Option<String>,
+    served: u64,
+    failed: u64,
+    stopping: bool,
+    /// Whether the agent is paused and refuses requests.
+    pub(super) paused: bool,
+    /// Whether keyboard input is available to pause and resume the agent.
+    keys: bool,
+}
+
+/// The state of one listener.
+#[derive(Debug)]
+struct Row {
+    listed: Listed,
+    /// The listener's public URLs, as reported by its node.
+    urls: Vec<String>,
+    status: Status,
+}
+
+/// A listener's connection status. Variants are in display order, with the most serious first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Status {
+    Refused(String),
+    Offline {
+        why: String,
+        due: Instant,
+    },
+    Connecting,
+    /// Connected to these nodes, each with its round-trip time.
+    Online {
+        nodes: Vec<(String, Duration)>,
+    },
+}
+
+/// The terminal's size and color support.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Viewport {
+    pub(super) width: usize,
+    pub(super) height: usize,
+    pub(super) colour: bool,
+}
+
+impl Block {
+    /// Creates a status block in which all listeners are still connecting.
+    pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
+        let shared = Shared::of(&listed);
+        let row = |listed| Row { listed, urls: Vec::new(), status: Status::Connecting };
+        let rows = listed.into_iter().map(row).collect();
+        let (stopping, paused, keys) = (false, false, false);
+        Self { rows, shared, clients, served: 0, failed: 0, stopping, paused, keys }
+    }
+
+    /// Sets whether keyboard input is available.
+    pub(super) fn with_keys(self, keys: bool) -> Self {
+        Self { keys, ..self }
+    }
+
+    /// Updates the status block for an agent event. Returns the line to print above the block, if
+    /// any.
+    pub(super) fn note(&mut self, now: Instant, note: &Note, viewport: Viewport) -> Option<String> {
+        match note {
+            Note::Request(request) => {
+                self.served += 1;
+                self.failed += u64::from(request.reason.is_some());
+                Some(self.request(request, viewport))
+            }
+            Note::Online { endpoint, service, node, rtt } => {
+                let nodes = vec![(sanitize(node), *rtt)];
+                self.set(endpoint, service, Status::Online { nodes });
+                None
+            }
+            Note::TunnelUp { endpoint, service, node, rtt } => {
+                if let Some(nodes) = self.nodes(endpoint, service) {
+                    nodes.push((sanitize(node), *rtt));
+                }
+                None
+            }
+            Note::TunnelDown { endpoint, service, node, .. } => {
+                self.leave(endpoint, service, node);
+                // An empty node name means that a reconnection attempt failed, not that a tunnel
+                // was lost, so print nothing.
+                if node.is_empty() { None } else { plain::line(note, &self.shared) }
+            }
+            Note::Offline { endpoint, service, server, why, retry } => {
+                let why = format!("{server}: {}", describe_outage(*why, endpoint));
+                let name = self.shared.name(endpoint, service);
+                let line = format!("Status     {name} offline  {why}");
+                let due = now + *retry;
+                let before = self.set(endpoint, service, Status::Offline { why, due });
+                // Print a line only when the listener goes offline. Later failures only update the
+                // status block.
+                matches!(before, Some(Status::Online { .. })).then_some(line)
+            }
+            Note::PublicUrls { endpoint, service, urls } => {
+                if let Some(row) = self.row(endpoint, service) {
+                    row.urls.clone_from(urls);
+                }
+                // With several listeners, the status block has no space for their URLs, so print
+                // the URLs above it.
+                if self.rows.len() > 1 { plain::line(note, &self.shared) } else { None }
+            }
+            Note::Rejected { endpoint, service, status, code } => {
+                self.set(endpoint, service, Status::Refused(refusal(*status, code, endpoint)));
+                plain::line(note, &self.shared)
+            }
+            Note::Draining { .. } => {
+                self.stopping = true;
+                plain::line(note, &self.shared)
+            }
+            Note::Moving { endpoint, service, node } => {
+                self.leave(endpoint, service, node);
+                plain::line(note, &self.shared)
+            }
+            Note::ServiceUnreachable { .. } | Note::BadResponse { .. } | Note::Drained { .. } => {
+                plain::line(note, &self.shared)
+            }
+            node_only_notes!() => None,
+        }
+    }
+
+    /// Returns whether the status block shows a reconnection countdown and so needs periodic
+    /// redraws.
+    pub(super) fn counts_down(&self) -> bool {
+        self.rows.iter().any(|row| matches!(row.status, Status::Offline { .. }))
+    }
+
+    /// Renders the status block. Every line fits the terminal's width, and the block is shorter
+    /// than the terminal, because lines that scroll off the screen cannot be redrawn. If possible,
+    /// half of the terminal is left for the scrolling output above the block.
+    pub(super) fn lines(&self, now: Instant, viewport: Viewport) -> Vec<String> {
+        let mut lines = match self.rows.as_slice() {
+            [row] => self.render_listener(row, now, viewport),
+            rows => render_listeners(rows, now, viewport),
+        };
+        lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
+        lines.truncate(viewport.height.saturating_sub(2));
+        let failed = match self.failed {
+            0 => String::new(),
+            failed => format!(", {failed} failed"),
+        };
+        let stopping = if self.stopping { "   stopping" } else { "" };
+        let pause = match (self.paused, self.keys) {
+            (true, true) => "   paused, press p to resume",
+            (true, false) => "   paused",
+            (false, true) => "   press p to pause",
+            (false, false) => "",
+        };
+        lines.push(format!("Requests   {}{failed}{stopping}{pause}", self.served));
+        let most = viewport.width.max(10);
+        lines
+            .iter()
+            .map(|line| truncate_str(&format!("  {line}"), most, "…").into_owned())
+            .collect()
+    }
+
+    fn render_listener(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
+        let Listed { endpoint, service } = &row.listed;
+        let status_lines =
+            wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
+        if !row.urls.is_empty() {
+            let endpoint = format!("Endpoint   {endpoint}");
+            let public = plain::public(&row.urls, service);
+            return [vec![endpoint, public], status_lines].concat();
+        }
+        let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
+        lines.extend(status_lines);
+        if let (Some(clients), Status::Online { .. }) = (&self.clients, &row.status) {
+            let curl = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
+            // Split the command instead of truncating it, so that the user can copy it.
+            if curl.len() + clients.len() + 3 <= viewport.width {
+                lines.push(format!("{curl} {clients}"));
+            } else {
+                lines.extend([format!("{curl} \\"), format!("           {clients}")]);
+            }
+        }
+        lines
+    }
+
+    fn request(&self, request: &Request, viewport: Viewport) -> String {
+        let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
+        let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
+        let most =
+            viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
+        // On a narrow screen, omit the response size to leave more space for the path.
+        let size = || {
+            if viewport.width < SIZE_MIN_WIDTH {
+                String::new()
+            } else {
+                append_size(String::new(), *bytes_out)
+            }
+        };
+        let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
+        let colour = match status {
+            200..=399 => Style::new().green(),
+            400..=499 => Style::new().yellow(),
+            _ => Style::new().red(),
+        };
+        // Status 0 means that the request got no response.
+        let status = if *status == 0 { "-  ".into() } else { status.to_string() };
+        let status = paint(&colour, &status, viewport);
+        // Truncate the path if necessary to make space for the failure reason.
+        let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
+        let room = (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
+        let room = room.clamp(PATH_MIN_WIDTH, 40);
+        let path = truncate_str(path, room, "…");
+        let pad = " ".repeat(room.saturating_sub(measure_text_width(&path)));
+        let line =
+            format!("{of}{method:<6} {path}{pad}  {status}  {:>6} ms   {end}", millis(*took));
+        line.trim_end().to_owned()
+    }
+
+    /// Returns the nodes that a listener is connected to, or `None` if it is not online.
+    fn nodes(&mut self, endpoint: &str, service: &str) -> Option<&mut Vec<(String, Duration)>> {
+        match &mut self.row(endpoint, service)?.status {
+            Status::Online { nodes } => Some(nodes),
+            Status::Refused(_) | Status::Offline { .. } | Status::Connecting => None,
+        }
+    }
+
+    /// Removes one tunnel to `node` from the tunnels displayed for a listener. A listener's last
+    /// tunnel stays displayed, because it serves requests until it is replaced.
+    fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
+        let node = sanitize(node);
+        if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
+            && let Some(at) = nodes.iter().position(|(other, _)| *other == node)
+        {
+            nodes.remove(at);
+        }
+    }
+
+    /// Sets a listener's status and returns the previous status.
+    fn set(&mut self, endpoint: &str, service: &str, status: Status) -> Option<Status> {
+        Some(std::mem::replace(&mut self.row(endpoint, service)?.status, status))
+    }
+
+    fn row(&mut self, endpoint: &str, service: &str) -> Option<&mut Row> {
+        let of = |listed: &Listed| listed.endpoint == endpoint && listed.service == service;
+        self.rows.iter_mut().find(|row| of(&row.listed))
+    }
+}
+
+/// Wraps a line of the status block instead of truncating it.
+fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
+    let text = wrapped(line, LABEL, viewport.width.saturating_sub(2));
+    text.lines().map(str::to_owned).collect()
+}
+
+/// Describes why a request failed, or returns the error code if the description does not fit.
+fn describe_reason(reason: Reason, most: usize) -> String {
+    let words = super::describe_failure(reason);
+    if measure_text_width(&words) <= most { words } else { reason.told().code.into() }
+}
+
+/// Renders one row per listener. If not all rows fit, those with the most serious status come
+/// first.
+fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
+    // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
+    let room = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
+    let mut seen: Vec<&Row> = rows.iter().collect();
+    if seen.len() > room {
+        seen.sort_by(|a, b| a.status.cmp(&b.status));
+    }
+    let hidden = seen.split_off(seen.len().min(room));
+    // Limit the width of names to leave space for the status.
+    let most = (viewport.width / 4).max(8);
+    let widest = |text: fn(&Listed) -> &str| {
+        seen.iter().map(|row| text(&row.listed).len()).max().unwrap_or(0).min(most)
+    };
+    let (first, second) = (widest(|l| &l.endpoint), widest(|l| &l.service));
+    let line = |row: &&Row| {
+        let endpoint = truncate_str(&row.listed.endpoint, first, "…");
+        let service = truncate_str(&row.listed.service, second, "…");
+        let service = url(&service);
+        let status = status(&row.status, now, viewport);
+        format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME)
+    };
+    let mut lines: Vec<String> = seen.iter().map(line).collect();
+    if !hidden.is_empty() {
+        let online = |row: &&&Row| matches!(row.status, Status::Online { .. });
+        let (all, online) = (hidden.len(), hidden.iter().filter(online).count());
+        lines.push(format!("and {all} more, {online} online"));
+    }
+    lines
+}
+
+/// Returns the distinct reasons why listeners are offline, up to `REASONS_MAX`. There is usually
+/// only one, because all listeners connect to the same server.
+fn reasons(rows: &[Row]) -> Vec<String> {
+    let mut reasons: Vec<String> = Vec::new();
+    for row in rows {
+        let Status::Offline { why, .. } = &row.status else { continue };
+        let line = format!("Reason     {why}");
+        if reasons.len() < REASONS_MAX && !reasons.contains(&line) {
+            reasons.push(line);
+        }
+    }
+    reasons
+}
+
+fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
+    let (bad, good) = (Style::new().red(), Style::new().green());
+    match status {
+        Status::Refused(why) => format!("{}   {why}", paint(&bad, "refused", viewport)),
+        Status::Offline { due, .. } => {
+            let left = due.since(now).as_secs() + 1;
+            let word = paint(&bad, "offline", viewport);
+            if now < *due {
+                format!("{word}  next attempt in {left} s")
+            } else {
+                format!("{word}  reconnecting")
+            }
+        }
+        Status::Connecting => "connecting".into(),
+        Status::Online { nodes } => {
+            let names: Vec<&str> = nodes.iter().map(|(node, _)| &**node).collect();
+            let (word, names) = (paint(&good, "online", viewport), names.join(", "));
+            let rtt = nodes.iter().map(|(_, rtt)| *rtt).min().unwrap_or_default();
+            format!("{word}   node {names}   rtt {} ms", millis(rtt))
+        }
+    }
+}
+
+fn paint(style: &Style, text: &str, viewport: Viewport) -> String {
+    style.clone().force_styling(viewport.colour).apply_to(text).to_string()
+}
+
+/// Width of the label before each value.
+const LABEL: usize = 11;
+/// Width of `http://`.
+const SCHEME: usize = 7;
+/// Width of a request line, excluding its path and endpoint.
+const FIXED_WIDTH: usize = 50;
+/// Minimum terminal width at which response sizes are shown.
+const SIZE_MIN_WIDTH: usize = 72;
+/// Minimum width of the path column.
+const PATH_MIN_WIDTH: usize = 8;
+/// Width of the column for the response size or failure reason in the terminal's request list.
+const RESULT_WIDTH: usize = 10;
+/// Maximum number of distinct reasons for offline listeners that the status block shows.
+const REASONS_MAX: usize = 2;

@@ -1,0 +1,121 @@
+//! JSON output, with one object per event.
+
+use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
+use crate::sys::clock::Clock;
+use pico_core::note::{Note, Request};
+use serde_json::{Value, json};
+
+/// Formats the `endpoint` event, which announces a listener.
+pub(super) fn listed(listed: &Listed) -> String {
+    let Listed { endpoint, service } = listed;
+    stamped(json!({ "event": "endpoint", "endpoint": endpoint, "service": url(service) }))
+}
+
+/// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
+pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
+    stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))
+}
+
+/// Formats the `paused` or `resumed` event.
+pub(super) fn paused(paused: bool) -> String {
+    stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))
+}
+
+/// Formats an event, or returns `None` if the agent does not display it.
+pub(super) fn line(note: &Note) -> Option<String> {
+    Some(stamped(match note {
+        Note::Request(request) => self::request(request),
+        Note::Online { endpoint, service, node, rtt } => json!({
+            "event": "online",
+            "endpoint": endpoint,
+            "service": url(service),
+            "node": node,
+            "rtt_us": u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX),
+        }),
+        Note::Moving { endpoint, service, node } => json!({
+            "event": "moving",
+            "endpoint": endpoint,
+            "service": url(service),
+            "node": node,
+        }),
+        Note::Offline { endpoint, service, server, why, retry } => json!({
+            "event": "offline",
+            "endpoint": endpoint,
+            "service": url(service),
+            "server": server,
+            "why": describe_outage(*why, endpoint),
+            "retry_ms": millis(*retry),
+        }),
+        Note::TunnelUp { endpoint, service, node, rtt } => json!({
+            "event": "tunnel_up",
+            "endpoint": endpoint,
+            "service": url(service),
+            "node": node,
+            "rtt_us": u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX),
+        }),
+        Note::TunnelDown { endpoint, service, node, server, why, retry } => json!({
+            "event": "tunnel_down",
+            "endpoint": endpoint,
+            "service": url(service),
+            "node": node,
+            "server": server,
+            "why": describe_outage(*why, endpoint),
+            "retry_ms": millis(*retry),
+        }),
+        Note::PublicUrls { endpoint, service, urls } => json!({
+            "event": "public",
+            "endpoint": endpoint,
+            "service": url(service),
+            "urls": urls,
+        }),
+        Note::Rejected { endpoint, service, status, code } => json!({
+            "event": "refused",
+            "endpoint": endpoint,
+            "service": url(service),
+            "status": status,
+            "code": code,
+            "why": refusal(*status, code, endpoint),
+        }),
+        Note::ServiceUnreachable { endpoint, service, fault } => json!({
+            "event": "service_unreachable",
+            "endpoint": endpoint,
+            "service": url(service),
+            "why": fault.to_string(),
+        }),
+        Note::BadResponse { endpoint, service, defect } => json!({
+            "event": "bad_response",
+            "endpoint": endpoint,
+            "service": url(service),
+            "why": defect.to_string(),
+        }),
+        Note::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
+        Note::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
+        node_only_notes!() => return None,
+    }))
+}
+
+/// Builds the `request` event.
+pub(super) fn request(request: &Request) -> Value {
+    let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
+    let Request { bytes_in, bytes_out, took, .. } = request;
+    json!({
+        "event": "request",
+        "request_id": id,
+        "endpoint": endpoint,
+        "method": method,
+        "path": path,
+        "http": if *http2 { 2 } else { 1 },
+        "status": status,
+        "code": reason.map(|reason| reason.told().code),
+        "refused_by": refused_by,
+        "bytes_in": bytes_in,
+        "bytes_out": bytes_out,
+        "took_us": u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+    })
+}
+
+/// Adds the current time to an event and serializes it.
+pub(super) fn stamped(mut event: Value) -> String {
+    event["time_ms"] = Clock::milliseconds_since_1970().into();
+    event.to_string()
+}

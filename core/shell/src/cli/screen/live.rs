@@ -1,0 +1,220 @@
+//! The live terminal screen. A dedicated thread draws it, so that a suspended terminal never blocks
+//! a worker.
+
+use super::block::{Block, Viewport};
+use super::{is_foreground, keys};
+use crate::sys::clock::Clock;
+use console::{Term, measure_text_width, truncate_str};
+use pico_core::note::Note;
+use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, OnceLock};
+use std::thread::Builder;
+use std::time::Duration;
+
+/// A handle for sending updates to the drawing thread.
+#[derive(Clone)]
+pub(crate) struct Live {
+    events: SyncSender<Event>,
+    dropped: Arc<AtomicU64>,
+}
+
+/// A message to the drawing thread.
+enum Event {
+    /// An event from the agent.
+    Note(Box<Note>),
+    /// The agent was paused (`true`) or resumed (`false`).
+    Paused(bool),
+    /// A log line to print above the status block.
+    Line(String),
+    /// The process is exiting. The thread replies after drawing everything.
+    End(SyncSender<()>),
+}
+
+impl Live {
+    /// Starts the drawing thread.
+    pub(super) fn start(block: Block) -> io::Result<Self> {
+        let (events, inbox) = sync_channel(EVENTS_MAX);
+        let dropped = Arc::new(AtomicU64::new(0));
+        let painter = Painter {
+            term: Term::stdout(),
+            block,
+            clock: Clock::start(),
+            drawn: Vec::new(),
+            dropped: Arc::clone(&dropped),
+        };
+        Builder::new().name("pico-screen".into()).spawn(move || painter.run(&inbox))?;
+        // Only the first screen in a process receives log lines.
+        let live = Self { events, dropped };
+        let _ = SCREEN.set(live.clone());
+        Ok(live)
+    }
+
+    /// Displays an event.
+    pub(super) fn show(&self, note: &Note) {
+        self.send(Event::Note(Box::new(note.clone())));
+    }
+
+    /// Shows that the agent was paused or resumed.
+    pub(super) fn paused(&self, paused: bool) {
+        self.send(Event::Paused(paused));
+    }
+
+    /// Prints a timestamped line above the status block.
+    pub(super) fn print_line(&self, line: &str) {
+        self.send(Event::Line(format!("  {}   {line}", Clock::time_of_day())));
+    }
+
+    /// Queues a message for the drawing thread. If the queue is full, the message is dropped and
+    /// counted, and the screen shows the count.
+    fn send(&self, event: Event) {
+        if self.events.try_send(event).is_err() {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// This process's live screen, if any.
+static SCREEN: OnceLock<Live> = OnceLock::new();
+
+/// Prints log lines above the status block. Returns `false` if there is no live screen.
+pub(crate) fn scroll(text: &str) -> bool {
+    let Some(screen) = SCREEN.get() else { return false };
+    text.lines().for_each(|line| screen.send(Event::Line(line.to_owned())));
+    true
+}
+
+/// Restores the terminal and waits, with a timeout, until everything is drawn.
+pub(crate) fn finish() {
+    let Some(screen) = SCREEN.get() else { return };
+    keys::restore();
+    let (done, answer) = sync_channel(1);
+    let clock = Clock::start();
+    let end = clock.now() + EXIT_TIMEOUT;
+    // Retry, because the queue may be full if the terminal is slow.
+    while screen.events.try_send(Event::End(done.clone())).is_err() && clock.now() < end {
+        let _ = answer.recv_timeout(FRAME);
+    }
+    let _ = answer.recv_timeout(end.since(clock.now()));
+}
+
+struct Painter {
+    term: Term,
+    block: Block,
+    clock: Clock,
+    /// The status block as last drawn, which the next frame erases.
+    drawn: Vec<String>,
+    dropped: Arc<AtomicU64>,
+}
+
+impl Painter {
+    fn run(mut self, inbox: &Receiver<Event>) {
+        let mut lines = Vec::new();
+        self.draw(&lines);
+        loop {
+            let timeout = if self.block.counts_down() { SECOND } else { IDLE_REDRAW };
+            let mut done = None;
+            match inbox.recv_timeout(timeout) {
+                Ok(event) => done = self.take(event, &mut lines),
+                // Redraw on timeout: the window may have been resized, or a countdown may have
+                // advanced.
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            // Batch the events that arrive within one frame.
+            let end = self.clock.now() + FRAME;
+            while done.is_none()
+                && self.clock.now() < end
+                && let Ok(event) = inbox.recv_timeout(end.since(self.clock.now()))
+            {
+                done = self.take(event, &mut lines);
+            }
+            let dropped = self.dropped.swap(0, Ordering::Relaxed);
+            if dropped > 0 {
+                lines.push(format!("  … and {dropped} more lines"));
+            }
+            self.draw(&lines);
+            lines.clear();
+            if let Some(done) = done {
+                let _ = done.try_send(());
+                return;
+            }
+        }
+    }
+
+    fn take(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
+        match event {
+            Event::Note(note) => {
+                let viewport = self.viewport();
+                if let Some(line) = self.block.note(self.clock.now(), &note, viewport) {
+                    let line = format!("  {}   {line}", Clock::time_of_day());
+                    self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
+                }
+            }
+            Event::Paused(paused) => self.block.paused = paused,
+            // Never truncate log lines: the screen has the only copy.
+            Event::Line(line) => self.scroll(line, lines),
+            Event::End(done) => return Some(done),
+        }
+        None
+    }
+
+    /// Adds a scrolling line to this frame, or drops it if the frame already has too many to read.
+    fn scroll(&self, line: String, lines: &mut Vec<String>) {
+        if lines.len() < LINES_MAX {
+            lines.push(line);
+        } else {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Erases the previous status block, prints `lines`, and draws the new block below them.
+    fn draw(&mut self, lines: &[String]) {
+        let viewport = self.viewport();
+        let mut block = self.block.lines(self.clock.now(), viewport);
+        // Separate the status block from the output above it with a blank line, if there is space.
+        if block.len() + 2 < viewport.height {
+            block.insert(0, String::new());
+        }
+        if lines.is_empty() && block == self.drawn {
+            return;
+        }
+        // A line wraps onto several rows if the window has become narrower since the last frame.
+        let rows = |line: &String| measure_text_width(line).div_ceil(viewport.width.max(1)).max(1);
+        let foreground = is_foreground();
+        if !foreground {
+            // This process is in the background, so do not erase the previously drawn status block:
+            // another program may have written below it.
+            self.drawn.clear();
+        }
+        let above: usize = self.drawn.iter().map(rows).sum();
+        let mut text = if above > 0 { format!("\u{1b}[{above}A\r\u{1b}[J") } else { String::new() };
+        let block = if foreground { block } else { Vec::new() };
+        for line in lines.iter().chain(&block) {
+            text.push_str(line);
+            text.push('\n');
+        }
+        // Ignore write errors: the agent keeps serving if the terminal is closed.
+        let _ = (&self.term).write_all(text.as_bytes()).and_then(|()| self.term.flush());
+        self.drawn = block;
+    }
+
+    fn viewport(&self) -> Viewport {
+        let (height, width) = self.term.size();
+        let (height, width) = (usize::from(height), usize::from(width));
+        Viewport { width, height, colour: console::colors_enabled() }
+    }
+}
+
+/// Capacity of the drawing thread's queue.
+const EVENTS_MAX: usize = 4096;
+/// Maximum number of scrolling lines per frame.
+const LINES_MAX: usize = 50;
+/// How long events are batched before a frame is drawn.
+const FRAME: Duration = Duration::from_millis(50);
+const SECOND: Duration = Duration::from_secs(1);
+/// Redraw interval when there are no events and no countdown.
+const IDLE_REDRAW: Duration = Duration::from_secs(5);
+/// Maximum time to wait for the last frame when the process exits.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);

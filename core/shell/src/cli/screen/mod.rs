@@ -1,0 +1,266 @@
+//! The agent's status display on standard output: a live screen on a terminal, plain lines or JSON
+//! otherwise, or nothing.
+
+mod block;
+mod json;
+mod keys;
+mod live;
+mod outages;
+mod plain;
+
+use crate::log;
+use crate::log::outage::{describe_fault, describe_outage, millis, refusal, sanitize};
+use crate::sys::clock::Clock;
+use live::Live;
+use outages::Outages;
+use pico_core::Reason;
+use pico_core::agent::{Listener, Settings, service_name};
+use pico_core::host::Wire;
+use pico_core::note::{Note, Request};
+use std::collections::BTreeSet;
+use std::io::{self, IsTerminal as _};
+
+/// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
+/// matches exhaustive: a new event must be added either here or to each output format.
+macro_rules! node_only_notes {
+    () => {
+        Note::Registered { .. }
+            | Note::RegisteredBy { .. }
+            | Note::Unregistered { .. }
+            | Note::Refused { .. }
+            | Note::AgentRefused { .. }
+            | Note::Revoked { .. }
+            | Note::Exceeded { .. }
+            | Note::Denied { .. }
+            | Note::NodeFound { .. }
+            | Note::NodeGone { .. }
+            | Note::Alone { .. }
+            | Note::Deserted
+            | Note::LinkUp { .. }
+            | Note::LinkDown { .. }
+            | Note::Joined { .. }
+            | Note::Rebalancing { .. }
+            | Note::Untrusted { .. }
+            | Note::TlsFailed { .. }
+            | Note::Namesake { .. }
+    };
+}
+use node_only_notes;
+
+/// The output mode that the user selected.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Show {
+    /// A live screen on a terminal, and plain lines otherwise.
+    Auto,
+    /// One JSON object per line.
+    Json,
+    /// No output.
+    Nothing,
+}
+
+/// The destination for an agent's events.
+pub(crate) enum Screen {
+    /// A live screen on a terminal.
+    Live(Live),
+    /// Plain text, one line per event.
+    Plain(Shared, Outages),
+    /// One JSON object per line.
+    Json,
+    /// No output.
+    Nothing,
+}
+
+impl Screen {
+    /// Opens a screen for the agent's listeners. `clients` is the likely URL of the server's proxy
+    /// port, for the example `curl` command.
+    pub(crate) fn open(show: Show, agent: &Settings, clients: Option<String>) -> Self {
+        let wires = agent.service_wires.iter().copied().chain(std::iter::repeat(Wire::Plain));
+        let listed: Vec<Listed> =
+            agent.listeners.iter().zip(wires).map(|(one, wire)| Listed::new(one, wire)).collect();
+        match show {
+            Show::Auto => {
+                if io::stdout().is_terminal()
+                    && supports_cursor_movement()
+                    && is_foreground()
+                    && let Ok(live) = Live::start(
+                        block::Block::new(listed.clone(), clients)
+                            .with_keys(io::stdin().is_terminal()),
+                    )
+                {
+                    log::attach_screen(log::Screen { scroll: live::scroll, finish: live::finish });
+                    return Self::Live(live);
+                }
+                // Fall back to plain lines without a suitable terminal, or if the drawing thread
+                // did not start.
+                print(listed.iter().map(|one| stamped(&plain::listed(one))));
+                Self::Plain(Shared::of(&listed), Outages::default())
+            }
+            Show::Json => {
+                print(listed.iter().map(json::listed));
+                Self::Json
+            }
+            Show::Nothing => Self::Nothing,
+        }
+    }
+
+    /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
+    /// it.
+    pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {
+        let line = format!("Proxy      {proxy} (from {from})");
+        match self {
+            Self::Live(live) => live.print_line(&line),
+            Self::Plain(..) => log::print(&stamped(&line)),
+            Self::Json => log::print(&json::using_proxy(proxy, from)),
+            Self::Nothing => {}
+        }
+    }
+
+    /// Calls `pressed` for each key press. Does nothing unless the screen is live.
+    pub(crate) fn on_key_press(&self, pressed: impl Fn(char) + Send + 'static) {
+        match self {
+            Self::Live(_) => keys::spawn_listener(pressed),
+            Self::Plain(..) | Self::Json | Self::Nothing => {}
+        }
+    }
+
+    /// Shows that the agent was paused or resumed.
+    pub(crate) fn paused(&self, paused: bool) {
+        let words = if paused { "Paused     clients receive 503" } else { "Resumed" };
+        match self {
+            Self::Live(live) => live.paused(paused),
+            Self::Plain(..) => log::print(&stamped(words)),
+            Self::Json => log::print(&json::paused(paused)),
+            Self::Nothing => {}
+        }
+    }
+
+    /// Displays an event.
+    pub(crate) fn show(&self, note: &Note) {
+        match self {
+            Self::Live(live) => live.show(note),
+            Self::Plain(shared, outages) => {
+                if let Note::Request(request) = note {
+                    log::print(&plain::request(stamped(""), request, shared.many));
+                } else if let Some(line) =
+                    plain::line(note, shared).filter(|_| outages.should_print(note))
+                {
+                    log::print(&stamped(&line));
+                }
+            }
+            Self::Json => json::line(note).iter().for_each(|line| log::print(line)),
+            Self::Nothing => {}
+        }
+    }
+}
+
+/// Formats a request as an access log line.
+pub(crate) fn access_line(request: &Request, json: bool) -> String {
+    if json {
+        json::stamped(json::request(request))
+    } else {
+        plain::request(stamped(""), request, true) + "  " + &request.id
+    }
+}
+
+/// Returns whether this process is in the terminal's foreground process group. In the background
+/// (`&`, `bg`), redrawing would erase another program's output.
+pub(super) fn is_foreground() -> bool {
+    #[cfg(unix)]
+    {
+        let owner = rustix::termios::tcgetpgrp(io::stdout());
+        owner.map_or(true, |owner| owner == rustix::process::getpgrp())
+    }
+    #[cfg(not(unix))]
+    true
+}
+
+/// Returns whether the terminal supports cursor movement.
+fn supports_cursor_movement() -> bool {
+    cfg!(windows) || std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
+}
+
+/// Prefixes a plain line with the current date and time.
+fn stamped(line: &str) -> String {
+    Clock::date_and_time() + "   " + line
+}
+
+fn print(lines: impl Iterator<Item = String>) {
+    for line in lines {
+        log::print(&line);
+    }
+    log::flush();
+}
+
+/// A listener as the screen displays it. Several listeners may share an endpoint.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Listed {
+    endpoint: String,
+    /// The service's name as it appears in events.
+    service: String,
+}
+
+impl Listed {
+    fn new(listener: &Listener, wire: Wire) -> Self {
+        let (endpoint, service) = (listener.endpoint.to_string(), &listener.service);
+        Self { endpoint, service: service_name(service, wire) }
+    }
+}
+
+/// Formats a service address as a URL.
+fn url(service: &str) -> String {
+    if service.starts_with("https://") { service.into() } else { format!("http://{service}") }
+}
+
+/// Tracks which listeners cannot be identified by their endpoint alone.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Shared {
+    /// Endpoints that have more than one service. Their display names include the service.
+    endpoints: BTreeSet<String>,
+    /// Whether the agent has more than one listener.
+    many: bool,
+}
+
+impl Shared {
+    fn of(listed: &[Listed]) -> Self {
+        let (mut seen, mut shared) = (BTreeSet::new(), BTreeSet::new());
+        for Listed { endpoint, .. } in listed {
+            if !seen.insert(endpoint) {
+                shared.insert(endpoint.clone());
+            }
+        }
+        Self { endpoints: shared, many: listed.len() > 1 }
+    }
+
+    /// Returns a listener's display name.
+    fn name(&self, endpoint: &str, service: &str) -> String {
+        if self.endpoints.contains(endpoint) {
+            format!("{endpoint} -> {service}")
+        } else {
+            endpoint.to_owned()
+        }
+    }
+}
+
+/// Describes why a request failed. For body and write timeouts, the text names the agent's
+/// `service.timeout.*` keys, because the agent was waiting for the service.
+fn describe_failure(reason: Reason) -> String {
+    if reason == Reason::BodyTimeout {
+        "the response body timed out (service.timeout.body)".into()
+    } else if reason == Reason::WriteTimeout {
+        "the service stopped reading (service.timeout.write)".into()
+    } else {
+        reason.to_string()
+    }
+}
+
+/// Appends a byte count to `text`, in the largest unit that fits and with one decimal place.
+fn append_size(text: String, bytes: u64) -> String {
+    let mut digits = itoa::Buffer::new();
+    let (unit, name) = match bytes {
+        0..=1023 => return text + digits.format(bytes) + " B",
+        1024..=1_048_575 => (1 << 10, " KiB"),
+        1_048_576..=1_073_741_823 => (1 << 20, " MiB"),
+        _ => (1 << 30, " GiB"),
+    };
+    text + digits.format(bytes / unit) + "." + digits.format(bytes % unit * 10 / unit) + name
+}

@@ -1,0 +1,178 @@
+//! `pico status`: queries a node's status API and prints the result as a table or JSON.
+
+mod view;
+
+use super::admin::{self, Session};
+use super::flag;
+use crate::cli::table::width;
+use crate::config::Refusal;
+use crate::log;
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use clap::{Arg, ArgMatches, Command};
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal as _};
+use std::sync::mpsc::channel;
+use std::time::Duration;
+
+/// A status query and its output options.
+struct Query {
+    /// The request path relative to `/status`.
+    path: String,
+    node: Option<String>,
+    /// The maximum number of rows, if the result is a list.
+    limit: Option<usize>,
+    json: bool,
+    watch: bool,
+}
+
+pub(super) fn command() -> Command {
+    let word = |name: &'static str, shown: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(shown).help(help)
+    };
+    let shared = [
+        word("node", "ID", "Query this cluster node through the node at --url"),
+        flag("json", "Print the raw JSON response"),
+        flag("watch", "Refresh every two seconds until Ctrl-C"),
+    ];
+    let limit = word("limit", "NUMBER", "Maximum number of rows [default: 100]");
+    let named =
+        Arg::new("endpoint").value_name("ENDPOINT").help("List the nodes that serve this endpoint");
+    let sub = |name: &'static str, about: &'static str| {
+        Command::new(name)
+            .about(about)
+            .after_help(HELP)
+            .args(shared.clone())
+            .args(admin::arguments())
+    };
+    Command::new("status")
+        .about("Show a node's status: nodes, endpoints, tunnels, revocations, gossip")
+        .after_help(HELP)
+        .subcommand_required(true)
+        .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
+        .subcommand(
+            sub("endpoints", "List the endpoints and the nodes that serve them")
+                .args([&limit, &named]),
+        )
+        .subcommand(sub("tunnels", "List the agent tunnels on the node").arg(&limit))
+        .subcommand(sub("revocations", "List token revocations").arg(limit))
+        .subcommand(sub("gossip", "Show the node's gossip state and counters"))
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some((name, matches)) = matches.subcommand() else {
+        return Err(Refusal(
+            "expected pico status nodes, endpoints, tunnels, revocations or gossip".into(),
+        )
+        .into());
+    };
+    let query = query(name, matches)?;
+    let mut session = Session::open::<P>(matches)?;
+    let terminal = io::stdout().is_terminal();
+    let mut text = query.fetch(&mut session, width())?;
+    if !query.watch {
+        log::write_stdout(&text)?;
+        return Ok(());
+    }
+    let clear = if terminal { "\x1b[H\x1b[2J" } else { "" };
+    // This channel never receives a message. It is only used to wait for a timeout.
+    let (_keep, clock) = channel::<()>();
+    while log::write_stdout(&format!("{clear}{text}"))? {
+        let _ = clock.recv_timeout(WATCH_INTERVAL);
+        // Measure the terminal again, because it may have been resized.
+        let seen = query.fetch(&mut session, width());
+        text = seen.unwrap_or_else(|failure| format!("pico: {failure}\n"));
+    }
+    Ok(())
+}
+
+fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
+    let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
+    let limit = text("limit").map_or(Ok(DEFAULT_ROWS), |text| {
+        let number = text.parse().ok().filter(|number| *number > 0);
+        let why = || Refusal(format!("--limit: expected a number of at least 1, not {text:?}"));
+        number.ok_or_else(why)
+    })?;
+    let node = text("node");
+    if let Some(node) = &node
+        && (node.is_empty() || !node.bytes().all(is_name_byte))
+    {
+        return Err(Refusal(format!("--node: expected a node ID, not {node:?}")));
+    }
+    let (mut path, mut limit) = (name.to_owned(), Some(limit).filter(|_| name != "gossip"));
+    if let Some(endpoint) = text("endpoint") {
+        if endpoint.is_empty() || !endpoint.bytes().all(is_name_byte) {
+            return Err(Refusal(format!("expected an endpoint ID, not {endpoint:?}")));
+        }
+        (path, limit) = (format!("endpoints/{endpoint}"), None);
+    }
+    let (json, watch) = (matches.get_flag("json"), matches.get_flag("watch"));
+    Ok(Query { path, node, limit, json, watch })
+}
+
+/// Returns whether `byte` is valid in a node ID or endpoint name.
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)
+}
+
+impl Query {
+    /// Runs the query once and returns the text to print.
+    fn fetch(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
+        let ask = &mut |limit: Option<usize>, after: Option<&str>| {
+            let answer = session.get(&self.target(limit, after));
+            answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
+                Some(endpoint) if error.kind() == io::ErrorKind::NotFound => {
+                    let why = format!(
+                        "endpoint {endpoint} has no connected agent; check the name and the agent"
+                    );
+                    io::Error::other(format!("{why} (not_found)"))
+                }
+                Some(_) | None => error,
+            })
+        };
+        if self.json {
+            return Ok(ask(self.limit.map(|limit| limit.min(PAGE_MAX)), None)?);
+        }
+        Ok(match &*self.path {
+            "nodes" => view::nodes(ask, self.limit, width)?,
+            "endpoints" => view::endpoints(ask, self.limit, width)?,
+            "tunnels" => view::tunnels(ask, self.limit, width)?,
+            "gossip" => view::gossip(ask, width)?,
+            "revocations" => view::revocations(ask, self.limit, width)?,
+            _ => view::endpoint(ask, width)?,
+        })
+    }
+
+    /// Builds the request path and query string for one page.
+    fn target(&self, limit: Option<usize>, after: Option<&str>) -> String {
+        let mut target = format!("/status/{}", self.path);
+        let limit = limit.map(|limit| limit.to_string());
+        let parameters =
+            [("limit", limit.as_deref()), ("after", after), ("node", self.node.as_deref())];
+        for (name, value) in parameters {
+            if let Some(value) = value {
+                let separator = if target.contains('?') { '&' } else { '?' };
+                let _ = write!(target, "{separator}{name}={value}");
+            }
+        }
+        target
+    }
+}
+
+/// The default number of rows to show.
+const DEFAULT_ROWS: usize = 100;
+/// The maximum number of rows that the status API returns in one page.
+const PAGE_MAX: usize = 1_000;
+/// The refresh interval of `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+const HELP: &str = "\
+Queries the admin port of one node, which listens only on loopback by default. --json prints one
+page of up to 1000 rows, in the format described by spec/openapi.json. On a terminal, columns
+that do not fit are omitted. Output to a file or pipe has all columns.
+
+Examples:
+  pico status nodes
+  pico status endpoints my-endpoint --json
+  pico status tunnels --node pico-2 --watch
+  pico status nodes --url https://pico-1:8003 --tls.root-cas ca.pem";

@@ -1,0 +1,280 @@
+//! Formats status API responses as tables.
+
+use super::PAGE_MAX;
+use crate::admin::json::{
+    Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
+};
+use crate::cli::table::{Table, entries};
+use crate::sys::clock::Clock;
+use serde::de::DeserializeOwned;
+use std::fmt::Write as _;
+use std::io;
+
+/// A function that fetches one page of a list, given a row limit and the cursor to continue after.
+pub(super) type Fetch<'a> = &'a mut dyn FnMut(Option<usize>, Option<&str>) -> io::Result<String>;
+
+/// The maximum number of rows, if the result is a list.
+type Limit = Option<usize>;
+/// The terminal width in columns, or `None` if the output is not a terminal.
+type Width = Option<usize>;
+
+/// The pagination fields of one page of a list.
+struct Page {
+    total: usize,
+    next: Option<String>,
+    complete: bool,
+}
+
+/// Formats the output of `pico status nodes`.
+pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+    let heads = &["NODE", "STATE", "ADDRESS", "VERSION", "ENDPOINTS>", "RTT>", "LINKS", "AGE>"];
+    let table =
+        Table::new(heads).with_optional_columns(&["VERSION", "RTT", "LINKS", "AGE", "ADDRESS"]);
+    list(fetch, limit, width, table, |table, found: Nodes| {
+        for node in found.nodes {
+            let Links { up, dialing, avoided } = node.links;
+            table.row([
+                marked(node.id, node.this),
+                node.state,
+                node.address.unwrap_or_default(),
+                node.version.unwrap_or_default(),
+                node.endpoints.to_string(),
+                node.rtt_ms.map(millis).unwrap_or_default(),
+                counts([
+                    ("up", up.into()),
+                    ("dialing", dialing.into()),
+                    ("avoided", avoided.into()),
+                ]),
+                node.age_seconds.map(span).unwrap_or_default(),
+            ]);
+        }
+        Page { total: found.total, next: found.next, complete: found.complete }
+    })
+}
+
+/// Formats the output of `pico status endpoints`.
+pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+    let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES"]);
+    list(fetch, limit, width, table, |table, found: Endpoints| {
+        for row in found.endpoints {
+            let more = row.nodes_total.saturating_sub(row.nodes.len());
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            let nodes = row.nodes.join(", ") + &more;
+            table.row([row.endpoint, row.upstreams.to_string(), nodes]);
+        }
+        Page { total: found.total, next: found.next, complete: true }
+    })
+}
+
+/// Formats the output of `pico status endpoints ENDPOINT`.
+pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
+    let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
+    list(fetch, None, width, table, |table, found: Endpoint| {
+        for place in found.places {
+            let node = marked(place.node, place.this);
+            table.row([node, place.state, place.upstreams.to_string()]);
+        }
+        Page { total: found.nodes_total, next: None, complete: true }
+    })
+}
+
+/// Formats the output of `pico status revocations`.
+pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+    let table =
+        Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).with_optional_columns(&["REVOKED"]);
+    list(fetch, limit, width, table, |table, found: Revocations| {
+        for one in found.revocations {
+            let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
+            table.row([one.of, one.name, date(one.at), date(one.until)]);
+        }
+        Page { total: found.total, next: found.next, complete: true }
+    })
+}
+
+/// Formats the output of `pico status tunnels`.
+pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+    let heads =
+        &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
+    let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
+    list(
+        fetch,
+        limit,
+        width,
+        Table::new(heads).with_optional_columns(spare),
+        |table, found: Tunnels| {
+            for tunnel in found.tunnels {
+                let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
+                let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
+                table.row([
+                    tunnel.endpoint + &shortcut.unwrap_or_default() + paused,
+                    tunnel.id,
+                    tunnel.agent.id,
+                    tunnel.agent.software,
+                    tunnel.peer,
+                    tunnel.subject.unwrap_or_default(),
+                    tunnel.calls.to_string(),
+                    tunnel.rtt_ms.map(millis).unwrap_or_default(),
+                    span(tunnel.age_seconds),
+                ]);
+            }
+            Page { total: found.total, next: found.next, complete: found.complete }
+        },
+    )
+}
+
+/// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.
+fn list<T: DeserializeOwned>(
+    fetch: Fetch<'_>,
+    limit: Limit,
+    width: Width,
+    mut table: Table,
+    fill: fn(&mut Table, T) -> Page,
+) -> io::Result<String> {
+    let (mut left, mut after, mut complete) = (limit, None::<String>, true);
+    let Page { total, next, .. } = loop {
+        let wanted = left.map(|left| left.min(PAGE_MAX));
+        let found = fill(&mut table, read(&fetch(wanted, after.as_deref())?)?);
+        complete &= found.complete;
+        left = left.map(|left| left.saturating_sub(PAGE_MAX));
+        if left == Some(0) || found.next.is_none() {
+            break found;
+        }
+        after = found.next;
+    };
+    let mut text = table.text(width);
+    if next.is_some() {
+        let _ =
+            writeln!(text, "\nshowing {} of {total} rows; use --limit to show more", table.len());
+    } else if total == 0 {
+        text.push_str("none\n");
+    }
+    if !complete {
+        text.push_str("\nincomplete: a worker on the node did not respond in time\n");
+    }
+    Ok(text)
+}
+
+/// Appends `*` to the ID of the node that answered the query.
+fn marked(node: String, this: bool) -> String {
+    if this { node + "*" } else { node }
+}
+
+/// Formats the output of `pico status gossip`.
+pub(super) fn gossip(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
+    let found: Gossip = read(&fetch(None, None)?)?;
+    let state = match (found.draining, found.ready) {
+        (true, _) => "draining",
+        (false, true) => "ready",
+        (false, false) => "not ready",
+    };
+    let (all, here) = (found.endpoints, found.endpoints_here);
+    let mut lines = vec![
+        ("node", found.node),
+        ("state", state.into()),
+        ("endpoints", format!("{all} ({here} on this node)")),
+    ];
+    match found.cluster {
+        Some(cluster) => lines.extend(of_cluster(&cluster)),
+        None => lines.push(("cluster", "none".into())),
+    }
+    Ok(entries(&lines, width))
+}
+
+fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
+    let Cluster { behind, sent, received, rejected, states, .. } = cluster;
+    let behind = if behind.logs == 0 {
+        "up to date".into()
+    } else {
+        format!("missing {} changes from {} nodes", behind.changes, behind.logs)
+    };
+    vec![
+        ("cluster", cluster.name.clone()),
+        ("address", cluster.address.clone()),
+        ("instance", format!("{}, incarnation {}", cluster.boot, cluster.incarnation)),
+        ("nodes", counts(states.iter().map(|(of, count)| (&**of, *count)))),
+        ("health", format!("{} (0 is healthy, 8 is worst)", cluster.health)),
+        ("directories", behind),
+        ("sent", format!("{} datagrams, {} bytes", sent.datagrams, sent.bytes)),
+        ("received", format!("{} datagrams, {} bytes", received.datagrams, received.bytes)),
+        (
+            "rejected",
+            format!("{} from other clusters, {} malformed", rejected.strange, rejected.malformed),
+        ),
+        (
+            "detected",
+            format!(
+                "{} dead, {} suspect; refuted {} suspicions about this node",
+                cluster.deaths, cluster.suspicions, cluster.refuted
+            ),
+        ),
+    ]
+}
+
+fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
+    let strange = |error| {
+        io::Error::other(format!(
+            "invalid response: {error}; check that --url points to an admin port"
+        ))
+    };
+    serde_json::from_str(text).map_err(strange)
+}
+
+/// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
+fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
+    let some = all.into_iter().filter(|(_, count)| *count > 0);
+    some.map(|(of, count)| format!("{count} {of}")).collect::<Vec<_>>().join(", ")
+}
+
+fn millis(ms: f64) -> String {
+    if ms < 10.0 { format!("{ms:.1}ms") } else { format!("{ms:.0}ms") }
+}
+
+fn span(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{}m", seconds / 60),
+        3_600..86_400 => format!("{}h", seconds / 3_600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use console::measure_text_width;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn each_table_fits_its_terminal_and_says_what_matters_most() {
+        let tunnel = json!({
+            "id": "11-48213", "worker": 11, "endpoint": "a-shop-with-a-name-of-some-length.eu-central", "calls": 12345,
+            "agent": {"id": "build-agent-7.internal.example.com", "software": "pico/0.1.0"},
+            "peer": "[2001:db8:85a3::8a2e:370:7334]:51234", "subject": "ci@example.com",
+            "paused": false, "rtt_ms": 12.5, "age_seconds": 90_000,
+        });
+        let node = json!({
+            "id": "pico-0.pico.default.svc.cluster.local", "boot": "0f", "this": true, "state": "suspect",
+            "address": "[2001:db8:85a3::8a2e:370:7334]:8004", "version": "0.1.0",
+            "endpoints": 12345, "rtt_ms": 12.5, "links": {"up": 4, "dialing": 2, "avoided": 1},
+            "age_seconds": 90_000,
+        });
+        let list = |name: &str, one: &Value| {
+            json!({"node": "n", "total": 1, "next": null, "complete": true, name: [one]})
+                .to_string()
+        };
+        for width in [60, 80, 120] {
+            let shown = [
+                tunnels(&mut |_, _| Ok(list("tunnels", &tunnel)), Some(9), Some(width)),
+                nodes(&mut |_, _| Ok(list("nodes", &node)), Some(9), Some(width)),
+            ];
+            for (table, matters) in
+                shown.into_iter().zip([["a-shop-with", "12345"], ["pico-0.", "suspect"]])
+            {
+                let table = table.expect("the response is valid");
+                assert!(table.lines().all(|line| measure_text_width(line) <= width), "{table}");
+                assert!(matters.iter().all(|word| table.contains(word)), "{table}");
+                println!("{table}");
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! TLS flags for commands that act as clients. Each `--tls.*` flag also accepts the agent's
+//! spelling, `--connect.tls.*`.
+
+use crate::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches};
+
+/// The flag that enables HTTP/2, in commands that support it.
+pub(crate) const HTTP2: &str = "http2";
+
+pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
+    CLIENT_TLS_KEYS.flags().map(|flag| {
+        let of_agent = AGENT_KEYS
+            .names()
+            .find(|name| name.strip_prefix("connect.").is_some_and(|short| flag.get_id() == short));
+        flag.alias(of_agent)
+    })
+}
+
+/// Builds the TLS profile for connecting to `host`, or returns `None` if the URL does not use TLS.
+/// `url` is the name of the URL argument, for error messages.
+pub(crate) fn profile(
+    matches: &ArgMatches,
+    host: &str,
+    secure: bool,
+    url: &str,
+) -> Result<Option<Profile>, Refusal> {
+    if !secure {
+        // Reject TLS flags but ignore TLS environment variables, which may be meant for other
+        // commands.
+        let flag = matches.ids().find(|id| {
+            let given = matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
+            given && id.as_str().starts_with("tls.")
+        });
+        let why =
+            |flag| Refusal(format!("--{flag}: {url} must start with https:// to use TLS options"));
+        return flag.map_or(Ok(None), |flag| Err(why(flag)));
+    }
+    let mut tls = CLIENT_TLS_KEYS.read(matches)?;
+    // Only some commands define `--http2`.
+    tls.http2 = matches.try_get_one(HTTP2).ok().flatten().copied().unwrap_or_default();
+    let refuse = |wrong: Vec<String>| {
+        let lines = wrong.into_iter().map(|why| format!("--tls.{why}"));
+        Refusal(lines.collect::<Vec<_>>().join("\n"))
+    };
+    let profile = |tls: ClientTls| {
+        let name = tls.name(host).map_err(|why| vec![why])?;
+        Ok(Profile { config: ReloadedConfig::open(&tls)?, name })
+    };
+    profile(tls).map(Some).map_err(refuse)
+}

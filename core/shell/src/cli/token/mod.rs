@@ -1,0 +1,182 @@
+//! `pico token`: creates tokens signed with a key file, and inspects tokens.
+
+mod show;
+
+use crate::auth::token::{self, ADMIN, PORTS};
+use crate::config::{Refusal, long_duration};
+use crate::driver::process;
+use crate::log;
+use crate::parse::cluster_keys::read_key_file;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
+use data_encoding::HEXLOWER;
+use pico_core::auth::{EndpointPattern, TOKEN_MAX};
+use serde_json::json;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub(super) fn command() -> Command {
+    let file = |name: &'static str, help: &'static str| {
+        let file = Arg::new(name).value_name("FILE").value_hint(ValueHint::FilePath);
+        file.value_parser(value_parser!(PathBuf)).help(help)
+    };
+    let option = |name: &'static str, shown: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(shown).help(help)
+    };
+    Command::new("token")
+        .about("Create and inspect tokens for agents, clients and operators")
+        .after_help(HELP)
+        .subcommand_required(true)
+        .subcommand(
+            Command::new("create")
+                .about("Create a token and print it")
+                .after_help(HELP)
+                .arg(
+                    Arg::new(ENDPOINT)
+                        .value_name("ENDPOINT")
+                        .num_args(0..)
+                        .value_parser(pattern)
+                        .help("Endpoint that the token grants access to; * matches any characters"),
+                )
+                .arg(
+                    file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
+                        .long(KEYS_FILE)
+                        .required(true),
+                )
+                .arg(
+                    option(
+                        PORT,
+                        "PORT",
+                        "Port that accepts the token: upstream for agents, proxy for clients, \
+                         admin for operators",
+                    )
+                    .value_parser(PORTS)
+                    .default_value("upstream"),
+                )
+                .arg(
+                    option(LIFETIME, "DURATION", "Time until the token expires")
+                        .value_parser(lifetime)
+                        .default_value("90d"),
+                )
+                .arg(
+                    option(
+                        SUBJECT,
+                        "NAME",
+                        "Subject (sub) that identifies the token's holder in logs",
+                    )
+                    .value_parser(NonEmptyStringValueParser::new()),
+                ),
+        )
+        .subcommand(
+            Command::new("show")
+                .about("Print a token's claims and expiration time")
+                .after_help(HELP)
+                .arg(
+                    file(FILE, "File that contains the token, or - for standard input")
+                        .required(true),
+                )
+                .arg(
+                    file(KEYS_FILE, "Also verify the token with the keys in this file")
+                        .long(KEYS_FILE),
+                )
+                .arg(
+                    file(
+                        RULES_FILE,
+                        "Also check the token against each rule in this auth.rules-file",
+                    )
+                    .long(RULES_FILE)
+                    .conflicts_with(KEYS_FILE),
+                ),
+        )
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("create", matches)) => create(matches),
+        Some(("show", matches)) => show::run::<P>(matches),
+        Some(_) | None => Err(Refusal("expected pico token create or show".into()).into()),
+    }
+}
+
+fn create(matches: &ArgMatches) -> Result<(), Failure> {
+    let port = matches.get_one::<String>(PORT).map_or("upstream", String::as_str);
+    let endpoints = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
+    let endpoints: Vec<&str> = endpoints.map(EndpointPattern::as_str).collect();
+    match (port, endpoints.is_empty()) {
+        (ADMIN, false) => {
+            let why =
+                "an admin token cannot be limited to endpoints; remove the ENDPOINT arguments";
+            return Err(Refusal(why.into()).into());
+        }
+        (ADMIN, true) | (_, false) => {}
+        (_, true) => {
+            let why =
+                "expected an ENDPOINT that the token grants access to, or '*' for all endpoints";
+            return Err(Refusal(why.into()).into());
+        }
+    }
+    let file = matches.get_one::<PathBuf>(KEYS_FILE).cloned().unwrap_or_default();
+    let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
+    let Some(key) = keys.first() else { return Ok(()) };
+    let lifetime = matches.get_one::<Duration>(LIFETIME).map_or(0, Duration::as_secs);
+    let id = process::random()?;
+    let mut claims = json!({
+        "aud": token::audience(port),
+        "exp": now() + lifetime,
+        "iat": now(),
+        "jti": HEXLOWER.encode(id.get(..16).unwrap_or_default()),
+    });
+    if port != ADMIN {
+        claims["endpoints"] = json!(endpoints);
+    }
+    if let Some(subject) = matches.get_one::<String>(SUBJECT) {
+        claims["sub"] = json!(subject);
+    }
+    let token = token::sign(key, &claims).map_err(io::Error::other)?;
+    if token.len() > TOKEN_MAX {
+        let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
+        return Err(Refusal(why.into()).into());
+    }
+    log::write_stdout(&token)?;
+    Ok(())
+}
+
+fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
+    let expected = "expected letters, digits, '-', '.', '_' or '~', and at most one '*'";
+    EndpointPattern::parse(text).map_err(|_| expected)
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let span = long_duration(text)?;
+    if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
+}
+
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
+}
+
+const ENDPOINT: &str = "endpoint";
+const FILE: &str = "file";
+const KEYS_FILE: &str = "keys-file";
+const LIFETIME: &str = "lifetime";
+const PORT: &str = "port";
+const RULES_FILE: &str = "rules-file";
+const SUBJECT: &str = "subject";
+
+const HELP: &str = "\
+A port requires tokens when its auth.keys-file is set to a file of keys from pico keygen. Keep
+tokens and keys secret: anyone with a token has the access that it grants, and anyone with a key
+can create any token.
+
+Examples:
+  (umask 077; pico keygen > tokens.keys)
+  pico server --upstream.auth.keys-file tokens.keys
+  (umask 077; pico token create my-endpoint 'team-*' --keys-file tokens.keys > agent.token)
+  pico agent http my-endpoint 3000 --connect.token-file agent.token
+  pico token create my-endpoint --port proxy --lifetime 8h --subject anna --keys-file tokens.keys
+  pico token show agent.token --keys-file tokens.keys
+  pico token show ci.token --rules-file rules.yaml";

@@ -1,0 +1,144 @@
+//! `pico token show`: prints a token's claims and optionally verifies the token.
+
+use super::{FILE, KEYS_FILE, RULES_FILE, now};
+use crate::auth::{self, Claims, date, token};
+use crate::cli::table::sanitize;
+use crate::config::Refusal;
+use crate::log;
+use crate::parse::cluster_keys::read_key_file;
+use crate::parse::secret::read_secret_line;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use clap::ArgMatches;
+use pico_core::auth::EndpointPattern;
+use serde_json::Value;
+use std::fmt::Write as _;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let file = matches.get_one::<PathBuf>(FILE).cloned().unwrap_or_default();
+    let text = read(&file)?;
+    let keys_file = matches.get_one::<PathBuf>(KEYS_FILE);
+    let keys =
+        keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
+    let text = text.trim();
+    let claims = token::claims(text).ok_or_else(|| {
+        let why = "expected one JSON Web Token (JWT): three parts separated by dots";
+        Refusal(format!("{}: {why}", file.display()))
+    })?;
+    let mut output = format_claims(&claims);
+    if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
+        let found = auth::explain::<P>(rules, text, now());
+        let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
+        let taken = by_rules(&mut output, &found);
+        log::write_stdout(&output)?;
+        let why = "the token is not valid: no rule accepts it";
+        return if taken { Ok(()) } else { Err(io::Error::other(why).into()) };
+    }
+    let Some(keys) = keys else {
+        log::write_stdout(&output)?;
+        return Ok(());
+    };
+    let signer = token::signer(&keys, text);
+    let flaw = match signer {
+        None => Some("it was not signed with any key in --keys-file".into()),
+        Some(_) => token::rejection_reason(&claims, now()),
+    };
+    if let (Some(number), None) = (signer, &flaw) {
+        let over = date(&claims, "exp").is_some_and(|expires| expires <= now());
+        let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
+        row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
+    }
+    log::write_stdout(&output)?;
+    match flaw {
+        None => Ok(()),
+        Some(why) => Err(io::Error::other(format!("the token is not valid: {why}")).into()),
+    }
+}
+
+/// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the
+/// token.
+fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
+    for (name, found) in found {
+        let made = match found {
+            Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
+            Ok(grant) => {
+                let all: Vec<&str> = grant.endpoints.iter().map(EndpointPattern::as_str).collect();
+                format!("yes, for {}", all.join(", "))
+            }
+            Err(why) => format!("no: {why}"),
+        };
+        row(output, "Rule", &format!("{name}: {made}"));
+    }
+    if found.is_empty() {
+        row(output, "Rule", "no rule matches the token's issuer (iss)");
+    }
+    found.iter().any(|(_, found)| found.is_ok())
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    if file.as_os_str() != "-" {
+        return Ok(read_secret_line("FILE", file).map_err(Refusal)?);
+    }
+    let mut text = String::new();
+    io::stdin().lock().take(STDIN_MAX).read_to_string(&mut text)?;
+    Ok(text)
+}
+
+/// Formats one line per claim, with the well-known claims first.
+fn format_claims(claims: &Claims) -> String {
+    let mut output = String::new();
+    for (name, label) in KNOWN {
+        if let Some(value) = claims.get(name) {
+            let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
+            if name == "exp" && date(claims, name).is_some_and(|expires| expires <= now()) {
+                text += " (expired)";
+            }
+            row(&mut output, label, &text);
+        }
+    }
+    for (name, value) in claims {
+        if !KNOWN.iter().any(|(known, _)| known == name) {
+            row(&mut output, name, &format_value(value));
+        }
+    }
+    output
+}
+
+fn row(output: &mut String, label: &str, value: &str) {
+    let _ = writeln!(output, "{:<10} {}", sanitize(label), sanitize(value));
+}
+
+/// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.
+fn time(claims: &Claims, name: &str) -> Option<String> {
+    let is_time = ["exp", "iat", "nbf"].contains(&name);
+    Clock::utc(date(claims, name).filter(|_| is_time)?)
+}
+
+fn format_value(value: &Value) -> String {
+    match value {
+        Value::String(text) => {
+            let port = token::PORTS.into_iter().find(|port| token::audience(port) == *text);
+            port.map_or_else(|| text.clone(), |port| format!("the {port} port"))
+        }
+        Value::Array(all) => all.iter().map(format_value).collect::<Vec<_>>().join(", "),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+/// Maximum number of bytes read from standard input. No valid token is this large.
+const STDIN_MAX: u64 = 64 * 1024;
+
+/// The well-known claims and their labels, in display order.
+const KNOWN: [(&str, &str); 8] = [
+    ("aud", "Audience"),
+    ("endpoints", "Endpoints"),
+    ("sub", "Subject"),
+    ("iss", "Issuer"),
+    ("iat", "Issued"),
+    ("nbf", "Not before"),
+    ("exp", "Expires"),
+    ("jti", "ID"),
+];

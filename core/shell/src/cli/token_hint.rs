@@ -1,0 +1,55 @@
+//! Explains why a server refuses the agent's token.
+
+use crate::auth::token;
+use crate::config::read_token;
+use crate::log;
+use crate::sys::clock::Clock;
+use std::path::PathBuf;
+
+/// The token that the agent presents, kept to diagnose authentication failures.
+pub(crate) struct PresentedToken {
+    /// The token at startup, if any.
+    pub(crate) first: Option<String>,
+    /// The file from which the agent reloads its token.
+    pub(crate) file: Option<PathBuf>,
+}
+
+impl PresentedToken {
+    /// Makes messages about a refused token inspect this token and explain the cause.
+    pub(crate) fn explain(self) {
+        log::outage::diagnose_token_with(move |status, endpoint| self.diagnose(status, endpoint));
+    }
+
+    fn now(&self) -> Option<String> {
+        let file = self.file.as_ref().filter(|file| file.is_file());
+        file.and_then(|file| read_token(file).ok()).or_else(|| self.first.clone())
+    }
+
+    /// Inspects the agent's token to explain a 401 or 403 response. Returns a suffix for the message,
+    /// which may be empty.
+    fn diagnose(&self, status: u16, endpoint: &str) -> String {
+        let Some(token) = self.now() else {
+            // A server that requires a token returns 401 to an agent that has none.
+            let hint = if status == 401 {
+                ": this port requires a token; set connect.token-file"
+            } else {
+                ""
+            };
+            return hint.into();
+        };
+        let now = Clock::milliseconds_since_1970() / 1_000;
+        let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
+            let unknown =
+                if status == 401 { UNKNOWN } else { "the token does not allow this endpoint" };
+            unknown.into()
+        });
+        match &self.file {
+            Some(file) => {
+                format!(": {why}; write a valid token to {} (no restart needed)", file.display())
+            }
+            None => format!(": {why}"),
+        }
+    }
+}
+
+const UNKNOWN: &str = "the token is revoked or signed with an unknown key (see the server's log)";

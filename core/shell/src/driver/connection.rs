@@ -1,0 +1,300 @@
+//! One TCP connection of a driver, from connecting to closing.
+
+use super::read_buffer::ReadBuffer;
+use super::ready::{Ready, Token};
+use crate::sys::listen;
+use crate::sys::notsent_lowat::{self, NotSentLowat};
+use crate::sys::platform::{Platform, Stream};
+use crate::transport::wire::{self, Channel, Event, Origin, Stop, Wire};
+use bytes::{Buf as _, BytesMut};
+use pico_core::host::Fault;
+use pico_core::id::ConnId;
+use pico_core::{Instant, Outbox};
+use std::future::Future;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::Shutdown;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// A TCP connection and the driver's state for it.
+pub(crate) struct Connection<P: Platform> {
+    socket: Socket<P>,
+    pub(crate) channel: Channel,
+    reader: Waker,
+    writer: Waker,
+    /// Whether the connection is in the current batch: the group of sockets that the driver reads
+    /// or writes in a row before it passes the results to the state machine.
+    pub(crate) in_batch: bool,
+    /// Whether reading is postponed until the driver has written out the large bodies that it has
+    /// read so far. Writes to this connection also wait, because the unread input may contain the
+    /// peer's FIN.
+    pub(crate) deferred: bool,
+    usage: TurnUsage,
+    lowat: NotSentLowat,
+}
+
+pub(crate) enum Socket<P: Platform> {
+    Dialing(Pin<Box<dyn Future<Output = io::Result<P::Stream>>>>),
+    Open(P::Stream),
+}
+
+/// The bytes read from and written to a socket in one event loop turn. They are capped so that one
+/// connection cannot starve the others.
+#[derive(Default)]
+struct TurnUsage {
+    turn: u64,
+    read: usize,
+    written: usize,
+}
+
+/// Adapts a runtime's stream to [`wire::Socket`] and enforces the byte budget of the current turn.
+struct Io<'a, S> {
+    stream: &'a mut S,
+    reader: &'a Waker,
+    writer: &'a Waker,
+    usage: &'a mut TurnUsage,
+    buffer: &'a mut ReadBuffer,
+}
+
+impl<P: Platform> Connection<P> {
+    /// Creates a connection that was accepted or is being dialed.
+    pub(crate) fn new(
+        conn: ConnId,
+        socket: Socket<P>,
+        origin: Origin,
+        wire: Wire,
+        ready: &Arc<Ready>,
+    ) -> Self {
+        Self {
+            socket,
+            channel: Channel::new(origin, wire),
+            reader: ready.waker(Token::Read(conn)),
+            writer: ready.waker(Token::Write(conn)),
+            in_batch: false,
+            deferred: false,
+            usage: TurnUsage::default(),
+            lowat: NotSentLowat::default(),
+        }
+    }
+
+    /// Polls a pending connect, or reads into `buffer` if the state machine has read capacity
+    /// (`room`).
+    pub(crate) fn read(
+        &mut self,
+        turn: u64,
+        room: usize,
+        buffer: &mut ReadBuffer,
+    ) -> Result<Event, Stop> {
+        if let Socket::Dialing(dial) = &mut self.socket {
+            let stream = match dial.as_mut().poll(&mut Context::from_waker(&self.reader)) {
+                Poll::Pending => return Err(Stop::Pending),
+                Poll::Ready(dialled) => dialled.map_err(|error| Stop::Broken(fault(&error)))?,
+            };
+            listen::set_low_latency(&stream.socket());
+            let _ = listen::keep_alive(&stream.socket());
+            self.socket = Socket::Open(stream);
+            return Ok(self.channel.connected());
+        }
+        let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
+        channel.read(&mut io, room)
+    }
+
+    /// Returns the number of bytes read in the given event loop turn.
+    pub(crate) fn bytes_read_in(&self, turn: u64) -> usize {
+        if self.usage.turn == turn { self.usage.read } else { 0 }
+    }
+
+    /// Returns the last event loop turn in which the connection was read or written.
+    pub(crate) fn last_turn(&self) -> u64 {
+        self.usage.turn
+    }
+
+    /// Writes as much of `outbox` as the socket accepts in one call. Sends the FIN after the last
+    /// byte if a shutdown was requested.
+    pub(crate) fn write(
+        &mut self,
+        turn: u64,
+        outbox: Option<&Outbox>,
+        buffer: &mut ReadBuffer,
+    ) -> Result<usize, Stop> {
+        let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
+        channel.write(&mut io, outbox)
+    }
+
+    /// Records a write of `count` bytes and adapts `TCP_NOTSENT_LOWAT` to the data in flight.
+    pub(crate) fn record_write(
+        &mut self,
+        now: Instant,
+        count: usize,
+        round_trip: impl FnOnce() -> Option<Duration>,
+    ) {
+        if let Socket::Open(stream) = &self.socket
+            && let Some(bytes) = self.lowat.record_write(now, count, round_trip)
+        {
+            notsent_lowat::set(&stream.socket(), bytes);
+        }
+    }
+
+    /// Sets `TCP_CORK` when only the FIN follows the buffered data, so that both can share a
+    /// packet.
+    pub(crate) fn cork(&self) {
+        #[cfg(any(target_os = "android", target_os = "linux"))]
+        if let Socket::Open(stream) = &self.socket
+            && self.channel.is_open()
+        {
+            let _ = stream.socket().set_tcp_cork(true);
+        }
+        // `TCP_CORK` exists only on Linux and Android.
+        let _ = self;
+    }
+
+    /// Sends an immediate ACK (`TCP_QUICKACK`) if so few bytes were read in this event loop turn
+    /// that the kernel would delay the ACK.
+    pub(crate) fn quick_ack(&self, turn: u64) {
+        #[cfg(any(target_os = "android", target_os = "linux"))]
+        if let Socket::Open(stream) = &self.socket
+            && (1..16 * 1024).contains(&self.bytes_read_in(turn))
+        {
+            let _ = stream.socket().set_tcp_quickack(true);
+        }
+        // `TCP_QUICKACK` exists only on Linux and Android.
+        let _ = (self, turn);
+    }
+
+    /// Makes closing the socket send a TCP reset, unless the write side was already shut down
+    /// cleanly. Call this before dropping a connection that the state machine closes.
+    pub(crate) fn reset_on_close(&self) {
+        if let Socket::Open(stream) = &self.socket
+            && !self.channel.is_finished()
+        {
+            let _ = stream.socket().set_linger(Some(Duration::ZERO));
+        }
+    }
+
+    /// Returns the channel and its socket, or `None` while the connection is still being dialed.
+    fn io<'a>(
+        &'a mut self,
+        turn: u64,
+        buffer: &'a mut ReadBuffer,
+    ) -> Option<(&'a mut Channel, Io<'a, P::Stream>)> {
+        let Self { socket: Socket::Open(stream), channel, reader, writer, usage, .. } = self else {
+            return None;
+        };
+        if usage.turn != turn {
+            *usage = TurnUsage { turn, ..TurnUsage::default() };
+        }
+        Some((channel, Io { stream, reader, writer, usage, buffer }))
+    }
+}
+
+impl<S: Stream> wire::Socket for Io<'_, S> {
+    fn read(&mut self) -> Result<BytesMut, Stop> {
+        if self.usage.read >= BYTES_PER_TURN {
+            return Err(Stop::Later);
+        }
+        let space = self.buffer.space();
+        let context = &mut Context::from_waker(self.reader);
+        let count = retry_interrupted(|| self.stream.poll_read(context, space))?;
+        self.usage.read += count;
+        Ok(space.split_to(count))
+    }
+
+    fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        if self.usage.written >= BYTES_PER_TURN {
+            return Err(Stop::Later);
+        }
+        let context = &mut Context::from_waker(self.writer);
+        let mut write =
+            |slices: &[IoSlice<'_>]| retry_interrupted(|| self.stream.poll_write(context, slices));
+        let count = if outbox.chunk().len() == outbox.len() {
+            write(&[IoSlice::new(outbox.chunk())])?
+        } else {
+            write(&outbox.pieces().take(IO_SLICES_MAX).map(IoSlice::new).collect::<Vec<_>>())?
+        };
+        self.usage.written += count;
+        if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
+    }
+
+    fn finish(&mut self) {
+        let _ = self.stream.socket().shutdown(Shutdown::Write);
+    }
+}
+
+/// Polls a socket operation, retrying if a signal interrupts it (`EINTR`).
+fn retry_interrupted(
+    mut operation: impl FnMut() -> Poll<io::Result<usize>>,
+) -> Result<usize, Stop> {
+    loop {
+        return match operation() {
+            Poll::Pending => Err(Stop::Pending),
+            Poll::Ready(Ok(count)) => Ok(count),
+            Poll::Ready(Err(error)) if error.kind() == ErrorKind::Interrupted => continue,
+            Poll::Ready(Err(error)) => Err(Stop::Broken(fault(&error))),
+        };
+    }
+}
+
+/// Returns whether an `accept` error affects only one pending connection, so that the next `accept`
+/// can succeed. Linux reports a pending connection's network errors this way; see accept(2).
+pub(crate) fn is_connection_error(error: &io::Error) -> bool {
+    // The Linux values of ENONET, EPROTO, ENOPROTOOPT, EOPNOTSUPP and EHOSTDOWN.
+    let known = [64, 71, 92, 95, 112];
+    matches!(fault(error), Fault::Reset | Fault::TimedOut | Fault::Unreachable)
+        || matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::PermissionDenied)
+        || error.raw_os_error().is_some_and(|number| known.contains(&number))
+}
+
+/// Classifies an I/O error for the state machines.
+pub(crate) fn fault(error: &io::Error) -> Fault {
+    if exhausted(error) {
+        return Fault::Exhausted;
+    }
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`ErrorKind` is non-exhaustive")]
+    match error.kind() {
+        ErrorKind::ConnectionRefused => Fault::Refused,
+        ErrorKind::ConnectionReset | ErrorKind::ConnectionAborted | ErrorKind::BrokenPipe => {
+            Fault::Reset
+        }
+        ErrorKind::TimedOut => Fault::TimedOut,
+        ErrorKind::HostUnreachable
+        | ErrorKind::NetworkUnreachable
+        | ErrorKind::NetworkDown
+        | ErrorKind::AddrNotAvailable => Fault::Unreachable,
+        _ => Fault::Other,
+    }
+}
+
+/// Returns whether the error means that the process or the OS is out of file descriptors or memory.
+fn exhausted(error: &io::Error) -> bool {
+    // The Linux and BSD values of ENOMEM, ENFILE, EMFILE and ENOBUFS.
+    let known = [12, 23, 24, 55, 105];
+    error.kind() == ErrorKind::OutOfMemory
+        || error.raw_os_error().is_some_and(|number| known.contains(&number))
+}
+
+/// Maximum bytes read from or written to one socket per event loop turn. Transferring this much
+/// takes 1 to 2 ms. With a smaller budget, a tunnel could not keep up with the many connections
+/// that it carries, and large bodies would cost more CPU time.
+const BYTES_PER_TURN: usize = 4 * 1024 * 1024;
+/// Maximum number of outbox segments passed to one vectored write.
+const IO_SLICES_MAX: usize = 64;
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use rustix::io::Errno as E;
+
+    #[test]
+    fn accept_is_tried_again_after_the_errors_that_its_manual_names() {
+        let network = [E::NETDOWN, E::PROTO, E::NOPROTOOPT, E::HOSTDOWN, E::NONET, E::HOSTUNREACH];
+        let others = [E::OPNOTSUPP, E::NETUNREACH, E::CONNABORTED, E::INTR, E::PERM];
+        for error in network.into_iter().chain(others) {
+            assert!(is_connection_error(&error.into()), "{error}");
+        }
+        for error in [E::MFILE, E::NFILE, E::NOMEM, E::BADF] {
+            assert!(!is_connection_error(&error.into()), "{error}");
+        }
+    }
+}

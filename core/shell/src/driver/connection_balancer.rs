@@ -1,0 +1,377 @@
+//! Decides which workers of a node accept connections (`spec/limits.md`, "Workers").
+//!
+//! If a client and its agent's tunnel are on different workers, each call wakes two threads, which
+//! costs as much as the rest of the call. A new connection also wakes every worker that is
+//! listening (thundering herd). Therefore only as many workers accept connections as the node's
+//! load requires.
+
+use crate::sys::clock::Clock;
+use pico_core::Instant;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+use std::time::Duration;
+
+/// The load information shared by all workers of a node.
+#[derive(Debug)]
+pub(crate) struct ConnectionBalancer {
+    workers: Vec<WorkerLoad>,
+    /// Maximum number of connections per worker.
+    limit: usize,
+    /// The earliest time at which a saturated worker may next ask agents to reconnect, which moves
+    /// their tunnels to other workers. This is rate limited because each move leaves the old tunnel
+    /// open until its long-running calls finish.
+    moves_after: Instant,
+    /// Whether any worker has started closing its ports. From then on every worker accepts
+    /// connections, because none can rely on another one still listening.
+    draining: bool,
+}
+
+#[derive(Debug)]
+struct WorkerLoad {
+    connections: usize,
+    /// The worker's recent CPU load in percent of a core, and when that value expires. It has to
+    /// expire because an idle worker does not update it.
+    load: (u32, Instant),
+    /// Whether the worker has stopped accepting because it holds too many connections compared with
+    /// the worker that holds the fewest. It resumes when the difference has fallen to half of the
+    /// allowed maximum. Without this hysteresis, workers would alternate on every connection.
+    ahead: bool,
+    /// Whether the worker is at its limit of TLS handshakes. It queries the balancer again when a
+    /// handshake ends.
+    full: bool,
+    /// Whether the worker is listening for connections or has been woken to listen. Always true for
+    /// at least one worker.
+    listens: bool,
+    waker: Waker,
+}
+
+/// One worker's handle for querying the connection balancer and reporting its own load.
+pub(crate) struct BalancerHandle {
+    balancer: Arc<Mutex<ConnectionBalancer>>,
+    me: usize,
+    measured: LoadSample,
+    /// The number of consecutive sampling periods in which this worker was saturated.
+    saturated: u32,
+}
+
+/// A CPU load sample: when it was taken, in which event loop turn, and the thread's total CPU time
+/// at that point.
+#[derive(Clone, Copy, Default)]
+struct LoadSample {
+    at: Instant,
+    turn: u64,
+    cpu_time: Duration,
+}
+
+impl ConnectionBalancer {
+    /// Creates a balancer with one waker per worker, which makes that worker poll its listeners.
+    /// `connections` is the connection limit per worker.
+    pub(crate) fn new(wakers: impl Iterator<Item = Waker>, connections: usize) -> Self {
+        let idle = |waker| WorkerLoad {
+            connections: 0,
+            load: (0, Instant::ZERO),
+            ahead: false,
+            full: false,
+            listens: true,
+            waker,
+        };
+        Self {
+            workers: wakers.map(idle).collect(),
+            limit: connections,
+            moves_after: Instant::ZERO,
+            draining: false,
+        }
+    }
+
+    /// Returns whether worker `me` should accept now. Also wakes every other worker that should
+    /// accept but is not listening.
+    fn accepts(&mut self, me: usize, now: Instant) -> bool {
+        let load: u32 = self.workers.iter().map(|worker| worker.load(now)).sum();
+        let fewest = self.workers.iter().map(|worker| worker.connections).min().unwrap_or(0);
+        let slack = CONNECTION_LEAD_MAX.min(self.limit / 8);
+        for one in &mut self.workers {
+            one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
+        }
+        let has_room = |one: &WorkerLoad| one.connections < self.limit && !one.full;
+        let is_eligible =
+            |one: &WorkerLoad| has_room(one) && !one.ahead && one.load(now) < SATURATED;
+        let all = self.draining || !self.workers.iter().any(is_eligible);
+        let mut needed = if load < BUSY { 1 } else { load.div_ceil(TARGET_LOAD) };
+        let mut accepts = false;
+        for (at, worker) in self.workers.iter_mut().enumerate() {
+            let chosen = all || needed > 0 && is_eligible(worker);
+            needed = needed.saturating_sub(chosen.into());
+            if at == me {
+                (worker.listens, accepts) = (chosen, chosen);
+            } else if chosen && !std::mem::replace(&mut worker.listens, true) {
+                worker.waker.wake_by_ref();
+            }
+        }
+        accepts
+    }
+}
+
+impl WorkerLoad {
+    fn load(&self, now: Instant) -> u32 {
+        if now < self.load.1 { self.load.0 } else { 0 }
+    }
+}
+
+impl BalancerHandle {
+    /// Creates the handle for the worker with index `me`.
+    pub(crate) fn new(balancer: Arc<Mutex<ConnectionBalancer>>, me: usize) -> Self {
+        Self { balancer, me, measured: LoadSample::default(), saturated: 0 }
+    }
+
+    /// Reports this worker's state and returns whether it should listen for connections. If not,
+    /// another worker is listening, and this worker is woken when it is needed again.
+    pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
+        self.update(|me| (me.connections, me.full) = (connections, full));
+        self.lock().accepts(self.me, now)
+    }
+
+    /// Selects the recently active connections that a saturated worker asks to reconnect, so that
+    /// other workers take them over.
+    ///
+    /// Every fourth connection is selected. The starting offset varies between calls, because some
+    /// connections cannot be moved and should not be picked every time. Agents are selected only if
+    /// there are no clients. A worker's only active connection is never selected, because moving it
+    /// would gain nothing.
+    pub(crate) fn shed<T>(
+        &self,
+        clients: Vec<T>,
+        agents: Vec<T>,
+    ) -> impl Iterator<Item = T> + use<T> {
+        let (LoadSample { at: now, turn, .. }, mut balancer) = (self.measured, self.lock());
+        let some = match (clients.len(), agents.len()) {
+            (0, 2..) if now >= balancer.moves_after => {
+                balancer.moves_after = now + MOVE_PAUSE;
+                agents
+            }
+            (0, _) | (1, 0) => Vec::new(),
+            _ => clients,
+        };
+        let first = usize::try_from(turn).unwrap_or(0) % some.len().clamp(1, 4);
+        some.into_iter().skip(first).step_by(4)
+    }
+
+    /// Reports this worker's current number of connections.
+    pub(crate) fn set_connections(&self, connections: usize) {
+        self.update(|me| me.connections = connections);
+    }
+
+    /// Reports that this worker is closing a port. From now on every worker accepts until it has
+    /// closed its own listeners.
+    pub(crate) fn drain(&self, now: Instant) {
+        let mut balancer = self.lock();
+        balancer.draining = true;
+        balancer.accepts(usize::MAX, now);
+    }
+
+    /// Samples this worker's CPU load at the start of an event loop turn, at most once per
+    /// [`PERIOD`].
+    ///
+    /// Returns `Some(turn)` if the worker is saturated and should move connections to other
+    /// workers. The candidates are the connections that have been active since that turn.
+    pub(crate) fn begin(&mut self, now: Instant, turn: u64) -> Option<u64> {
+        if now.since(self.measured.at) < PERIOD {
+            return None;
+        }
+        self.measure(now, turn, Clock::thread_time()?)
+    }
+
+    fn measure(&mut self, now: Instant, turn: u64, cpu_time: Duration) -> Option<u64> {
+        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, turn, cpu_time });
+        let load = (cpu_time.saturating_sub(last.cpu_time) * FULL_LOAD).as_nanos()
+            / now.since(last.at).as_nanos();
+        let load = u32::try_from(load).unwrap_or(FULL_LOAD).min(FULL_LOAD);
+        self.update(|me| me.load = (load, now + SAMPLE_TTL));
+        self.saturated = if load < SATURATED { 0 } else { self.saturated + 1 };
+        if self.saturated < SHED_AFTER_PERIODS {
+            return None;
+        }
+        self.saturated = 0;
+        self.lock().workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.turn)
+    }
+
+    fn update(&self, change: impl FnOnce(&mut WorkerLoad)) {
+        self.lock().workers.get_mut(self.me).map(change);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ConnectionBalancer> {
+        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The CPU load, in percent of a core, that each accepting worker should carry. Once one worker is
+/// not enough, the node's total load divided by this value gives the number of workers that accept.
+const TARGET_LOAD: u32 = 50;
+/// The node's total CPU load, in percent of a core, at which more than one worker starts to accept
+/// connections.
+const BUSY: u32 = 80;
+/// The CPU load, in percent of a core, at which a worker is saturated and stops accepting
+/// connections.
+const SATURATED: u32 = 90;
+/// The CPU load of a fully used core, in percent.
+const FULL_LOAD: u32 = 100;
+/// The interval over which a worker's CPU load is measured.
+const PERIOD: Duration = Duration::from_millis(100);
+/// How long a load sample remains valid.
+const SAMPLE_TTL: Duration = Duration::from_millis(300);
+/// The number of consecutive sampling periods that a worker must be saturated before it asks
+/// connections to move to other workers.
+const SHED_AFTER_PERIODS: u32 = 10;
+/// Minimum interval between two rounds of asking agents to move to another worker.
+const MOVE_PAUSE: Duration = Duration::from_mins(10);
+/// A worker stops accepting once it holds this many connections more than the worker with the
+/// fewest. The imbalance is limited because idle connections may become active later, and not all
+/// of them can be moved to another worker.
+const CONNECTION_LEAD_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::ops::Range;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::Wake;
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn held(handle: &BalancerHandle) -> usize {
+        handle.lock().workers[handle.me].connections
+    }
+
+    /// Simulates the drivers of a node: a worker that is not listening queries the balancer only
+    /// after being woken.
+    struct Node {
+        workers: Vec<(BalancerHandle, Arc<Woken>, bool)>,
+        now: Instant,
+    }
+
+    impl Node {
+        fn new(workers: usize, connections: usize) -> Self {
+            let woken: Vec<Arc<Woken>> = (0..workers).map(|_| Arc::default()).collect();
+            let balancer =
+                ConnectionBalancer::new(woken.iter().cloned().map(Waker::from), connections);
+            let balancer = Arc::new(Mutex::new(balancer));
+            let handle =
+                |(at, woken)| (BalancerHandle::new(Arc::clone(&balancer), at), woken, true);
+            Self {
+                workers: woken.into_iter().enumerate().map(handle).collect(),
+                now: Instant::ZERO,
+            }
+        }
+
+        /// Returns the workers that would accept a new connection now.
+        fn accepting(&mut self) -> Vec<usize> {
+            for _ in 0..2 {
+                for (handle, woken, listens) in &mut self.workers {
+                    if woken.0.swap(false, Ordering::Relaxed) || *listens {
+                        *listens = handle.accepts(self.now, held(handle), false);
+                    }
+                }
+            }
+            (0..self.workers.len()).filter(|at| self.workers[*at].2).collect()
+        }
+
+        /// Runs one sampling period with the given loads on the first workers, and returns the
+        /// workers that should shed connections.
+        fn run(&mut self, loads: &[u32]) -> Vec<usize> {
+            self.now = self.now + PERIOD;
+            let all = 0..self.workers.len();
+            let sheds = |at: &usize| {
+                let (handle, load) =
+                    (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
+                handle
+                    .measure(self.now, 0, handle.measured.cpu_time + PERIOD * load / 100)
+                    .is_some()
+            };
+            all.filter(sheds).collect()
+        }
+    }
+
+    #[test]
+    fn as_many_accept_as_the_load_needs_and_none_who_is_saturated() {
+        let mut node = Node::new(8, 65_536);
+        assert_eq!(node.accepting(), [0]);
+        for (loads, accepting) in [
+            (&[79, 0, 0, 0][..], &[0][..]),
+            (&[80, 0, 0, 0], &[0, 1]),
+            (&[100, 0, 0, 0], &[1, 2]),
+            (&[100, 100, 50, 0], &[2, 3, 4, 5, 6]),
+            (&[100; 8], &[0, 1, 2, 3, 4, 5, 6, 7]),
+        ] {
+            node.run(loads);
+            assert_eq!(node.accepting(), accepting, "{loads:?}");
+        }
+        node.now = node.now + SAMPLE_TTL;
+        assert_eq!(node.accepting(), [0]);
+    }
+
+    #[test]
+    fn connections_are_spread_before_a_worker_has_many_or_is_full() {
+        for (limit, slack) in [(65_536, 256), (80, 10), (4, 0)] {
+            let (mut node, mut turns) = (Node::new(3, limit), Vec::new());
+            for _ in 0..3 * limit.min(1_000) {
+                let [at] = node.accepting()[..] else { panic!("expected one accepting worker") };
+                turns.push(at);
+                let handle = &node.workers[at].0;
+                handle.set_connections(held(handle) + 1);
+                let held = || node.workers.iter().map(|worker| held(&worker.0));
+                assert!(held().max().unwrap() <= held().min().unwrap() + slack + 1);
+                assert!(held().all(|held| held <= limit));
+            }
+            let accepted = turns.len();
+            turns.dedup();
+            assert!(turns.len() * slack / 2 <= accepted, "workers alternate too often");
+        }
+    }
+
+    #[test]
+    fn others_accept_when_one_is_full_or_closes_a_port() {
+        let mut node = Node::new(4, 65_536);
+        assert_eq!(node.accepting(), [0]);
+        node.workers[0].2 = node.workers[0].0.accepts(node.now, 0, true);
+        node.run(&[0]);
+        node.now = node.now + SAMPLE_TTL;
+        assert_eq!(node.accepting(), [1]);
+        node.workers[1].0.drain(node.now);
+        assert_eq!(node.accepting(), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn one_that_stays_saturated_lets_connections_go_while_another_has_time() {
+        let shed = |loads: &[u32]| {
+            let mut node = Node::new(2, 65_536);
+            (1..=20).filter(|_| node.run(loads) == [0]).collect::<Vec<_>>()
+        };
+        assert_eq!(shed(&[95, 40]), [10, 20]);
+        assert!(shed(&[85, 0]).is_empty());
+        assert!(!shed(&[95, 60]).contains(&20));
+    }
+
+    #[test]
+    fn a_quarter_of_its_clients_go_and_agents_seldom() {
+        let mut node = Node::new(2, 65_536);
+        let mut shed = |at: usize, minutes, clients: Range<u8>, agents: Range<u8>| {
+            let handle = &mut node.workers[at].0;
+            (handle.measured.at, handle.measured.turn) =
+                (node.now + Duration::from_mins(minutes), minutes);
+            handle.shed(clients.collect(), agents.collect()).collect::<Vec<_>>()
+        };
+        assert_eq!(shed(0, 0, 0..8, 10..12), [0, 4]);
+        assert_eq!(shed(0, 1, 0..8, 10..12), [1, 5]);
+        assert_eq!(shed(0, 3, 0..1, 10..11), [0]);
+        assert!(shed(0, 3, 0..1, 0..0).is_empty() && shed(0, 3, 0..0, 10..11).is_empty());
+        assert_eq!(shed(0, 4, 0..0, 10..12), [10]);
+        assert!(shed(1, 13, 0..0, 10..12).is_empty());
+        assert_eq!(shed(1, 15, 0..0, 10..12), [11]);
+    }
+}

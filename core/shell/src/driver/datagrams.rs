@@ -1,0 +1,85 @@
+//! The UDP socket of a driver.
+
+use super::connection::fault;
+use super::ready::{Ready, Token};
+use crate::sys::platform::{Datagrams as _, Platform};
+use crate::transport::wire::Stop;
+use bytes::BytesMut;
+use pico_core::host::{DATAGRAM_MAX, Fault};
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+/// A UDP socket with its waker and its receive budget for the current turn.
+pub(crate) struct Datagrams<P: Platform> {
+    socket: P::Datagrams,
+    /// A clone of the socket, used to send directly because sends never wait for readiness.
+    bound: UdpSocket,
+    /// Whether this is an IPv6 socket, on which IPv4 destinations must be IPv4-mapped addresses.
+    is_ipv6: bool,
+    waker: Waker,
+    buffer: Box<[u8]>,
+    turn: u64,
+    /// The number of datagrams received in the event loop turn numbered `turn`.
+    count: usize,
+}
+
+impl<P: Platform> Datagrams<P> {
+    /// Registers a bound, non-blocking socket.
+    pub(crate) fn open(bound: UdpSocket, ready: &Arc<Ready>) -> io::Result<Self> {
+        let socket = P::datagrams(bound.try_clone()?)?;
+        let waker = ready.waker(Token::Datagram);
+        // Make the buffer one byte larger than the largest valid datagram, so that an oversized one
+        // can be detected.
+        let buffer = vec![0; DATAGRAM_MAX + 1].into();
+        let is_ipv6 = bound.local_addr()?.is_ipv6();
+        Ok(Self { socket, bound, is_ipv6, waker, buffer, turn: 0, count: 0 })
+    }
+
+    /// Returns the next datagram and its sender. Oversized datagrams are dropped.
+    pub(crate) fn receive(&mut self, turn: u64) -> Result<(SocketAddr, BytesMut), Stop> {
+        if self.turn != turn {
+            (self.turn, self.count) = (turn, 0);
+        }
+        let context = &mut Context::from_waker(&self.waker);
+        while self.count < DATAGRAMS_PER_TURN {
+            let Poll::Ready(received) = self.socket.poll_receive(context, &mut self.buffer) else {
+                return Err(Stop::Pending);
+            };
+            self.count += 1;
+            match received {
+                Ok((count, from)) => {
+                    if let Some(bytes) = self.buffer.get(..count).filter(|_| count <= DATAGRAM_MAX)
+                    {
+                        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+                        return Ok((from, BytesMut::from(bytes)));
+                    }
+                }
+                // Some platforms report ICMP errors for earlier sends on a later receive.
+                Err(error) if HARMLESS.contains(&fault(&error)) => {}
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(Stop::Broken(fault(&error))),
+            }
+        }
+        Err(Stop::Later)
+    }
+
+    /// Sends a datagram. It is dropped if it is too large or the OS does not accept it immediately.
+    pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) {
+        if bytes.len() <= DATAGRAM_MAX {
+            let to = match to {
+                SocketAddr::V4(v4) if self.is_ipv6 => {
+                    SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
+                }
+                SocketAddr::V4(_) | SocketAddr::V6(_) => to,
+            };
+            let _ = self.bound.send_to(bytes, to);
+        }
+    }
+}
+
+/// Maximum number of datagrams received per event loop turn, so that a flood cannot starve other
+/// sockets.
+const DATAGRAMS_PER_TURN: usize = 64;
+const HARMLESS: [Fault; 3] = [Fault::Refused, Fault::Reset, Fault::Unreachable];

@@ -1,0 +1,214 @@
+//! Message passing between the state machines of a process, with one lock and one wakeup per batch.
+
+use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
+use super::ready::{Ready, Token};
+use crate::sys::clock::Clock;
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
+use std::fmt::Debug;
+use std::mem;
+use std::panic::RefUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+/// The mailboxes of all state machines in a process.
+///
+/// A mailbox accepts every message until its owner has stopped. It needs no capacity limit, because
+/// flow-control credit bounds the messages that state machines send each other.
+#[derive(Debug)]
+#[doc(alias("mailbox", "mailboxes"))]
+pub struct Post<L> {
+    mailboxes: Arc<Vec<Mailbox<L>>>,
+    balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
+    /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
+    forward: Option<Arc<dyn Forward<L>>>,
+}
+
+/// A destination for messages that has a different message type.
+pub(crate) trait Forward<L>: Debug + Send + Sync + RefUnwindSafe {
+    /// Converts and delivers a message.
+    fn send(&self, to: Address, letter: L);
+    /// Aborts all state machines.
+    fn cut(&self);
+}
+
+#[derive(Debug)]
+pub(crate) struct Mailbox<L> {
+    pub(crate) ready: Arc<Ready>,
+    waker: Waker,
+    state: Mutex<State<L>>,
+}
+
+#[derive(Debug)]
+struct State<L> {
+    letters: Vec<L>,
+    closed: bool,
+    /// Whether the driver that reads this mailbox must stop immediately, without a graceful
+    /// shutdown.
+    aborted: bool,
+}
+
+impl<L> Post<L> {
+    /// Creates mailboxes for a node, its token verifier and `workers` workers.
+    pub fn new(workers: u16) -> Self {
+        let mailboxes = FIRST_WORKER + usize::from(workers);
+        Self {
+            mailboxes: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
+            balancer: None,
+            forward: None,
+        }
+    }
+
+    /// Creates a handle that passes all messages to `forward`.
+    pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
+        Self { mailboxes: Arc::default(), balancer: None, forward: Some(Arc::new(forward)) }
+    }
+
+    /// Adds a connection balancer for workers that share their ports and may each hold
+    /// `connections` connections. Does nothing with a single worker, or if the OS does not report
+    /// per-thread CPU time.
+    pub(crate) fn balanced(self, connections: usize) -> Self {
+        let wakers =
+            self.mailboxes.iter().skip(FIRST_WORKER).map(|one| one.ready.waker(Token::Listen));
+        let enabled = wakers.len() > 1 && Clock::thread_time().is_some();
+        let balancer =
+            enabled.then(|| Arc::new(Mutex::new(ConnectionBalancer::new(wakers, connections))));
+        Self { balancer, ..self }
+    }
+
+    /// Returns a worker's handle to the connection balancer, if there is a balancer.
+    pub(crate) fn balancer(&self, of: Address) -> Option<BalancerHandle> {
+        Some(BalancerHandle::new(
+            self.balancer.clone()?,
+            mailbox_index(of).checked_sub(FIRST_WORKER)?,
+        ))
+    }
+
+    /// Delivers one message to the mailbox at `to`.
+    pub fn send(&self, to: Address, letter: L) {
+        match &self.forward {
+            Some(forward) => forward.send(to, letter),
+            None => self.deliver(mailbox_index(to), &mut vec![letter]),
+        }
+    }
+
+    /// Delivers a copy of the message to every worker.
+    pub(crate) fn send_to_workers(&self, letter: L)
+    where
+        L: Copy,
+    {
+        (FIRST_WORKER..self.len()).for_each(|index| self.deliver(index, &mut vec![letter]));
+    }
+
+    /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
+    pub(crate) fn deliver(&self, index: usize, letters: &mut Vec<L>) {
+        match self.mailboxes.get(index) {
+            Some(mailbox) => mailbox.deliver(letters),
+            None => letters.clear(),
+        }
+    }
+
+    /// Aborts all state machines immediately. Their sockets close as if the process had been
+    /// killed, and buffered output is discarded.
+    #[doc(alias = "abort")]
+    pub fn cut(&self) {
+        self.forward.iter().for_each(|forward| forward.cut());
+        for mailbox in self.mailboxes.iter() {
+            let mut state = mailbox.lock();
+            state.aborted = true;
+            drop(state);
+            mailbox.waker.wake_by_ref();
+        }
+    }
+
+    /// Returns the mailbox of a state machine.
+    pub(crate) fn mailbox(&self, of: Address) -> Option<&Mailbox<L>> {
+        self.mailboxes.get(mailbox_index(of))
+    }
+
+    /// Returns the number of mailboxes.
+    pub(crate) fn len(&self) -> usize {
+        self.mailboxes.len()
+    }
+}
+
+impl Post<Message> {
+    pub(crate) fn to_node(&self, message: ToNode) {
+        self.send(Address::Node, Message::Node(message));
+    }
+
+    pub(crate) fn to_worker(&self, worker: WorkerId, message: ToWorker) {
+        self.send(Address::Worker(worker), Message::Worker(message));
+    }
+
+    pub(crate) fn to_verifier(&self, message: ToVerifier) {
+        self.send(Address::Verifier, Message::Verifier(message));
+    }
+}
+
+impl<L> Clone for Post<L> {
+    fn clone(&self) -> Self {
+        let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
+        Self { mailboxes: Arc::clone(&self.mailboxes), balancer, forward }
+    }
+}
+
+impl<L> Mailbox<L> {
+    fn new() -> Self {
+        let ready = Arc::<Ready>::default();
+        let waker = ready.waker(Token::Mail);
+        let state = Mutex::new(State { letters: Vec::new(), closed: false, aborted: false });
+        Self { ready, waker, state }
+    }
+
+    /// Takes the queued messages by swapping them with the empty vector `spare`. Returns `false` if
+    /// the mailbox's driver must stop immediately.
+    pub(crate) fn take_messages(&self, spare: &mut Vec<L>) -> bool {
+        let mut state = self.lock();
+        mem::swap(&mut state.letters, spare);
+        !state.aborted
+    }
+
+    /// Discards the queued messages and all future ones.
+    pub(crate) fn close(&self) {
+        let mut state = self.lock();
+        state.closed = true;
+        let letters = mem::take(&mut state.letters);
+        drop(state);
+        drop(letters);
+    }
+
+    fn deliver(&self, letters: &mut Vec<L>) {
+        let mut state = self.lock();
+        if state.closed {
+            drop(state);
+            return letters.clear();
+        }
+        let first = state.letters.is_empty();
+        if first {
+            mem::swap(&mut state.letters, letters);
+        } else {
+            state.letters.append(letters);
+        }
+        drop(state);
+        if first {
+            self.waker.wake_by_ref();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State<L>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the index of a state machine's mailbox.
+pub(crate) fn mailbox_index(of: Address) -> usize {
+    match of {
+        Address::Node => 0,
+        Address::Verifier => 1,
+        Address::Worker(worker) => usize::from(worker.0) + FIRST_WORKER,
+    }
+}
+
+const FIRST_WORKER: usize = 2;

@@ -1,0 +1,190 @@
+//! The driver: the event loop that connects a state machine to sockets, DNS lookups, messages and a
+//! timer.
+//!
+//! One future per state machine owns all of its sockets. Each event source has its own waker, which
+//! adds the source to a shared ready list and wakes the future once per batch.
+//!
+//! One iteration of the event loop is called a *turn*. A turn takes the ready list, passes all
+//! available input to the state machine, performs the resulting actions, and then writes each
+//! non-empty outbox to its socket once. As a result, the number of system calls per request falls
+//! as concurrency rises.
+
+mod acceptor;
+pub(crate) mod connection;
+mod connection_balancer;
+mod datagrams;
+pub(crate) mod mail;
+pub(crate) mod names;
+pub(crate) mod process;
+mod read_buffer;
+mod ready;
+mod sockets;
+pub(crate) mod srv;
+
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::platform::{Platform, Timer as _};
+use crate::transport::wire::Wires;
+use acceptor::Acceptor;
+use datagrams::Datagrams;
+use mail::Post;
+use pico_core::host::{Address, Host, Port};
+use pico_core::note::Note;
+use pico_core::{Instant, settle};
+use ready::{SourceWaker, Token};
+use sockets::Sockets;
+use std::future::Future;
+use std::io;
+use std::net::{TcpListener, UdpSocket};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+/// The driver configuration: the clock, mailboxes, sockets and transports of one state machine.
+#[doc(alias = "DriverConfig")]
+pub struct Wiring<L> {
+    /// The clock shared by all state machines of the process.
+    pub clock: Clock,
+    /// The mailboxes of all state machines of the process.
+    pub post: Post<L>,
+    /// The address of this state machine's own mailbox.
+    pub me: Address,
+    /// Bound, non-blocking listening sockets, each with the port that it serves.
+    pub ports: Vec<(Port, TcpListener)>,
+    /// A bound, non-blocking UDP socket, if the state machine uses datagrams.
+    pub datagrams: Option<UdpSocket>,
+    /// The factory for the transports (plain, TLS or Noise) of this driver's connections.
+    pub wires: Wires,
+    /// The callback that receives the state machine's events.
+    pub notes: Notes,
+}
+
+/// An event handler: the callback that receives a state machine's events, for example to log them.
+#[doc(alias("EventHandler", "EventSink"))]
+pub type Notes = Arc<dyn Fn(Note) + Send + Sync>;
+
+impl<L> Wiring<L> {
+    /// Creates a configuration without listeners or encryption that discards all events.
+    pub(crate) fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
+        let (post, notes, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
+        Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes }
+    }
+}
+
+/// A future that runs a state machine and performs its I/O. It completes when the state machine
+/// reports that it is done.
+pub struct Driver<P: Platform, H: Host> {
+    host: H,
+    sockets: Sockets<P, H::Letter>,
+    alarm: DeadlineTimer<P>,
+    clock: Clock,
+    sources: Vec<Arc<SourceWaker>>,
+}
+
+/// The driver's single runtime timer, which covers all of its deadlines.
+struct DeadlineTimer<P: Platform> {
+    timer: P::Timer,
+    set: Option<Instant>,
+    waker: Waker,
+}
+
+impl<P: Platform, H: Host> Driver<P, H> {
+    /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
+    /// will poll the driver.
+    pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
+        let Wiring { clock, post, me, ports, datagrams, wires, notes } = wiring;
+        let ready = match post.mailbox(me) {
+            Some(mailbox) => Arc::clone(&mailbox.ready),
+            None => {
+                return Err(io::Error::other(
+                    "cannot start the driver: its address has no mailbox",
+                ));
+            }
+        };
+        let mut acceptors = Vec::new();
+        for (index, (port, bound)) in ports.into_iter().enumerate() {
+            acceptors.push(Acceptor::open(index, port, bound, &ready)?);
+        }
+        let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
+        let waker = ready.waker(Token::Alarm);
+        let alarm = DeadlineTimer { timer: P::timer(), set: None, waker };
+        let sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, notes);
+        Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
+    }
+
+    /// Returns the state machine, for example to read its final state.
+    pub fn host(&self) -> &H {
+        &self.host
+    }
+
+    fn turn(&mut self, task: &Waker) -> Poll<()> {
+        self.sockets.ready.take(task, &mut self.sources);
+        self.sockets.todo.extend(self.sources.drain(..).map(|source| source.take()));
+        if self.sockets.todo.is_empty() {
+            return Poll::Pending;
+        }
+        if self.sockets.todo.contains(&Token::Alarm) {
+            self.alarm.poll();
+        }
+        let now = self.clock.now();
+        self.sockets.begin(now, &self.host);
+        let deadline = settle(&mut self.host, now, &mut self.sockets);
+        self.sockets.deliver();
+        log::flush();
+        if self.sockets.done {
+            return Poll::Ready(());
+        }
+        let deadline = deadline.into_iter().chain(self.sockets.next_deadline()).min();
+        if !self.alarm.set(deadline, self.clock) {
+            self.sockets.later.push(Token::Alarm);
+        }
+        if self.sockets.postpone() {
+            task.wake_by_ref();
+        }
+        Poll::Pending
+    }
+}
+
+impl<P: Platform, H: Host> Unpin for Driver<P, H> {}
+
+impl<P: Platform, H: Host> Future for Driver<P, H> {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        self.turn(cx.waker())
+    }
+}
+
+impl<P: Platform, H: Host> Drop for Driver<P, H> {
+    fn drop(&mut self) {
+        if let Some(mailbox) = self.sockets.post.mailbox(self.sockets.me) {
+            mailbox.close();
+        }
+        self.sockets.ready.take(Waker::noop(), &mut self.sources);
+    }
+}
+
+impl<P: Platform> DeadlineTimer<P> {
+    /// Polls the timer and clears the stored deadline if the timer has fired.
+    fn poll(&mut self) {
+        if self.set.is_some() && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready() {
+            self.set = None;
+        }
+    }
+
+    /// Ensures that the timer fires no later than `deadline`. Returns `false` if the deadline has
+    /// already passed.
+    ///
+    /// An earlier deadline is left in place: an early tick is harmless and costs less than
+    /// resetting the timer.
+    fn set(&mut self, deadline: Option<Instant>, clock: Clock) -> bool {
+        let Some(deadline) = deadline else { return true };
+        if self.set.is_some_and(|set| set <= deadline) {
+            return true;
+        }
+        self.timer.set(clock.system(deadline));
+        self.set = Some(deadline);
+        self.poll();
+        self.set.is_some()
+    }
+}

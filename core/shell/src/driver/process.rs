@@ -1,0 +1,216 @@
+//! Process-level facilities: driver threads, shutdown signals, randomness and OS limits.
+
+use super::mail::Post;
+use super::ready::ChildWaker;
+use super::{Driver, Wiring};
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::platform::{Platform, Signals as _};
+use crate::transport::wire::Wires;
+use pico_core::host::{Address, Host, Port};
+use pico_core::id::WorkerId;
+use pico_core::{Instant, Seed};
+use std::future::{Future, poll_fn};
+use std::net::TcpListener;
+use std::pin::Pin;
+use std::sync::mpsc::channel;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::thread::{Builder, JoinHandle};
+use std::{io, mem};
+
+/// A boxed future that runs on the current thread.
+pub(crate) type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
+
+/// A set of threads, each of which drives one state machine.
+#[derive(Default)]
+pub(crate) struct Threads<T> {
+    threads: Vec<JoinHandle<io::Result<T>>>,
+    running: Arc<Running>,
+}
+
+/// A reference-counted guard that every driver thread holds until it exits. Dropping the last
+/// reference wakes the task that waits for all of the threads.
+#[derive(Default)]
+struct Running(Mutex<Option<Waker>>);
+
+impl<T: Send + 'static> Threads<T> {
+    /// Spawns a thread that drives the state machine built by `make`. `end` extracts the thread's
+    /// result from the finished state machine. Blocks until the driver has started or failed to
+    /// start.
+    pub(crate) fn spawn<P: Platform, H: Host + 'static>(
+        &mut self,
+        name: String,
+        wiring: Wiring<H::Letter>,
+        make: impl FnOnce() -> H + Send + 'static,
+        end: fn(&H) -> T,
+    ) -> io::Result<()>
+    where
+        H::Letter: Send + 'static,
+    {
+        let (begun, begins) = channel();
+        let running = Arc::clone(&self.running);
+        let run = async move || {
+            let mut driver = Driver::<P, H>::new(make(), wiring)?;
+            // Sending fails only if the spawning thread is gone.
+            let _ = begun.send(());
+            (&mut driver).await;
+            Ok(end(driver.host()))
+        };
+        let thread = Builder::new().name(name).spawn(move || {
+            let _running = running;
+            P::block_on(run())?
+        })?;
+        if begins.recv().is_ok() {
+            self.threads.push(thread);
+            return Ok(());
+        }
+        join_thread(thread)
+            .and_then(|_| Err(io::Error::other("a worker thread exited during startup")))
+    }
+
+    /// Returns a future that completes when all threads spawned so far have exited.
+    pub(crate) fn ended(&mut self) -> Task<'static> {
+        let running = Arc::downgrade(&mem::take(&mut self.running));
+        Box::pin(poll_fn(move |cx| {
+            let Some(running) = running.upgrade() else { return Poll::Ready(()) };
+            *running.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
+            Poll::Pending
+        }))
+    }
+
+    /// Waits for all threads to exit and returns their results, or the first error.
+    pub(crate) fn join(self) -> io::Result<Vec<T>> {
+        let ends: Vec<_> = self.threads.into_iter().map(join_thread).collect();
+        ends.into_iter().collect()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(waker) = self.0.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
+            waker.wake();
+        }
+    }
+}
+
+fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
+    thread.join().unwrap_or_else(|_| Err(io::Error::other("a worker thread panicked")))
+}
+
+/// A standalone state machine that runs on its own thread and whose events are discarded.
+pub(crate) struct MachineThread<L> {
+    post: Post<L>,
+    threads: Threads<()>,
+}
+
+impl<L: Send + 'static> MachineThread<L> {
+    /// Starts a thread that drives the state machine built by `make`, with the given listeners and
+    /// transports.
+    pub(crate) fn start<P: Platform, H: Host<Letter = L> + 'static>(
+        name: &str,
+        ports: Vec<(Port, TcpListener)>,
+        wires: Wires,
+        make: impl FnOnce(Instant) -> H + Send + 'static,
+    ) -> io::Result<Self> {
+        let (clock, post, mut threads) = (Clock::start(), Post::new(1), Threads::default());
+        let wiring = Wiring { ports, wires, ..Wiring::plain(clock, &post, ME) };
+        threads.spawn::<P, _>(name.into(), wiring, move || make(clock.now()), |_| ())?;
+        Ok(Self { post, threads })
+    }
+
+    pub(crate) fn send(&self, letter: L) {
+        self.post.send(ME, letter);
+    }
+
+    /// Waits for the state machine's thread to exit.
+    pub(crate) fn join(self) -> io::Result<()> {
+        self.threads.join().map(|_| ())
+    }
+}
+
+const ME: Address = Address::Worker(WorkerId(0));
+
+/// Runs all tasks to completion. The first shutdown signal calls the `drain` callback, and the
+/// second one exits the process immediately. If `drain` is `None`, signals are not handled.
+pub(crate) async fn run_until_shutdown<P: Platform>(
+    tasks: Vec<Task<'_>>,
+    mut drain: Option<(P::Signals, impl FnMut())>,
+) -> io::Result<()> {
+    let mut draining = false;
+    // Polling for signals can cost a system call, and most wakeups concern a single task. Give each
+    // future its own waker, and poll only the futures that were woken.
+    let mut tasks: Vec<_> = tasks.into_iter().map(|task| (task, ChildWaker::new())).collect();
+    let mut signal = ChildWaker::new();
+    poll_fn(move |cx| {
+        if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
+            while signals.poll(&mut Context::from_waker(waker)).is_ready() {
+                if draining {
+                    log::forced_exit();
+                    log::finish();
+                    std::process::exit(1);
+                }
+                draining = true;
+                drain();
+            }
+        }
+        tasks.retain_mut(|(task, own)| {
+            let poll = |waker| task.as_mut().poll(&mut Context::from_waker(waker));
+            own.take(cx.waker()).map(poll) != Some(Poll::Ready(()))
+        });
+        if tasks.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    })
+    .await
+}
+
+/// Waits for the first shutdown signal.
+pub(crate) async fn signal<P: Platform>() -> io::Result<()> {
+    let mut signals = P::signals()?;
+    poll_fn(|cx| signals.poll(cx)).await;
+    Ok(())
+}
+
+/// Returns 32 random bytes from the operating system.
+pub(crate) fn random() -> io::Result<[u8; 32]> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
+}
+
+/// Generates the seed from which the state machines of this process derive all randomness.
+pub(crate) fn seed() -> io::Result<Seed> {
+    random().map(Seed::new)
+}
+
+/// Raises the soft limit on file descriptors to the hard limit, because every connection needs a
+/// descriptor. Returns the resulting limit, or `None` if there is no limit.
+pub(crate) fn raise_descriptors() -> Option<u64> {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+        // If the OS refuses, continue with the current limit.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+        getrlimit(Resource::Nofile).current
+    }
+    #[cfg(not(unix))]
+    None
+}
+
+/// Returns the host name of this machine or container.
+pub(crate) fn host_name() -> Option<String> {
+    #[cfg(unix)]
+    let name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
+    #[cfg(not(unix))]
+    let name = std::env::var("COMPUTERNAME").ok();
+    name.filter(|name| !name.is_empty())
+}
+
+/// Returns the size of the ephemeral port range, which limits the outgoing connections to one
+/// address. Available only on Linux.
+pub(crate) fn ephemeral_port_count() -> Option<u64> {
+    let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
+    let (first, last) = range.trim().split_once(char::is_whitespace)?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.trim().parse().ok()?);
+    Some(last.checked_sub(first)? + 1)
+}

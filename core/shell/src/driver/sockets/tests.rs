@@ -1,0 +1,332 @@
+//! Tests of workers that share their ports. The sockets are real, and each test runs the event loop
+//! turns itself.
+
+mod mock_platform;
+
+use super::*;
+use crate::sys::listen;
+use crate::transport::tls::TlsPort;
+use bytes::Buf as _;
+use mock_platform::{ARRIVED, MockPlatform, READ};
+use pico_core::id::WorkerId;
+use pico_core::{Machine, Outbox, settle};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::fd::AsRawFd as _;
+use std::task::Waker;
+use std::{fs, thread};
+
+#[test]
+fn one_worker_accepts_until_it_is_full() {
+    let mut node = Node::new(2, &Wires::plain());
+    let _first = [PROXY, UPSTREAM, PROXY].map(|port| node.connect(port));
+    assert_eq!(node.accepted(), [3, 0]);
+    node.fill(0);
+    let _later = [PROXY, UPSTREAM].map(|port| node.connect(port));
+    assert_eq!(node.accepted(), [3, 2]);
+}
+
+#[test]
+fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
+    let mut node = Node::new(2, &Wires::plain());
+    node.fill(0);
+    // Let worker 1 poll only the proxy port. The connection balancer then counts it as listening
+    // and will not wake it again, so it must also start listening on the other ports.
+    node.workers[1].sockets.todo.push_back(Token::Accept(PROXY));
+    node.workers[1].turn();
+    let _agent = node.connect(UPSTREAM);
+    assert_eq!(node.accepted(), [0, 1]);
+}
+
+#[test]
+fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
+    let mut node = Node::new(2, &Wires::plain());
+    let socket =
+        fs::read_link(format!("/proc/self/fd/{}", node.ports[PROXY].1.as_raw_fd())).unwrap();
+    let descriptors = || {
+        let all = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        all.filter(|one| fs::read_link(one.path()).is_ok_and(|to| to == socket)).count()
+    };
+    // Expect five descriptors for the listening socket: one held by the test and two by each
+    // worker.
+    assert_eq!((node.workers[1].sockets.listens, descriptors()), (false, 5));
+    node.fill(0);
+    let _client = node.connect(PROXY);
+    assert_eq!((node.workers[1].sockets.listens, descriptors()), (true, 5));
+}
+
+#[test]
+fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
+    let (server, client) = tls();
+    let wires = Wires::plain().secured(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
+    let mut node = Node::new(1, &wires);
+    let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
+    node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
+    node.workers[0].sockets.unlisten(Port::Proxy);
+    node.until(|node| node.workers[0].sockets.acceptors[PROXY].is_none());
+    assert_eq!(node.workers[0].host.port_events, []);
+
+    let mut session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
+    let handshake = thread::spawn(move || session.complete_io(&mut stream).map(|_| stream));
+    node.until(|node| node.workers[0].host.port_events.len() == 2);
+    assert_eq!(node.workers[0].host.port_events, [PortEvent::Accepted, PortEvent::Unlistened]);
+    handshake.join().unwrap().unwrap();
+}
+
+#[test]
+fn clients_that_were_served_of_late_are_shed_and_agents_where_there_are_none() {
+    let mut node = Node::new(2, &Wires::plain());
+    // Agents can also connect to the proxy port.
+    let mut agents = [UPSTREAM, PROXY].map(|port| node.connect(port));
+    node.workers[0].host.tunnels = 2;
+    let _quiet = [PROXY; 4].map(|port| node.connect(port));
+    let mut operator = node.connect(ADMIN);
+    let mut busy = [PROXY; 8].map(|port| node.connect(port));
+
+    let clients = node.shed_after(agents.iter_mut().chain([&mut operator]).chain(&mut busy));
+    assert!(clients.len() == 2 && clients.iter().all(|nth| *nth >= 7), "{clients:?}");
+    let moved = node.shed_after(agents.iter_mut().chain([&mut operator]));
+    assert!(matches!(moved[..], [0 | 1]), "{moved:?}");
+}
+
+#[test]
+fn an_outbox_goes_out_once_however_often_it_is_said_to_wait() {
+    let mut node = Node::new(1, &Wires::plain());
+    let mut client = node.connect(PROXY);
+    let Worker { sockets, host } = &mut node.workers[0];
+    host.outbox.put(b"once");
+    let conn = host.accepted[0];
+    for action in [Action::Write(conn), Action::Write(conn), Action::Finish(conn)] {
+        sockets.act(host, action);
+    }
+    node.workers[0].turn();
+    let mut text = String::new();
+    client.read_to_string(&mut text).unwrap();
+    assert_eq!(text, "once");
+}
+
+#[test]
+fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
+    let mut node = Node::new(1, &Wires::plain());
+    let peers = [PROXY; 2].map(|port| node.connect(port));
+    let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
+    let burst = read_write::BURST / READ;
+    ARRIVED.set([(large, 3 * burst), (small, 1)].into());
+    let worker = &mut node.workers[0];
+    let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
+    // Put a timer event between the two reads, so that the driver handles them in separate batches.
+    worker.sockets.todo.extend([large, Token::Alarm, small]);
+    worker.turn();
+    worker.host.polled_after.dedup();
+    assert_eq!(worker.host.polled_after, [0, burst + 1, 2 * burst + 1, 3 * burst + 1]);
+}
+
+#[test]
+fn nothing_is_written_to_a_peer_before_all_is_read_that_has_come_of_it() {
+    let mut node = Node::new(1, &Wires::plain());
+    let peer = node.connect(PROXY);
+    let reads = 3 * read_write::BURST / READ;
+    ARRIVED.set([(peer.local_addr().unwrap(), reads)].into());
+    let Worker { sockets, host } = &mut node.workers[0];
+    host.outbox.put(b"request");
+    sockets.act(host, Action::Write(host.accepted[0]));
+    sockets.todo.push_back(Token::Read(host.accepted[0]));
+    node.workers[0].turn();
+    assert_eq!(node.workers[0].host.sent_after, [reads]);
+}
+
+/// The workers of a test node. Only the first worker listens on the admin port.
+struct Node {
+    ports: [(Port, TcpListener); 3],
+    workers: Vec<Worker>,
+}
+
+impl Node {
+    fn new(workers: u16, wires: &Wires) -> Self {
+        let bind = |port| (port, listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
+        let ports = [Port::Proxy, Port::Upstream, Port::Admin].map(bind);
+        let post = Post::new(workers).balanced(LIMIT);
+        let worker = |number| {
+            let me = Address::Worker(WorkerId(number));
+            let ready = Arc::clone(&post.mailbox(me).unwrap().ready);
+            let own = ports.iter().enumerate().filter(|(index, _)| number == 0 || *index != ADMIN);
+            let acceptors = own.map(|(index, (port, bound))| {
+                Acceptor::open(index, *port, bound.try_clone().unwrap(), &ready).unwrap()
+            });
+            let (acceptors, notes) = (acceptors.collect(), Arc::new(drop));
+            let sockets =
+                Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), notes);
+            Worker { sockets, host: RecordingHost::default() }
+        };
+        let mut workers: Vec<_> = (0..workers).map(worker).collect();
+        workers.iter_mut().for_each(Worker::turn);
+        Self { ports, workers }
+    }
+
+    /// Connects to the port with this index and waits until a worker has accepted the connection.
+    fn connect(&mut self, index: usize) -> TcpStream {
+        let all = |node: &Self| node.accepted().iter().sum::<usize>();
+        let before = all(self);
+        let stream = TcpStream::connect(self.ports[index].1.local_addr().unwrap()).unwrap();
+        self.until(|node| all(node) > before);
+        stream
+    }
+
+    fn accepted(&self) -> Vec<usize> {
+        self.workers.iter().map(|worker| worker.host.accepted.len()).collect()
+    }
+
+    /// Fills a worker up to its connection limit.
+    fn fill(&mut self, worker: usize) {
+        let sockets = &mut self.workers[worker].sockets;
+        let mut ids = ConnIds::new(Side::Dialed);
+        for _ in 0..LIMIT {
+            let dial = Socket::Dialing(Box::pin(std::future::pending()));
+            let to = self.ports[PROXY].1.local_addr().unwrap();
+            sockets.open(ids.issue(), dial, Origin::Dialled(to), Wire::Plain);
+        }
+        sockets.balancer.as_ref().unwrap().set_connections(sockets.connections.len());
+    }
+
+    /// Sends a byte on each connection in `senders`, and then makes the first worker shed load.
+    /// Returns the connections that it asked to reconnect, as indexes in accept order.
+    fn shed_after<'a>(&mut self, senders: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
+        self.workers[0].host.received.clear();
+        let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
+        for sender in senders {
+            count += sender.write(b"?").unwrap();
+        }
+        self.until(|node| node.workers[0].host.received.len() == count);
+        let worker = &mut self.workers[0];
+        worker.sockets.shed(since, &worker.host);
+        worker.turn();
+        mem::take(&mut worker.host.expiring)
+    }
+
+    fn until(&mut self, condition: impl Fn(&Self) -> bool) {
+        let clock = Clock::start();
+        while !condition(self) {
+            assert!(clock.now() < Instant::ZERO + TIMEOUT, "timed out waiting for the condition");
+            self.workers.iter_mut().for_each(Worker::turn);
+        }
+    }
+}
+
+struct Worker {
+    sockets: Sockets<MockPlatform, ()>,
+    host: RecordingHost,
+}
+
+impl Worker {
+    /// Runs one turn as the driver would. Time does not advance, so the CPU load is never sampled.
+    fn turn(&mut self) {
+        let mut sources = Vec::new();
+        mock_platform::wake_ready();
+        self.sockets.ready.take(Waker::noop(), &mut sources);
+        self.sockets.todo.extend(sources.iter().map(|source| source.take()));
+        self.sockets.begin(Instant::ZERO, &self.host);
+        settle(&mut self.host, Instant::ZERO, &mut self.sockets);
+        self.sockets.postpone();
+    }
+}
+
+/// A state machine that records its inputs and requests no actions.
+#[derive(Default)]
+struct RecordingHost {
+    port_events: Vec<PortEvent>,
+    accepted: Vec<ConnId>,
+    received: Vec<ConnId>,
+    /// The length of `received` at each poll.
+    polled_after: Vec<usize>,
+    /// The length of `received` at each completed write.
+    sent_after: Vec<usize>,
+    /// The connections asked to reconnect, as indexes into `accepted`.
+    expiring: Vec<usize>,
+    /// The number of connections at the start of `accepted` that are treated as tunnels.
+    tunnels: usize,
+    /// A single outbox shared by all connections.
+    outbox: Outbox,
+}
+
+#[derive(PartialEq, Debug)]
+enum PortEvent {
+    Accepted,
+    Unlistened,
+}
+
+impl Machine for RecordingHost {
+    type Input = Input<()>;
+    type Action = Action<()>;
+
+    fn handle(&mut self, _: Instant, input: Input<()>) {
+        if let Input::Accepted { conn, .. } = input {
+            self.port_events.push(PortEvent::Accepted);
+            self.accepted.push(conn);
+        } else if let Input::Unlistened(_) = input {
+            self.port_events.push(PortEvent::Unlistened);
+        } else if let Input::Received { conn, .. } = input {
+            self.received.push(conn);
+        } else if let Input::Sent { count, .. } = input {
+            self.outbox.advance(count);
+            self.sent_after.push(self.received.len());
+        } else if let Input::Expiring { conn } = input {
+            self.expiring.extend(self.accepted.iter().position(|one| *one == conn));
+        }
+    }
+
+    fn tick(&mut self, _: Instant) {}
+
+    fn poll(&mut self) -> Option<Action<()>> {
+        self.polled_after.push(self.received.len());
+        None
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+}
+
+impl Host for RecordingHost {
+    type Letter = ();
+
+    fn outbox(&self, _: ConnId) -> Option<&Outbox> {
+        Some(&self.outbox)
+    }
+
+    fn room(&self, _: ConnId) -> usize {
+        1
+    }
+
+    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
+        self.accepted[..self.tunnels].contains(&conn).then_some(Duration::ZERO)
+    }
+}
+
+/// Returns a server configuration with a self-signed certificate, and a client configuration that
+/// trusts it.
+fn tls() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
+    let made = rcgen::generate_simple_self_signed([NAME.into()]).unwrap();
+    let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).unwrap();
+    let mut roots = RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    let server = ServerConfig::builder_with_provider(default_provider().into());
+    let server = server.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let server = server.with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+    let client = ClientConfig::builder_with_provider(default_provider().into());
+    let client = client.with_safe_default_protocol_versions().unwrap();
+    (server.into(), client.with_root_certificates(roots).with_no_client_auth().into())
+}
+
+/// The index of the proxy port in `Node::ports`.
+const PROXY: usize = 0;
+/// The index of the upstream port in `Node::ports`.
+const UPSTREAM: usize = 1;
+/// The index of the admin port in `Node::ports`.
+const ADMIN: usize = 2;
+/// The connection limit per worker.
+const LIMIT: usize = 256;
+const NAME: &str = "node.example";
+const TIMEOUT: Duration = Duration::from_mins(1);

@@ -1,0 +1,97 @@
+//! Explains why an agent has no tunnel and, where possible, how to fix the problem.
+
+use pico_core::Reason;
+use pico_core::host::Fault;
+use pico_core::note::{ProxyError, TlsError, Why};
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// Describes why a tunnel for `endpoint` is down.
+pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
+    match why {
+        Why::Fault(fault) => describe_fault(fault, "connect"),
+        // A connection that closes without any response usually means that the address is not an
+        // upstream port.
+        Why::Reason(Reason::UpstreamLost) => {
+            format!("the connection closed without a response; {WRONG_PORT}")
+        }
+        Why::Reason(Reason::BadResponse) => format!("the response is not HTTP; {WRONG_PORT}"),
+        Why::Reason(Reason::Unauthenticated) => {
+            format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
+        }
+        Why::Reason(reason) => reason.to_string(),
+        // An upstream port never answers an agent with one of the statuses below, so the address
+        // must be wrong.
+        Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501 | 502)) => {
+            format!("the server returned {status}; {WRONG_PORT}")
+        }
+        Why::Status(status @ (401 | 403)) => {
+            format!("the server returned {status}{}", diagnose_token(status, endpoint))
+        }
+        Why::Status(429) => {
+            "the server returned 429: this address, token or endpoint has reached its tunnel \
+             quota; close other tunnels or raise the server's upstream.quota settings"
+                .into()
+        }
+        Why::Status(status) => format!("the server returned {status}"),
+    }
+}
+
+/// Describes an I/O error. For a certificate error, appends the configuration key under `prefix`
+/// that can fix it.
+pub(crate) fn describe_fault(fault: Fault, prefix: &str) -> String {
+    let keys = [
+        (Fault::Tls(TlsError::UnknownIssuer), "root-cas"),
+        (Fault::Tls(TlsError::WrongName), "server-name"),
+        (Fault::Tls(TlsError::Refused(CERTIFICATE_REQUIRED)), "cert"),
+        (Fault::Proxy(ProxyError::Tls(TlsError::UnknownIssuer)), "root-cas"),
+    ];
+    match keys.iter().find(|(known, _)| fault == *known) {
+        Some((_, key)) => format!("{fault} ({prefix}.tls.{key})"),
+        None => fault.to_string(),
+    }
+}
+
+/// Describes the server's permanent rejection of `endpoint`.
+pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
+    let code = sanitize(code);
+    let is = |reason: Reason| code == reason.told().code;
+    let hint = match () {
+        () if is(Reason::MissingEndpoint) => PROXY_PORT.into(),
+        // Pico's agent sends valid requests, so a bad request means that the port expects TLS.
+        () if is(Reason::BadRequest) => TLS_PORT.into(),
+        () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
+        () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
+        () => String::new(),
+    };
+    format!("{status} {code}{hint}")
+}
+
+/// Sets the function that explains a 401 or 403 response for an endpoint. Only the first call has
+/// an effect: the command line runs one agent per process.
+pub(crate) fn diagnose_token_with(diagnose: impl Fn(u16, &str) -> String + Send + Sync + 'static) {
+    let _ = DIAGNOSE.set(Box::new(diagnose));
+}
+
+/// Returns a suffix for the message about a refused token, which may be empty.
+fn diagnose_token(status: u16, endpoint: &str) -> String {
+    DIAGNOSE.get().map_or_else(String::new, |diagnose| diagnose(status, endpoint))
+}
+
+pub(crate) fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Replaces control characters in text from a peer, so that the text cannot control the terminal.
+pub(crate) fn sanitize(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
+}
+
+type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
+static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
+
+/// The TLS `certificate_required` alert (RFC 8446, section 6.2).
+const CERTIFICATE_REQUIRED: u8 = 116;
+const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
+const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
+const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";

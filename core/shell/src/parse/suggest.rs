@@ -1,0 +1,45 @@
+//! "Did you mean" suggestions for misspelled names.
+
+/// Returns the error message for an unknown key, suggesting a nested or similar key if there is
+/// one.
+pub(crate) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
+    let below: Vec<&str> = known.clone().filter(|key| has_prefix(key, name, '.')).collect();
+    if let Some(first) = below.first() {
+        return format!("{name}: expected nested keys, such as {first}");
+    }
+    match nearest(name, known) {
+        Some(key) => format!("unknown key {name}; did you mean {key}?"),
+        None => format!("unknown key {name}"),
+    }
+}
+
+/// Returns the known name with the smallest Damerau-Levenshtein distance to `name`, if that
+/// distance is at most a third of the longer name's length.
+pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let near = known.map(|key| (strsim::damerau_levenshtein(name, key), key)).min();
+    near.filter(|(distance, key)| *distance <= name.len().max(key.len()) / 3).map(|(_, key)| key)
+}
+
+/// Returns whether `name` equals `start`, or starts with `start` followed by a separator.
+pub(crate) fn has_prefix(name: &str, start: &str, separator: char) -> bool {
+    name.strip_prefix(start).is_some_and(|rest| rest.is_empty() || rest.starts_with(separator))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_nearest_key_is_named_unless_all_are_far() {
+        let keys = || ["proxy.bind-addr", "admin.bind-addr", "workers"].into_iter();
+        let near = unknown("proxy.bind-adr", keys());
+        assert_eq!(near, "unknown key proxy.bind-adr; did you mean proxy.bind-addr?");
+        assert_eq!(unknown("zzz", keys()), "unknown key zzz");
+    }
+
+    #[test]
+    fn a_key_that_others_are_below_says_so() {
+        let message = unknown("proxy", ["proxy.bind-addr"].into_iter());
+        assert_eq!(message, "proxy: expected nested keys, such as proxy.bind-addr");
+    }
+}

@@ -1,0 +1,68 @@
+//! Reads text files in the encodings that editors commonly produce.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+/// Reads and decodes a text file, up to a limit in bytes.
+pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    let opened = File::open(file).map_err(|error| error.to_string())?;
+    opened.take(max_bytes).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    decode(&bytes)
+}
+
+/// Reads a configuration file and caches the result for the life of the process, because a pipe can
+/// be read only once.
+pub(crate) fn read_once(file: &Path) -> Result<String, String> {
+    static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
+    let mut files = READ.lock().unwrap_or_else(PoisonError::into_inner);
+    files.entry(file.to_owned()).or_insert_with(|| read(file, u64::MAX)).clone()
+}
+
+/// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
+/// from a file into an environment variable.
+pub(crate) fn trim_value(value: &str) -> &str {
+    value.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(['\r', '\n'])
+}
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark as written by PowerShell.
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, odd) = rest.as_chunks();
+        let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
+        let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
+        text.ok_or_else(|| {
+            "the file starts with a UTF-16 byte order mark but is not valid UTF-16; save it as \
+             UTF-8"
+                .to_owned()
+        })
+    };
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes.into())
+            .map_err(|_| "the file is not valid UTF-8; save it as UTF-8".into()),
+    }?;
+    // Strip byte order marks from every line, because the text may be several concatenated files.
+    Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())
+}
+
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_read_in_the_coding_that_an_editor_left() {
+        assert_eq!(decode(b"a\xc3\xa4"), Ok("a\u{e4}".into()));
+        assert_eq!(decode(b"\xef\xbb\xbfa\n\xef\xbb\xbfb"), Ok("a\nb".into()));
+        assert_eq!(decode(b"\xff\xfea\0\xe4\0"), Ok("a\u{e4}".into()));
+        assert_eq!(decode(b"\xfe\xff\0a"), Ok("a".into()));
+        assert!(decode(b"\xe4").unwrap_err().contains("UTF-8"));
+        assert!(decode(b"\xff\xfea").unwrap_err().contains("UTF-16"));
+    }
+}

@@ -1,0 +1,493 @@
+//! Parses a YAML configuration file into dotted keys with their line and column.
+
+use super::{text, yaml_errors};
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_saphyr::budget::Budget;
+use serde_saphyr::{DuplicateKeyPolicy, Location, Options, Spanned};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::Path;
+
+/// The parsed contents of a configuration file.
+#[derive(Default)]
+pub(crate) struct Document {
+    /// The keys and values, in file order.
+    pub(crate) entries: Vec<Entry>,
+    /// The position of the `listeners` key, if present.
+    pub(crate) listed: Option<Position>,
+    /// The start position and the entries of each item in `listeners`.
+    pub(crate) listeners: Vec<(Position, Vec<Entry>)>,
+    /// The errors found in the file, with their positions.
+    pub(crate) wrong: Vec<LocatedError>,
+}
+
+/// One key and value from a configuration file. A list produces one entry per item.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Entry {
+    /// The dotted name of the key.
+    pub(crate) name: String,
+    /// The value as written, with environment variables expanded.
+    pub(crate) text: String,
+    /// The position of the key.
+    pub(crate) key: Position,
+    /// The position of the value.
+    pub(crate) at: Position,
+    /// Whether the value is an item of a list.
+    pub(crate) listed: bool,
+    /// Whether the value consists only of environment variables that expanded to nothing.
+    pub(crate) unset: bool,
+}
+
+/// A position in a file: line and column, both starting at 1.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Position(u64, u64);
+
+impl From<Location> for Position {
+    fn from(location: Location) -> Self {
+        Self(location.line().max(1), location.column().max(1))
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.0, self.1)
+    }
+}
+
+/// Reads and parses the configuration file at `path`.
+pub(crate) fn read(path: &Path) -> Result<Document, String> {
+    let shown = path.display();
+    let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
+    parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into()))
+        .map_err(|(at, why)| format!("{shown}:{at}: {why}"))
+}
+
+type LocatedError = (Position, String);
+
+fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
+    // Let duplicate keys through the parser, so that they are reported along with all other errors.
+    let options = options(DuplicateKeyPolicy::PassThrough);
+    let root: Spanned<Node> =
+        serde_saphyr::from_str_with_options(source, options).map_err(|error| {
+            let at = error.location().map_or(Position(1, 1), Position::from);
+            let line = source.lines().nth(usize::try_from(at.0 - 1).unwrap_or(usize::MAX));
+            (
+                at,
+                yaml_errors::quoting_hint(line.unwrap_or_default())
+                    .unwrap_or_else(|| yaml_errors::describe(&error)),
+            )
+        })?;
+    let mut reader = Reader { source, env, document: Document::default(), item: false };
+    match &root.value {
+        Node::Null => {}
+        Node::Map(pairs) => {
+            let mut entries = Vec::new();
+            reader.map("", pairs, &mut entries);
+            reader.document.entries = entries;
+        }
+        Node::List(_) => return Err((root.referenced.into(), NOT_A_MAPPING.into())),
+        Node::Text(_) | Node::Plain => {
+            return Err((root.referenced.into(), "expected keys and values".into()));
+        }
+    }
+    Ok(reader.document)
+}
+
+/// Returns the YAML parser options, with the given policy for duplicate keys.
+pub(crate) fn options(duplicate_keys: DuplicateKeyPolicy) -> Options {
+    // Raise the parser's limits on YAML events and nodes, so that a file can hold 200,000
+    // listeners.
+    let mut budget = Budget::default();
+    (budget.max_events, budget.max_nodes) = (3_000_000, 1_000_000);
+    serde_saphyr::options! { with_snippet: false, budget: Some(budget), duplicate_keys: duplicate_keys }
+}
+
+struct Reader<'a> {
+    source: &'a str,
+    env: &'a dyn Fn(&str) -> Option<String>,
+    document: Document,
+    /// Whether the reader is inside an item of `listeners`.
+    item: bool,
+}
+
+impl Reader<'_> {
+    fn map(
+        &mut self,
+        prefix: &str,
+        pairs: &[(Spanned<String>, Spanned<Node>)],
+        entries: &mut Vec<Entry>,
+    ) {
+        let mut before = BTreeSet::new();
+        for (key, node) in pairs {
+            let name = match prefix {
+                "" => key.value.clone(),
+                _ => format!("{prefix}.{}", key.value),
+            };
+            if !before.insert(key.value.as_str()) {
+                let wrong =
+                    (key.referenced.into(), format!("duplicate key {name}; remove one of the two"));
+                self.document.wrong.push(wrong);
+                continue;
+            }
+            if name == LISTENERS && !self.item {
+                self.listeners(key, node);
+                continue;
+            }
+            if restricts(&name) && node.value.is_empty() {
+                self.document
+                    .wrong
+                    .push((key.referenced.into(), format!("{name}: {EMPTY_RESTRICTION}")));
+                continue;
+            }
+            match &node.value {
+                Node::Map(pairs) => self.map(&name, pairs, entries),
+                Node::List(items) => {
+                    for item in items {
+                        self.entry(&name, key, item, true, entries);
+                    }
+                }
+                // A key without a value counts as unset.
+                Node::Null => {}
+                Node::Text(_) | Node::Plain => self.entry(&name, key, node, false, entries),
+            }
+        }
+    }
+
+    fn entry(
+        &mut self,
+        name: &str,
+        key: &Spanned<String>,
+        node: &Spanned<Node>,
+        listed: bool,
+        entries: &mut Vec<Entry>,
+    ) {
+        let (key, at) = (key.referenced.into(), node.referenced.into());
+        match self.text(node, protects(name)) {
+            Ok(text) if text.is_empty() && restricts(name) => {
+                self.document.wrong.push((at, format!("{name}: {EMPTY_RESTRICTION}")));
+            }
+            Ok(text) => {
+                let unset =
+                    text.is_empty() && matches!(&node.value, Node::Text(raw) if !raw.is_empty());
+                entries.push(Entry { name: name.to_owned(), text, key, at, listed, unset });
+            }
+            Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
+        }
+    }
+
+    fn listeners(&mut self, key: &Spanned<String>, node: &Spanned<Node>) {
+        self.document.listed = Some(key.referenced.into());
+        let items = match &node.value {
+            Node::List(items) if !items.is_empty() => items,
+            Node::List(_) | Node::Null => {
+                let why = format!("{LISTENERS}: expected at least one listener");
+                return self.document.wrong.push((key.referenced.into(), why));
+            }
+            Node::Text(_) | Node::Plain | Node::Map(_) => {
+                let why = format!(
+                    "{LISTENERS}: expected a list of listeners, each starting with a dash, such \
+                     as: - endpoint: my-endpoint"
+                );
+                return self.document.wrong.push((node.referenced.into(), why));
+            }
+        };
+        self.item = true;
+        for item in items {
+            let at = item.referenced.into();
+            let Node::Map(pairs) = &item.value else {
+                self.document
+                    .wrong
+                    .push((at, "expected a listener with the keys endpoint and addr".into()));
+                continue;
+            };
+            let mut entries = Vec::new();
+            self.map("", pairs, &mut entries);
+            self.document.listeners.push((at, entries));
+        }
+        self.item = false;
+    }
+
+    /// Returns the text of a YAML scalar as written, with environment variables expanded. If
+    /// `needed` is set, a variable that is empty and has no default is an error.
+    fn text(&self, node: &Spanned<Node>, needed: bool) -> Result<String, String> {
+        let text = match &node.value {
+            Node::Text(text) => text::trim_value(text),
+            Node::Plain => self.written(node),
+            Node::Map(_) | Node::List(_) | Node::Null => return Err("expected a value".into()),
+        };
+        expand(text, self.env, needed)
+    }
+
+    fn written(&self, node: &Spanned<Node>) -> &str {
+        let span = node.defined.span();
+        let at = |number: Option<u64>| number.and_then(|n| usize::try_from(n).ok());
+        let start = at(span.byte_offset()).unwrap_or(0);
+        let end = start.saturating_add(at(span.byte_len()).unwrap_or(0));
+        self.source.get(start..end).unwrap_or_default().trim()
+    }
+}
+
+/// Expands `${VAR}` and `${VAR:default}`, and the shell forms `${VAR:-default}`, `${VAR:=default}`
+/// and `${VAR:?message}`.
+fn expand(
+    text: &str,
+    env: &dyn Fn(&str) -> Option<String>,
+    needed: bool,
+) -> Result<String, String> {
+    let mut done = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once("${") {
+        let (inner, after) = after.split_once('}').ok_or("expected } after ${")?;
+        let (name, default) = match inner.split_once(':') {
+            Some((name, rest)) if rest.starts_with('?') => {
+                let missing = || format!("the environment variable {name} is empty or not set");
+                env(name).filter(|value| !value.is_empty()).ok_or_else(missing)?;
+                (name, None)
+            }
+            Some((name, rest)) => (name, Some(rest.strip_prefix(['-', '=']).unwrap_or(rest))),
+            None => (inner, None),
+        };
+        done.push_str(before);
+        // If there is a default, an empty variable counts as unset.
+        let value = env(name).filter(|value| default.is_none() || !value.is_empty());
+        match value.or_else(|| default.map(str::to_owned)) {
+            Some(value) if needed && value.is_empty() && default.is_none() => {
+                return Err(format!(
+                    "the environment variable {name} is empty; set it, or write ${{{name}:}} to \
+                     allow an empty value"
+                ));
+            }
+            Some(value) => done.push_str(&value),
+            None => {
+                return Err(format!(
+                    "the environment variable {name} is not set; set it, or write \
+                     ${{{name}:default}}"
+                ));
+            }
+        }
+        rest = after;
+    }
+    done.push_str(rest);
+    Ok(done)
+}
+
+/// Returns whether a key restricts access. Such a key must not be empty, because that would allow
+/// everything.
+fn restricts(name: &str) -> bool {
+    name.trim_start_matches("service.").split('.').next() == Some("access")
+}
+
+/// Returns whether a key is a security setting that an accidentally empty variable must not
+/// disable.
+fn protects(name: &str) -> bool {
+    name.split('.').any(|part| matches!(part, "auth" | "tls" | "endpoints-file"))
+}
+
+/// The error for a configuration file that is a list, and so is probably a rules file.
+const NOT_A_MAPPING: &str = "expected keys and values, not a list. If this is a rules file, \
+     check the configuration file that refers to it: pico config check pico.yaml";
+const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to allow everything";
+
+/// The key whose value is the list of an agent's listeners.
+pub(crate) const LISTENERS: &str = "listeners";
+
+/// A YAML value.
+enum Node {
+    Null,
+    /// A number or boolean. The source text is used, not the value that YAML would convert it to.
+    Plain,
+    Text(String),
+    List(Vec<Spanned<Node>>),
+    Map(Vec<(Spanned<String>, Spanned<Node>)>),
+}
+
+impl Node {
+    /// Returns whether the value is null, an empty list or an empty mapping.
+    const fn is_empty(&self) -> bool {
+        match self {
+            Self::Null => true,
+            Self::List(items) => items.is_empty(),
+            Self::Map(pairs) => pairs.is_empty(),
+            Self::Plain | Self::Text(_) => false,
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Node {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(AnyNode)
+    }
+}
+
+struct AnyNode;
+
+impl<'de> Visitor<'de> for AnyNode {
+    type Value = Node;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value, a list or a mapping")
+    }
+
+    fn visit_unit<E>(self) -> Result<Node, E> {
+        Ok(Node::Null)
+    }
+
+    fn visit_none<E>(self) -> Result<Node, E> {
+        Ok(Node::Null)
+    }
+
+    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Node, D::Error> {
+        Node::deserialize(deserializer)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_i128<E>(self, _: i128) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_u128<E>(self, _: u128) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Node, E> {
+        Ok(Node::Plain)
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Node, E> {
+        Ok(Node::Text(text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
+        let mut list = Vec::new();
+        while let Some(item) = items.next_element()? {
+            list.push(item);
+        }
+        Ok(Node::List(list))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut pairs: A) -> Result<Node, A::Error> {
+        let mut map = Vec::new();
+        while let Some(pair) = pairs.next_entry()? {
+            map.push(pair);
+        }
+        Ok(Node::Map(map))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn env(name: &str) -> Option<String> {
+        let value = [("PORT", "9000"), ("EMPTY", "")].into_iter().find(|(known, _)| *known == name);
+        value.map(|(_, value)| value.to_owned())
+    }
+
+    fn entries(source: &str) -> Vec<(String, String, String)> {
+        let document = parse(source, &env).unwrap();
+        assert_eq!(document.wrong, []);
+        document.entries.into_iter().map(|e| (e.name, e.text, e.at.to_string())).collect()
+    }
+
+    #[test]
+    fn keys_nest_at_the_dots_and_know_their_places() {
+        let source = "proxy:\n  bind-addr: \":8001\"\n  timeout: {head: 5s}\nworkers: 2\n\
+                      cluster.name: 1.10\nlog:\n";
+        let expected = [
+            ("proxy.bind-addr", ":8001", "2:14"),
+            ("proxy.timeout.head", "5s", "3:19"),
+            ("workers", "2", "4:10"),
+            ("cluster.name", "1.10", "5:15"),
+        ];
+        let expected: Vec<_> =
+            expected.map(|(n, t, l)| (n.to_owned(), t.to_owned(), l.to_owned())).into();
+        assert_eq!(entries(source), expected);
+    }
+
+    #[test]
+    fn variables_are_filled_in() {
+        let text = |source| entries(source)[0].1.clone();
+        assert_eq!(text("a: 127.0.0.1:${PORT}"), "127.0.0.1:9000");
+        assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
+        assert_eq!(text("a: ${HOST:-localhost}:${PORT:-1}"), "localhost:9000");
+        assert_eq!(text("a: ${HOST:=localhost}:${PORT:?which}"), "localhost:9000");
+        assert!(expand("${HOST:?which}", &|_| Some(String::new()), false).is_err());
+        assert_eq!(text("a: \"${NONE:}\""), "");
+        assert_eq!(text("a: ${EMPTY}"), "");
+        assert_eq!(text("a.tls.cert: ${EMPTY:}"), "");
+        let forgotten = parse("a.auth.keys-file: ${EMPTY}", &env).unwrap().wrong;
+        assert!(forgotten[0].1.contains("EMPTY is empty; set it, or write ${EMPTY:} to allow"));
+    }
+
+    #[test]
+    fn all_that_is_wrong_is_told_with_its_place() {
+        let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
+             {paths: []}\n";
+        let document = parse(source, &env).unwrap();
+        let message = document.wrong.iter().map(|(at, why)| format!("{at}: {why}"));
+        let expected = [
+            "2:4: a: the environment variable NONE is not set; set it, or write ${NONE:default}",
+            "3:13: expected a listener with the keys endpoint and addr",
+            "4:5: c: expected a value",
+            "5:11: duplicate key d.e; remove one of the two",
+            "6:1: duplicate key b; remove one of the two",
+            "7:10: access.paths: expected at least one value; remove the key to allow everything",
+        ];
+        assert_eq!(message.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn listeners_are_a_list_of_keys() {
+        let source = "listeners:\n  - endpoint: one\n    addr: 3000\n  - endpoint: two\n";
+        let document = parse(source, &env).unwrap();
+        let items = &document.listeners;
+        let names: Vec<_> = items.iter().map(|(_, item)| item[0].text.as_str()).collect();
+        assert_eq!(names, ["one", "two"]);
+        assert_eq!(items[0].1[1].text, "3000");
+    }
+
+    #[test]
+    fn what_is_not_yaml_is_refused_with_its_line() {
+        for (source, message) in [
+            ("a: 1\nb: [", "2:4: this bracket is never closed"),
+            ("a: 1\n}", "2:1: this closing bracket has no opening bracket"),
+            ("a", "1:1: expected keys and values"),
+            ("a: \"b", "1:4: this quote is never closed"),
+            ("a:\n\tb: c", "2:2: tabs are not allowed here; indent with spaces"),
+            ("a: @b", "1:4: a value that starts with this character must be quoted"),
+            (
+                "a: *b",
+                "1:4: unknown YAML alias; define its anchor (&name) earlier, or quote the value",
+            ),
+            ("a: *.b.c # d", "1:4: a value that starts with * must be quoted: \"*.b.c\""),
+            ("a:\n- [::1]:80", "2:8: an IPv6 address in brackets must be quoted: \"[::1]:80\""),
+            ("- { a: ${B} }", "1:9: a value that contains ${ or * must be quoted inside brackets"),
+            ("a: [[::1]:80]", "1:5: an IPv6 address in brackets must be quoted: \"[::1]:80\""),
+            ("a: [*]", "1:5: a value that contains ${ or * must be quoted inside brackets"),
+            (
+                "a: 1\n---\nb: 2",
+                "3:1: a second YAML document starts here; the file must contain only one",
+            ),
+            ("? [a]\n: b", "1:3: a key must be a string, not a list or a mapping"),
+            (": a", "1:1: missing key before this colon"),
+        ] {
+            let (at, why) = parse(source, &env).err().unwrap();
+            assert_eq!(format!("{at}: {why}"), message, "{source:?}");
+        }
+        for source in ["a: b: c", "a: \"\\q\"", "%YAML 3\na: b", &"[".repeat(3000)] {
+            let (_, why) = parse(source, &env).err().unwrap();
+            assert!(!why.contains(" at line ") && !why.contains("Option"), "{why}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Runs an agent's workers.
+
+use super::merged_notes::merged_notes;
+use super::{Failure, token_file, users_file};
+use crate::config::{Agent, Refusal};
+use crate::driver::mail::Post;
+use crate::driver::process::{self, Threads};
+use crate::driver::{Driver, Notes, Wiring};
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::wire::{DialProfile, Wires};
+use pico_core::Seed;
+use pico_core::agent::{Agent as Machine, Letter};
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use std::cell::Cell;
+use std::sync::Arc;
+
+/// A configured agent that is ready to run.
+pub struct Plan {
+    agent: Agent,
+    clock: Clock,
+    post: Post<Letter>,
+    notes: Notes,
+    seed: Seed,
+}
+
+/// The reason why an agent stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(alias = "ExitReason")]
+pub enum Ended {
+    /// The agent shut down gracefully on request.
+    Drained,
+    /// The server permanently refused every endpoint.
+    Refused,
+}
+
+impl Plan {
+    /// Prepares an agent that reports its events to `notes`.
+    pub fn new(agent: Agent, notes: Notes) -> Result<Self, Failure> {
+        let (clock, seed) = (Clock::start(), process::seed()?);
+        let post = Post::new(agent.workers);
+        Ok(Self { agent, clock, post, notes, seed })
+    }
+
+    /// Returns a function that starts a graceful shutdown of the running agent.
+    pub fn drain(&self) -> impl Fn() + Send + 'static {
+        let post = self.post.clone();
+        move || post.send_to_workers(Letter::Drain)
+    }
+
+    /// Returns the workers' mailboxes.
+    pub(crate) fn mailboxes(&self) -> Post<Letter> {
+        self.post.clone()
+    }
+
+    /// Runs the agent until it stops. The first worker runs on this thread, and the others on their
+    /// own threads.
+    ///
+    /// If `signals` is set, the first shutdown signal drains the agent and the second exits the
+    /// process.
+    pub fn run<P: Platform>(self, signals: bool) -> Result<Ended, Failure> {
+        self.run_with_hook::<P>(signals, || ())
+    }
+
+    /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
+    pub(crate) fn run_with_hook<P: Platform>(
+        self,
+        signals: bool,
+        on_signals_installed: impl FnOnce(),
+    ) -> Result<Ended, Failure> {
+        let drain = signals.then(|| self.drain());
+        let file = self.agent.token_file.clone();
+        let token = self.agent.settings.token.clone();
+        let watch = |token| token_file::watch(file, token, self.post.clone());
+        let _watch = token.map(watch).transpose()?;
+        let _users = users_file::watch(&self.agent.users, self.post.clone())?;
+        let mut workers = self.workers()?.into_iter();
+        // The workers have their own copies of the settings. Free the original, which is large if
+        // there are many endpoints.
+        drop(self);
+        let Some((machine, wiring)) = workers.next() else { return Ok(Ended::Drained) };
+        let mut threads = Threads::default();
+        for (number, (machine, wiring)) in (1..).zip(workers) {
+            let name = format!("pico-worker-{number}");
+            threads.spawn::<P, _>(name, wiring, move || machine, Machine::failed)?;
+        }
+        let refused = Cell::new(false);
+        P::block_on(async {
+            let signals = drain.is_some().then(P::signals).transpose()?;
+            on_signals_installed();
+            let (mut driver, refused) = (Driver::<P, _>::new(machine, wiring)?, &refused);
+            let first = async move {
+                (&mut driver).await;
+                refused.set(driver.host().failed());
+            };
+            process::run_until_shutdown::<P>(
+                vec![Box::pin(first), threads.ended()],
+                signals.zip(drain),
+            )
+            .await
+        })
+        .flatten()?;
+        let all = threads.join()?.into_iter().all(|refused| refused) && refused.get();
+        Ok(if all { Ended::Refused } else { Ended::Drained })
+    }
+
+    /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker,
+    /// and each worker has at least one listener.
+    fn workers(&self) -> Result<Vec<(Machine, Wiring<Letter>)>, Refusal> {
+        let listeners = u16::try_from(self.agent.settings.listeners.len()).unwrap_or(u16::MAX);
+        let workers = self.agent.workers.min(listeners).max(1);
+        let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
+        let worker = |(me, notes)| {
+            let mut settings = self.agent.settings.clone();
+            settings.listeners = round_robin_share(settings.listeners, me, workers);
+            settings.service_wires = round_robin_share(settings.service_wires, me, workers);
+            settings.service_protocols = round_robin_share(settings.service_protocols, me, workers);
+            settings.service_rules = round_robin_share(settings.service_rules, me, workers);
+            let limits = Arc::new(self.agent.limits.clone());
+            let seed = self.seed.fork_at("agent", u64::from(me));
+            let machine = Machine::new(self.clock.now(), settings, seed, limits)
+                .map_err(|why| Refusal(why.to_string()))?;
+            let me = Address::Worker(WorkerId(me));
+            let wires = Wires::plain().dialling(Arc::clone(&profiles));
+            Ok((machine, Wiring { wires, notes, ..Wiring::plain(self.clock, &self.post, me) }))
+        };
+        (0..).zip(merged_notes(workers, &self.notes)).map(worker).collect()
+    }
+}
+
+/// Returns one worker's round-robin share of a list.
+fn round_robin_share<T>(all: Vec<T>, worker: u16, workers: u16) -> Vec<T> {
+    all.into_iter().skip(worker.into()).step_by(workers.into()).collect()
+}

@@ -1,0 +1,22 @@
+//! Runs a node or an agent from its configuration. This is the API for embedding Pico in a program.
+
+pub mod agent;
+mod merged_notes;
+pub mod server;
+mod token_file;
+mod users_file;
+mod watch;
+
+use crate::config::Refusal;
+use std::io;
+
+/// Why a node, an agent or a command failed. The variant determines the exit code of `pico`.
+#[derive(Debug, thiserror::Error)]
+pub enum Failure {
+    /// A usage or configuration error (exit code 2).
+    #[error(transparent)]
+    Usage(#[from] Refusal),
+    /// A runtime error (exit code 1).
+    #[error(transparent)]
+    Runtime(#[from] io::Error),
+}

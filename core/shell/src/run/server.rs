@@ -1,0 +1,303 @@
+//! Binds a node's ports and runs its state machines.
+
+use super::Failure;
+use crate::auth::verifier::Verifier;
+use crate::auth::{self, fetcher};
+use crate::config::{Refusal, Server};
+use crate::driver::mail::{Post, mailbox_index};
+use crate::driver::process::{self, Threads};
+use crate::driver::{Driver, Notes, Wiring};
+use crate::sys::clock::Clock;
+#[cfg(unix)]
+use crate::sys::hangup;
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Wires;
+use crate::{admin, log};
+use pico_core::Seed;
+use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
+use pico_core::host::{Address, Port};
+use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
+use pico_core::server::Membership;
+use std::io;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+
+/// A node whose ports are bound and that is ready to run.
+pub struct Plan {
+    server: Server,
+    clock: Clock,
+    post: Post<Message>,
+    notes: Notes,
+    seed: Seed,
+    proxy: TcpListener,
+    redirect: Option<TcpListener>,
+    upstream: TcpListener,
+    admin: TcpListener,
+    /// The sockets of the gossip port: a TCP listener for links and state synchronization with
+    /// other nodes, and a UDP socket for gossip datagrams.
+    gossip: (TcpListener, UdpSocket),
+    membership: Membership,
+}
+
+/// Binds a port. The error is a single line that starts with the configuration key of the address.
+pub(crate) fn bind<T>(
+    key: &str,
+    address: SocketAddr,
+    bind: fn(SocketAddr) -> io::Result<T>,
+) -> Result<T, String> {
+    bind(address).map_err(|error| {
+        let hints = [
+            (io::ErrorKind::AddrInUse, "; stop the process that uses it, or choose another port"),
+            (io::ErrorKind::AddrNotAvailable, "; use an address of this machine"),
+            (io::ErrorKind::PermissionDenied, "; ports below 1024 usually require privileges"),
+        ];
+        let hint =
+            hints.iter().find(|(kind, _)| *kind == error.kind()).map_or("", |(_, hint)| hint);
+        format!("{key}: cannot listen on {address}: {error}{hint}")
+    })
+}
+
+impl Plan {
+    /// Binds all ports and prepares the node to run. If several ports fail, the error lists them
+    /// all.
+    pub fn bind(mut server: Server, notes: Notes) -> Result<Self, Failure> {
+        let mut wrong = Vec::new();
+        let mut report = |why| wrong.push(why);
+        let proxy = bind("proxy.bind-addr", server.proxy, listen::bind).map_err(&mut report);
+        let upstream =
+            bind("upstream.bind-addr", server.upstream, listen::bind).map_err(&mut report);
+        let admin = bind("admin.bind-addr", server.admin, listen::bind).map_err(&mut report);
+        let gossip =
+            bind("gossip.bind-addr", server.gossip, listen::bind_both).map_err(&mut report);
+        // Bind the redirect port last, so that a conflict with another port is reported against
+        // `proxy.redirect-addr`.
+        let redirect = server.redirect.map(|at| bind("proxy.redirect-addr", at, listen::bind));
+        let redirect = redirect.transpose().map_err(report);
+        let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect)) =
+            (proxy, upstream, admin, gossip, redirect)
+        else {
+            return Err(Refusal(wrong.join("\n")).into());
+        };
+        if redirect.is_some() && server.node.redirect.is_none() {
+            server.node.redirect = Some(proxy.local_addr()?.port());
+        }
+        let post = Post::new(server.workers).balanced(server.node.limits.connections);
+        let clock = Clock::start();
+        let seed = process::seed()?;
+        // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
+        let boot = Boot(seed.fork("boot").roll().long().max(1));
+        server.node.boot = boot;
+        server.node.write = Some(admin::write);
+        server.node.about.started_ms = Clock::milliseconds_since_1970();
+        if !server.named {
+            server.node.node_id = format!("pico-{:08x}", boot.0 >> 32);
+        }
+        let membership = membership(&server, gossip.0.local_addr()?)?;
+        // Write the revocations file now, so that an unwritable file fails at startup and not at
+        // the first revocation.
+        if let Some((saved, kept)) = &server.revocations {
+            let written = saved.write(kept);
+            written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
+        }
+        Ok(Self {
+            server,
+            clock,
+            post,
+            notes,
+            seed,
+            proxy,
+            redirect,
+            upstream,
+            admin,
+            gossip,
+            membership,
+        })
+    }
+
+    /// Returns the name and listening socket of each port, except the redirect port.
+    pub fn ports(&self) -> [(&'static str, &TcpListener); 4] {
+        [
+            ("proxy", &self.proxy),
+            ("upstream", &self.upstream),
+            ("admin", &self.admin),
+            ("gossip", &self.gossip.0),
+        ]
+    }
+
+    /// Logs the address of each port, and warns about ports that are insecure.
+    pub(crate) fn log_ports(&self) -> io::Result<()> {
+        for (port, bound) in self.ports() {
+            let tls = self.server.tls_ports.iter().any(|secure| secure.name() == port);
+            log::listening(port, bound.local_addr()?, tls);
+        }
+        if let Some(redirect) = &self.redirect {
+            log::listening("redirect", redirect.local_addr()?, false);
+        }
+        for port in self.server.tls_ports.iter().filter(|port| port.accepts_plain()) {
+            log::accepts_plain(port.name());
+        }
+        if self.server.insecure && self.server.ring.is_empty() && !self.server.auth_ports.is_empty()
+        {
+            log::tokens_without_keys();
+        }
+        log::flush();
+        Ok(())
+    }
+
+    /// Returns a function that starts a graceful shutdown of the running node.
+    pub fn drain(&self) -> impl Fn() + Send + 'static {
+        let post = self.post.clone();
+        move || post.to_node(ToNode::Drain)
+    }
+
+    /// Returns the node's mailboxes.
+    pub(crate) fn mailboxes(&self) -> Post<Message> {
+        self.post.clone()
+    }
+
+    /// Runs the node until it has drained. The first worker runs on this thread, and the others on
+    /// their own threads.
+    ///
+    /// If `signals` is set, the first shutdown signal drains the node and the second exits the
+    /// process.
+    pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
+        self.server.node.about.runtime = P::NAME;
+        let mut threads = Threads::default();
+        let others = (1..self.server.workers).map(WorkerId);
+        let others = others.map(|id| Ok((id, self.wiring(Address::Worker(id))?, self.worker(id))));
+        let others = others.collect::<io::Result<Vec<_>>>()?;
+        let settings = Arc::new(self.server.node.clone());
+        let membership = self.membership.clone();
+        let (now, workers) = (self.clock.now(), self.server.workers);
+        let node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
+        let datagrams = Some(self.gossip.1.try_clone()?);
+        let node = (node, Wiring { datagrams, ..self.wiring(Address::Node)? });
+        let verifier = self.verifier::<P>()?;
+        for revocation in self.server.revocations.iter().flat_map(|(_, kept)| kept).cloned() {
+            self.post.to_node(ToNode::Revoked(revocation));
+        }
+        let first = self.wiring(Address::Worker(WorkerId(0)))?;
+        let first = (self.worker(WorkerId(0))(), first);
+        let _watch = self.watch(signals)?;
+        let (post, drain) = (self.post.clone(), signals.then(|| self.drain()));
+        // Drop these handles so that the ports close when the workers drop their copies during a
+        // drain.
+        let Self { gossip, proxy, redirect, upstream, admin, .. } = self;
+        drop((proxy, redirect, upstream, admin, gossip));
+        P::block_on(async {
+            // Install the signal handlers before any worker starts, so that even an early signal
+            // drains gracefully.
+            let signals = drain.is_some().then(P::signals).transpose()?;
+            for (id, wiring, worker) in others {
+                threads.spawn::<P, _>(format!("pico-worker-{}", id.0), wiring, worker, |_| ())?;
+            }
+            let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
+            let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
+            process::run_until_shutdown::<P>(vec![node, first, threads.ended()], signals.zip(drain))
+                .await
+        })??;
+        threads.join()?;
+        post.to_verifier(ToVerifier::Stop);
+        verifier.join().map(|_| ())
+    }
+
+    /// Starts the token verifier thread, if any port requires tokens.
+    fn verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
+        let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
+        if !ports.is_empty() {
+            let (clock, workers, fetch) =
+                (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
+            let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
+            let saved = self.server.revocations.as_ref().map(|(saved, _)| saved.clone());
+            let make = move || Verifier::new(clock.now(), ports, workers, fetch, saved);
+            threads.spawn::<P, _>("pico-tokens".into(), wiring, make, |_| ())?;
+        }
+        Ok(threads)
+    }
+
+    /// Watches the TLS, authentication and endpoints files for changes until the returned handle is
+    /// dropped. If `signals` is set, SIGHUP triggers an immediate check.
+    fn watch(&self, signals: bool) -> io::Result<Option<Sender<()>>> {
+        let post = self.post.clone();
+        let (ports, to) = (self.server.auth_ports.clone(), self.post.clone());
+        let (endpoints, workers) = (self.server.endpoints.clone(), self.server.workers);
+        let others = (!ports.is_empty() || endpoints.is_some()).then_some(move || {
+            let unusable =
+                endpoints.as_ref().is_some_and(|file| file.reload_if_changed(&to, workers));
+            auth::reload_if_changed(&ports, &to) + u64::from(unusable)
+        });
+        let watch = super::watch::watch(self.server.tls_ports.clone(), others, move |message| {
+            post.to_worker(WorkerId(0), message);
+        })?;
+        #[cfg(unix)]
+        if let Some(watch) = watch.clone().filter(|_| signals) {
+            // Ignore a send error: the watcher stops only when the node has stopped serving.
+            hangup::take_over(move || watch.send(()).unwrap_or_default())?;
+        }
+        #[cfg(not(unix))]
+        let _ = signals;
+        Ok(watch)
+    }
+
+    fn worker(&self, id: WorkerId) -> impl FnOnce() -> Worker + Send + 'static {
+        let (clock, seed) = (self.clock, self.seed.clone());
+        let settings = Arc::new(self.server.node.clone());
+        move || Worker::new(clock.now(), id, settings, &seed)
+    }
+
+    /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
+    /// upstream and gossip ports. Only the first worker listens on the admin port.
+    fn wiring(&self, me: Address) -> io::Result<Wiring<Message>> {
+        let mut ports = Vec::new();
+        if let Address::Worker(worker) = me {
+            ports.push((Port::Proxy, self.proxy.try_clone()?));
+            if let Some(redirect) = &self.redirect {
+                ports.push((Port::Redirect, redirect.try_clone()?));
+            }
+            ports.push((Port::Upstream, self.upstream.try_clone()?));
+            ports.push((Port::Gossip, self.gossip.0.try_clone()?));
+            if worker == WorkerId(0) {
+                ports.push((Port::Admin, self.admin.try_clone()?));
+            }
+        }
+        let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
+        let seed = self.seed.fork_at("wires", at);
+        let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
+        let wires = Wires::of(&self.server.ring, &self.server.cluster, seed);
+        let wires = wires.secured(tls_ports, limits.connections);
+        let notes = Arc::clone(&self.notes);
+        Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, &self.post, me) })
+    }
+}
+
+/// Builds the node's gossip identity and join settings. The advertised address is
+/// `gossip.advertise-addr` if set, and is otherwise derived from `bound`.
+fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure> {
+    let id = NodeId::parse(server.node.node_id.as_bytes());
+    let id = id.map_err(|_| Refusal("cluster.node-id: invalid node ID".into()))?;
+    let addr = match server.gossip_advertised {
+        Some(addr) => addr,
+        None if bound.ip().is_unspecified() => {
+            let ip = listen::private_ip().map_err(|error| {
+                let why = "cannot detect an IP address that other nodes can reach";
+                Refusal(format!("gossip.bind-addr: {why}: {error}; set gossip.advertise-addr"))
+            })?;
+            SocketAddr::new(ip, bound.port())
+        }
+        None => SocketAddr::new(bound.ip().to_canonical(), bound.port()),
+    };
+    let gossip = gossip::Settings {
+        cluster: server.cluster.clone(),
+        keys: server.ring.clone(),
+        boot: server.node.boot,
+        generation: Clock::milliseconds_since_1970(),
+        id,
+        addr,
+        notes: vec![(NOTE_PROGRAM, env!("CARGO_PKG_VERSION").into())],
+        pace: Pace { catch_up: server.join_timeout, ..Pace::default() },
+    };
+    Ok(Membership { gossip, join: server.join.clone(), abort: server.abort })
+}

@@ -1,0 +1,73 @@
+//! Reloads the agent's token file and warns before the token expires.
+
+use crate::config::read_token;
+use crate::driver::mail::Post;
+use crate::sys::clock::Clock;
+use crate::{auth, log};
+use pico_core::agent::{Letter, Token};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::Builder;
+use std::time::Duration;
+
+/// Starts a thread that polls the token file until the returned handle is dropped. The thread sends
+/// each new token to the workers, and logs a warning if the current token is about to expire.
+pub(super) fn watch(
+    file: Option<PathBuf>,
+    mut current: String,
+    post: Post<Letter>,
+) -> io::Result<Sender<()>> {
+    let (stop, stopped) = channel();
+    let poll = move || {
+        let mut end = Expiry::of(&current);
+        loop {
+            end.warn_if_due(file.as_deref());
+            // Stop if there is neither a file to reload nor an expiration to warn about.
+            if file.is_none() && end.0.is_none() {
+                return;
+            }
+            if stopped.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            // Ignore read errors: the file may be in the middle of an update.
+            let found = file.as_ref().and_then(|file| read_token(file).ok());
+            if let Some(token) = found.filter(|found| *found != current) {
+                post.send_to_workers(Letter::Token(Token(token.clone().leak())));
+                end = Expiry::of(&token);
+                current = token;
+            }
+        }
+    };
+    Builder::new().name("pico-token".into()).spawn(poll)?;
+    Ok(stop)
+}
+
+/// A token's expiration time and the time of the next warning, or `None` if no warning is pending.
+struct Expiry(Option<(u64, u64)>);
+
+impl Expiry {
+    /// Schedules expiration warnings for `token`, if it has an expiration time.
+    fn of(token: &str) -> Self {
+        Self(auth::token_expiry(token, now()))
+    }
+
+    /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
+    /// token expires.
+    fn warn_if_due(&mut self, file: Option<&Path>) {
+        let now = now();
+        let Some((expires, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
+        log::token_expiring(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
+        log::flush();
+        self.0 = (now < expires).then_some((expires, expires.min(now + DAY)));
+    }
+}
+
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
+}
+
+/// The polling interval of the token file. It also bounds how long an agent whose token was
+/// rejected waits to pick up a new one.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const DAY: u64 = 24 * 60 * 60;

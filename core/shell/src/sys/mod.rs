@@ -1,0 +1,9 @@
+//! The operating system and the async runtime: clocks, sockets, signals and files.
+
+pub mod clock;
+#[cfg(unix)]
+pub(crate) mod hangup;
+pub mod listen;
+pub(crate) mod notsent_lowat;
+pub mod platform;
+pub(crate) mod reload;

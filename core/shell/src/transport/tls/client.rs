@@ -1,0 +1,222 @@
+//! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
+
+use super::files::file_error;
+use super::pem::Pem;
+use super::verifier::Verifier;
+use super::{pair, provider};
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::reload::{Change, POLL_INTERVAL, Reloaded, read};
+use crate::transport::wire::Tls;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::ServerName;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
+use rustls::{ClientConfig, RootCertStore};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// TLS settings for outgoing connections.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub struct ClientTls {
+    /// A file of CA certificates to trust in addition to the system's.
+    pub root_cas: Option<PathBuf>,
+    /// The client certificate and its chain, presented if the peer requests one (mTLS).
+    pub cert: Option<PathBuf>,
+    /// The private key of the client certificate, unless the certificate's file contains it.
+    pub key: Option<PathBuf>,
+    /// The name to send in SNI and verify in the peer's certificate. Defaults to the host being
+    /// dialed.
+    pub server_name: Option<String>,
+    /// Whether to skip verification of the peer's certificate.
+    pub insecure: bool,
+    /// Whether to offer HTTP/2 instead of HTTP/1.1 in ALPN.
+    pub http2: bool,
+}
+
+/// The TLS configuration and server name for connections to one host.
+#[derive(Clone)]
+pub struct Profile {
+    pub(crate) config: Arc<ReloadedConfig>,
+    pub(crate) name: ServerName<'static>,
+}
+
+impl Profile {
+    /// Creates a profile from an existing rustls configuration and a server name.
+    pub fn ready(config: Arc<ClientConfig>, name: ServerName<'static>) -> Self {
+        Self { config: ReloadedConfig::fixed(config), name }
+    }
+
+    /// Creates the client side of a new TLS connection.
+    pub(crate) fn dial(&self) -> Tls {
+        let tls = Tls::dial(self.config.now(), self.name.clone());
+        tls.expect("the TLS configuration was validated when it was loaded")
+    }
+}
+
+/// Omits the private keys.
+impl fmt::Debug for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Profile").field(&self.name).finish()
+    }
+}
+
+/// A rustls client configuration that is reloaded when its files change.
+pub(crate) struct ReloadedConfig {
+    pub(crate) tls: ClientTls,
+    config: Reloaded<Arc<ClientConfig>>,
+    /// When the files were last checked for changes, in Unix milliseconds.
+    last_checked: AtomicU64,
+}
+
+impl ReloadedConfig {
+    /// Loads the TLS files, or returns all errors. Each error starts with the name of its setting
+    /// without the prefix, such as `root-cas`.
+    pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<String>> {
+        let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned().collect();
+        let own = tls.clone();
+        Ok(Self::new(tls.clone(), Reloaded::open(files, move || own.open())?))
+    }
+
+    /// Wraps a configuration that is never reloaded.
+    fn fixed(config: Arc<ClientConfig>) -> Arc<Self> {
+        Self::new(ClientTls::default(), Reloaded::fixed(config))
+    }
+
+    fn new(tls: ClientTls, config: Reloaded<Arc<ClientConfig>>) -> Arc<Self> {
+        Arc::new(Self {
+            tls,
+            config,
+            last_checked: AtomicU64::new(Clock::milliseconds_since_1970()),
+        })
+    }
+
+    /// Returns the configuration for a new connection, first checking the files for changes if the
+    /// reload interval has passed.
+    fn now(&self) -> Arc<ClientConfig> {
+        let now = Clock::milliseconds_since_1970();
+        if u128::from(now.abs_diff(self.last_checked.load(Ordering::Relaxed)))
+            >= POLL_INTERVAL.as_millis()
+        {
+            self.last_checked.store(now, Ordering::Relaxed);
+            match self.config.reload_if_changed() {
+                Some(Change::Applied) => log::certificates_reloaded("agent"),
+                Some(Change::Invalid(why)) => log::certificates_unusable("agent", &why),
+                None => {}
+            }
+        }
+        self.config.get()
+    }
+}
+
+impl ClientTls {
+    /// Builds a rustls client configuration, or returns all errors. Each error starts with the name
+    /// of its setting without the prefix, such as `root-cas`.
+    pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
+        let mut wrong = Vec::new();
+        let mut take = |key, file: &Option<PathBuf>| {
+            let file = file.as_ref()?;
+            let bytes = read(file);
+            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
+            pem.map_err(|why| wrong.push(file_error(key, file, why))).ok()
+        };
+        let (roots, cert, key) =
+            (take(ROOT_CAS, &self.root_cas), take("cert", &self.cert), take("key", &self.key));
+        if !wrong.is_empty() {
+            return Err(wrong);
+        }
+        self.build(roots, cert, key).map_err(|why| vec![why])
+    }
+
+    /// Returns the name that the peer's certificate must contain when connecting to `host`.
+    pub fn name(&self, host: &str) -> Result<ServerName<'static>, String> {
+        let name = self.server_name.as_deref().unwrap_or(host);
+        ServerName::try_from(name.to_owned()).map_err(|_| {
+            format!("server-name: expected a host name or an IP address, not {name:?}")
+        })
+    }
+
+    fn build(
+        &self,
+        roots: Option<Pem>,
+        cert: Option<Pem>,
+        key: Option<Pem>,
+    ) -> Result<Arc<ClientConfig>, String> {
+        let provider = provider();
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13, &TLS12])
+            .map_err(|error| error.to_string())?;
+        let verifier = if self.insecure {
+            Verifier::insecure(Arc::clone(&provider))
+        } else {
+            let pinned = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
+            Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned)?
+        };
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+        let identity = match (cert, &self.cert) {
+            (Some(cert), Some(file)) => {
+                Some(identity(cert, key, &provider).map_err(|why| file_error("cert", file, why))?)
+            }
+            _ if key.is_some() => {
+                return Err("cert is missing: a key requires its certificate".into());
+            }
+            _ => None,
+        };
+        let mut config = match identity {
+            Some(identity) => {
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![if self.http2 { b"h2".into() } else { b"http/1.1".into() }];
+        Ok(Arc::new(config))
+    }
+
+    /// Returns the system's CA certificates plus those from `root-cas`.
+    fn roots(&self, more: Option<Pem>) -> Result<RootCertStore, String> {
+        let mut roots = RootCertStore::empty();
+        // Some system stores contain certificates that cannot be parsed. Skip them.
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if let (Some(pem), Some(file)) = (more, &self.root_cas) {
+            if pem.certificates.is_empty() {
+                return Err(file_error(ROOT_CAS, file, pair::NO_CA));
+            }
+            for certificate in pem.certificates {
+                let unusable = "the file contains a certificate that cannot be used as a CA";
+                roots.add(certificate).map_err(|_| file_error(ROOT_CAS, file, unusable))?;
+            }
+        }
+        if roots.is_empty() {
+            return Err(NO_ROOTS.into());
+        }
+        Ok(roots)
+    }
+}
+
+/// Pairs the client certificate with its matching private key.
+fn identity(
+    cert: Pem,
+    key: Option<Pem>,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, &'static str> {
+    let keys = cert.keys.into_iter().chain(key.into_iter().flat_map(|pem| pem.keys));
+    let mut why = pair::NO_KEY;
+    if cert.certificates.is_empty() {
+        return Err(pair::NO_CERTIFICATE);
+    }
+    let mut fitting = None;
+    for key in keys {
+        why = pair::NO_MATCHING_KEY;
+        let pair = CertifiedKey::new(cert.certificates.clone(), pair::key(key, provider)?);
+        if pair.keys_match().is_ok() {
+            fitting = Some(pair);
+        }
+    }
+    fitting.ok_or(why)
+}
+
+const ROOT_CAS: &str = "root-cas";
+const NO_ROOTS: &str = "root-cas is missing, and the system has no trusted CA certificates: \
+    install the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";

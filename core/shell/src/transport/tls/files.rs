@@ -1,0 +1,240 @@
+//! Loads a port's certificate files into a rustls server configuration.
+
+use super::choice::SniResolver;
+use super::pair::{self, Pair};
+use super::pem::Pem;
+use super::provider;
+use crate::sys::reload::{Reloaded, read};
+use rustls::crypto::aws_lc_rs::Ticketer;
+use rustls::pki_types::CertificateRevocationListDer;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::version::{TLS12, TLS13};
+use rustls::{RootCertStore, ServerConfig};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The TLS files and settings of one port.
+#[derive(Clone, Default, Debug)]
+pub struct Files {
+    /// Certificate files, each with its chain. TLS is enabled if there is at least one.
+    pub cert: Vec<PathBuf>,
+    /// Private key files, in any order. Keys inside the certificate files are also used.
+    pub key: Vec<PathBuf>,
+    /// The CA certificates for verifying client certificates (mTLS).
+    pub client_ca: Option<PathBuf>,
+    /// Whether a client certificate is required. With `client_ca`, it is required by default.
+    pub client_auth: Option<ClientAuth>,
+    /// Certificate revocation lists (CRLs) for client certificates.
+    pub crl: Option<PathBuf>,
+    /// Whether the port also accepts plain HTTP.
+    pub accept_plain: bool,
+    /// Whether to offer HTTP/2 in ALPN.
+    pub http2: bool,
+}
+
+/// Whether clients must present a certificate (mTLS).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClientAuth {
+    /// A client certificate is optional, but must be valid if presented.
+    Optional,
+    /// A valid client certificate is required.
+    Required,
+}
+
+/// The result of loading a port's TLS files.
+pub(super) struct Loaded {
+    pub(super) config: Arc<ServerConfig>,
+    /// Each certificate's file and expiry time, in Unix seconds.
+    pub(super) expiry: Vec<(PathBuf, u64)>,
+}
+
+impl Loaded {
+    /// Wraps a configuration that was not loaded from files.
+    pub(super) fn of(config: Arc<ServerConfig>) -> Arc<Self> {
+        Arc::new(Self { config, expiry: Vec::new() })
+    }
+}
+
+impl Files {
+    /// Returns whether TLS is enabled, or an error if the settings are incomplete or inconsistent.
+    pub(super) fn enabled(&self) -> Result<bool, &'static str> {
+        let clients = self.client_auth.is_some() || self.crl.is_some();
+        if clients && self.client_ca.is_none() {
+            return Err(
+                "client-ca is missing: client-auth and crl require a CA for client certificates",
+            );
+        }
+        if self.accept_plain && self.client_ca.is_some() && self.client_auth != OPTIONAL {
+            return Err(
+                "accept-plain: plain HTTP would bypass the required client certificate: set \
+                 client-auth to optional, or remove accept-plain",
+            );
+        }
+        let any = clients || self.accept_plain || self.client_ca.is_some() || !self.key.is_empty();
+        if any && self.cert.is_empty() {
+            return Err("cert is missing: the port's other TLS settings require a certificate");
+        }
+        Ok(!self.cert.is_empty())
+    }
+
+    /// Returns the certificate files that contain a certificate expired at `now`, in Unix seconds.
+    pub fn expired(&self, now: u64) -> impl Iterator<Item = &PathBuf> {
+        self.cert.iter().filter(move |file| {
+            let bytes = read(file).unwrap_or_default();
+            let found = Pem::read(&bytes).unwrap_or_default().certificates;
+            found.iter().filter_map(pair::certificate_expiry).any(|end| end < now)
+        })
+    }
+
+    /// Iterates over all TLS files, each with the name of its setting without the prefix, such as
+    /// `cert`.
+    fn all(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+        let all = self.cert.iter().map(|file| (CERT, file));
+        let all = all.chain(self.key.iter().map(|file| (KEY, file)));
+        let all = all.chain(self.client_ca.iter().map(|file| (CLIENT_CA, file)));
+        all.chain(self.crl.iter().map(|file| (CRL, file)))
+    }
+
+    /// Loads the files into a reloadable configuration, or returns all errors.
+    pub(super) fn open(&self) -> Result<Reloaded<Arc<Loaded>>, Vec<String>> {
+        let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
+        Reloaded::open(all.collect(), move || files.load().map(Arc::new))
+    }
+
+    fn load(&self) -> Result<Loaded, Vec<String>> {
+        let mut wrong = Vec::new();
+        let mut pems = Vec::new();
+        for (key, file) in self.all() {
+            let bytes = read(file);
+            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
+            match pem {
+                Ok(pem) => pems.push((key, file, pem)),
+                Err(why) => wrong.push(file_error(key, file, why)),
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(wrong);
+        }
+        self.build(pems)
+    }
+
+    fn build(&self, pems: Vec<(&'static str, &PathBuf, Pem)>) -> Result<Loaded, Vec<String>> {
+        let provider = provider();
+        let (mut chains, mut keys) = (Vec::new(), Vec::new());
+        let (mut roots, mut revoked) = (RootCertStore::empty(), Vec::new());
+        let mut wrong = Vec::new();
+        for (name, file, pem) in pems {
+            let mut take = |result: Result<(), &str>| {
+                if let Err(why) = result {
+                    wrong.push(file_error(name, file, why));
+                }
+            };
+            if name == KEY && pem.keys.is_empty() {
+                take(Err(pair::NOT_A_KEY));
+            }
+            for key in pem.keys {
+                take(pair::key(key, &provider).map(|key| keys.push(key)));
+            }
+            match name {
+                CERT => chains.push((file, pem.certificates)),
+                CLIENT_CA if pem.certificates.is_empty() => {
+                    take(Err(pair::NO_CA));
+                }
+                CLIENT_CA => {
+                    for certificate in pem.certificates {
+                        let added = roots.add(certificate);
+                        take(added.map_err(
+                            |_| "the file contains a certificate that cannot be used as a CA",
+                        ));
+                    }
+                }
+                CRL if pem.revoked.is_empty() => {
+                    take(Err("the file contains no X509 CRL: expected a PEM revocation list"));
+                }
+                _ => revoked.extend(pem.revoked),
+            }
+        }
+        // Do not match keys to certificates while a file is unreadable: the errors would be
+        // misleading.
+        if !wrong.is_empty() {
+            return Err(wrong);
+        }
+        let (mut pairs, mut expiry) = (Vec::new(), Vec::new());
+        for (file, chain) in chains {
+            match Pair::new(&chain, &keys) {
+                Ok(pair) => {
+                    expiry.push((file.clone(), pair.expiry));
+                    pairs.push(pair);
+                }
+                Err(why) => wrong.push(file_error(CERT, file, why)),
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(wrong);
+        }
+        self.config(pairs, roots, revoked)
+            .map(|config| Loaded { config: Arc::new(config), expiry })
+            .map_err(|why| vec![why])
+    }
+
+    fn config(
+        &self,
+        pairs: Vec<Pair>,
+        roots: RootCertStore,
+        revoked: Vec<CertificateRevocationListDer<'static>>,
+    ) -> Result<ServerConfig, String> {
+        let provider = provider();
+        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&[&TLS13, &TLS12])
+            .map_err(|error| error.to_string())?;
+        let clients = !roots.is_empty();
+        let builder = match self.clients(roots, revoked)? {
+            Some(verifier) => builder.with_client_cert_verifier(verifier),
+            None => builder.with_no_client_auth(),
+        };
+        let mut config = builder.with_cert_resolver(Arc::new(SniResolver(pairs)));
+        let known = self.http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
+        config.alpn_protocols = known.map(Vec::from).collect();
+        if clients {
+            // Disable session resumption with mTLS: a resumed session skips certificate
+            // verification, so it would bypass revocation.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        } else {
+            config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
+        }
+        Ok(config)
+    }
+
+    /// Builds the client certificate verifier, or returns `None` if mTLS is not configured.
+    fn clients(
+        &self,
+        roots: RootCertStore,
+        revoked: Vec<CertificateRevocationListDer<'static>>,
+    ) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
+        if roots.is_empty() {
+            return Ok(None);
+        }
+        let provider = provider();
+        // A CRL covers only its own issuer, so accept certificates from CAs that have no CRL.
+        let mut verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider)
+            .with_crls(revoked)
+            .allow_unknown_revocation_status();
+        if self.client_auth == Some(ClientAuth::Optional) {
+            verifier = verifier.allow_unauthenticated();
+        }
+        let unusable = "client-ca: cannot be used with tls.crl: check that the file is a valid CRL";
+        verifier.build().map(Some).map_err(|_| unusable.into())
+    }
+}
+
+pub(super) fn file_error(key: &str, file: &Path, why: &str) -> String {
+    format!("{key}: {}: {why}", file.display())
+}
+
+const OPTIONAL: Option<ClientAuth> = Some(ClientAuth::Optional);
+const CERT: &str = "cert";
+const KEY: &str = "key";
+const CLIENT_CA: &str = "client-ca";
+const CRL: &str = "crl";

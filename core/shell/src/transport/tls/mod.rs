@@ -1,0 +1,108 @@
+//! TLS configuration (`spec/tls.md`): server certificates, client certificate verification (mTLS),
+//! outgoing connections, and reloading when files change.
+
+mod choice;
+mod client;
+mod files;
+mod pair;
+mod pem;
+mod verifier;
+
+pub(crate) use client::ReloadedConfig;
+pub use client::{ClientTls, Profile};
+pub use files::{ClientAuth, Files};
+pub(crate) use pair::certificate_expiry;
+
+use crate::sys::reload::{Change, Reloaded};
+use files::Loaded;
+use pico_core::host::Port;
+use rustls::ServerConfig;
+use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Returns the crypto provider for all connections. It uses the cipher suites of *ring*, which
+/// encrypts twice as fast as aws-lc-rs on CPUs with AVX2 but without AVX-512.
+fn provider() -> Arc<CryptoProvider> {
+    let cipher_suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
+    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
+}
+
+/// A port's TLS configuration, shared by all workers. A reload affects only new connections.
+pub struct TlsPort {
+    name: &'static str,
+    port: Port,
+    accept_plain: bool,
+    loaded: Reloaded<Arc<Loaded>>,
+}
+
+impl TlsPort {
+    /// Loads a port's TLS files. `name` is the prefix of the port's configuration keys.
+    ///
+    /// Returns `None` if TLS is not configured, or all errors found in the files.
+    pub fn open(
+        name: &'static str,
+        port: Port,
+        files: &Files,
+    ) -> Result<Option<Arc<Self>>, Vec<String>> {
+        if !files.enabled().map_err(|why| vec![why.to_owned()])? {
+            return Ok(None);
+        }
+        let (accept_plain, loaded) = (files.accept_plain, files.open()?);
+        Ok(Some(Arc::new(Self { name, port, accept_plain, loaded })))
+    }
+
+    /// Creates a TLS port from an existing rustls configuration instead of files.
+    pub fn ready(port: Port, config: Arc<ServerConfig>) -> Arc<Self> {
+        let loaded = Reloaded::fixed(Loaded::of(config));
+        Arc::new(Self { name: "", port, accept_plain: false, loaded })
+    }
+
+    /// Replaces the configuration used for new connections.
+    pub fn renew(&self, config: Arc<ServerConfig>) {
+        self.loaded.set(Loaded::of(config));
+    }
+
+    /// Returns the port that this configuration applies to.
+    pub const fn port(&self) -> Port {
+        self.port
+    }
+
+    /// Returns the prefix of the port's configuration keys, such as `proxy`.
+    pub const fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// Returns whether the port also accepts plain HTTP.
+    pub const fn accepts_plain(&self) -> bool {
+        self.accept_plain
+    }
+
+    /// Returns the rustls configuration for a new connection.
+    pub fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.loaded.get().config)
+    }
+
+    /// Reloads the files if they have changed and are valid.
+    pub(crate) fn reload(&self) -> Option<Change> {
+        self.loaded.reload_if_changed()
+    }
+
+    /// Returns whether the files were invalid at the last reload.
+    pub(crate) fn is_unusable(&self) -> bool {
+        self.loaded.is_unusable()
+    }
+
+    /// Returns each certificate's file and expiry time, in Unix seconds.
+    pub(crate) fn expiry(&self) -> Vec<(PathBuf, u64)> {
+        self.loaded.get().expiry.clone()
+    }
+}
+
+/// Omits the private keys.
+impl fmt::Debug for TlsPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TlsPort").field(&self.port).finish()
+    }
+}

@@ -1,0 +1,169 @@
+//! Timeouts and limits for inbound handshakes, and rate-limited reporting of handshake failures.
+
+use super::{Channel, Origin};
+use pico_core::Instant;
+use pico_core::host::Port;
+use pico_core::id::ConnId;
+use pico_core::note::{Distrust, Note, TlsError};
+use pico_core::throttle::Throttle;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+/// The inbound connections that are still in their handshake, and so not yet visible to the state
+/// machine.
+///
+/// The two kinds of handshake handle overload differently:
+///
+/// - TLS clients are arbitrary, and all reconnect at once after a restart. No TLS handshake is
+///   evicted for another: at the limit, the driver stops accepting.
+/// - Cluster peers are few, and prove immediately that they have the cluster key. At the limit, the
+///   oldest Noise handshake is unlikely to be a real node and is evicted.
+#[derive(Default, Debug)]
+pub struct PendingHandshakes {
+    /// The deadlines of the pending Noise (cluster) handshakes, oldest first.
+    waiting: VecDeque<(Instant, ConnId)>,
+    /// The deadlines of the pending TLS handshakes on each port, oldest first.
+    tls: BTreeMap<Port, VecDeque<(Instant, ConnId)>>,
+    /// Rate limit for reporting failed Noise handshakes.
+    throttle: Throttle,
+    /// Rate limits for reporting failed TLS handshakes, per port and error.
+    tls_throttles: BTreeMap<(Port, TlsError), Throttle>,
+}
+
+impl PendingHandshakes {
+    /// Starts the timeout of an inbound Noise (cluster) handshake.
+    pub fn begin(&mut self, now: Instant, conn: ConnId) {
+        self.waiting.push_back((now + NOISE_TIMEOUT, conn));
+    }
+
+    /// Starts the timeout of an inbound TLS handshake on `port`.
+    pub fn begin_tls(&mut self, now: Instant, port: Port, conn: ConnId) {
+        self.tls.entry(port).or_default().push_back((now + TLS_TIMEOUT, conn));
+    }
+
+    /// Removes a connection that has completed its handshake or has closed.
+    pub fn forget(&mut self, conn: ConnId) {
+        for waiting in self.tls.values_mut().chain([&mut self.waiting]) {
+            if let Some(at) = waiting.iter().position(|(_, waiting)| *waiting == conn) {
+                waiting.remove(at);
+            }
+        }
+        self.tls.retain(|_, waiting| !waiting.is_empty());
+    }
+
+    /// Returns the number of TLS handshakes in progress on `port`.
+    pub fn count(&self, port: Port) -> usize {
+        self.tls.get(&port).map_or(0, VecDeque::len)
+    }
+
+    /// Returns a connection to drop: one whose handshake has timed out, or the oldest Noise
+    /// handshake if there are too many.
+    #[doc(alias = "expired")]
+    pub fn late(&mut self, now: Instant) -> Option<ConnId> {
+        if self.is_empty() {
+            return None;
+        }
+        let full = self.waiting.len() > NOISE_HANDSHAKES_MAX;
+        let due = |(due, conn): &(Instant, ConnId)| (*due <= now).then_some(*conn);
+        let node = self.waiting.front().filter(|_| full).map(|(_, conn)| *conn);
+        node.or_else(|| self.oldest().find_map(due))
+    }
+
+    /// Returns the time at which the next handshake times out.
+    pub fn deadline(&self) -> Option<Instant> {
+        if self.is_empty() { None } else { self.oldest().map(|(due, _)| *due).min() }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.tls.is_empty()
+    }
+
+    fn oldest(&self) -> impl Iterator<Item = &(Instant, ConnId)> {
+        self.tls.values().chain([&self.waiting]).filter_map(VecDeque::front)
+    }
+
+    /// Returns the event to log for a connection that broke, or that the driver drops because of
+    /// `why`. Returns `None` if the cause is not a handshake or authentication error, or if the
+    /// event is suppressed by rate limiting.
+    #[doc(alias = "report_failure")]
+    pub fn distrust(
+        &mut self,
+        now: Instant,
+        channel: &mut Channel,
+        why: Option<Distrust>,
+    ) -> Option<Note> {
+        // Do not log TLS handshake timeouts: idle connections to a public port are routine.
+        let why = why.filter(|_| !channel.is_tls()).or_else(|| channel.distrust())?;
+        if let Distrust::Tls(why) = why {
+            // On an outbound connection, the state machine receives the TLS error and logs it.
+            let Origin::Accepted(port, peer) = channel.origin() else { return None };
+            let throttle = self.tls_throttles.entry((port, why)).or_default();
+            let suppressed = throttle.tell(now, REPORT_INTERVAL)?;
+            return Some(Note::TlsFailed { port, peer, why, suppressed });
+        }
+        let suppressed = self.record_failure(now)?;
+        Some(Note::Untrusted { peer: channel.peer(), why, suppressed })
+    }
+
+    /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
+    /// number of failures suppressed since the last report.
+    pub(crate) fn record_failure(&mut self, now: Instant) -> Option<u64> {
+        self.throttle.tell(now, REPORT_INTERVAL)
+    }
+}
+
+/// The timeout for an inbound Noise handshake.
+const NOISE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for an inbound TLS handshake, which is longer because the client may be on a
+/// high-latency link.
+const TLS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of pending Noise handshakes. Beyond this, the oldest one is evicted.
+const NOISE_HANDSHAKES_MAX: usize = 256;
+/// Minimum interval between reports of the same kind of handshake failure.
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::id::{ConnIds, Side};
+
+    #[test]
+    fn who_takes_too_long_is_late_and_so_is_the_oldest_of_too_many() {
+        let (mut handshakes, mut ids) =
+            (PendingHandshakes::default(), ConnIds::new(Side::Accepted));
+        let all: Vec<ConnId> = (0..=NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
+        let now = Instant::ZERO;
+        handshakes.begin(now, all[0]);
+        handshakes.begin(now, all[1]);
+        assert_eq!(
+            (handshakes.late(now), handshakes.deadline()),
+            (None, Some(now + NOISE_TIMEOUT))
+        );
+        handshakes.forget(all[0]);
+        assert_eq!(handshakes.late(now + NOISE_TIMEOUT), Some(all[1]));
+        handshakes.forget(all[1]);
+        assert_eq!((handshakes.late(now + NOISE_TIMEOUT), handshakes.deadline()), (None, None));
+        for conn in &all {
+            handshakes.begin(now, *conn);
+        }
+        assert_eq!(handshakes.late(now), Some(all[0]));
+        handshakes.forget(all[0]);
+        assert_eq!(handshakes.late(now), None);
+    }
+
+    #[test]
+    fn by_tls_nobody_is_given_up_for_another() {
+        let mut handshakes = PendingHandshakes::default();
+        let mut ids = ConnIds::new(Side::Accepted);
+        let all: Vec<ConnId> = (0..2 * NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
+        let (now, due) = (Instant::ZERO, Instant::ZERO + TLS_TIMEOUT);
+        for conn in &all {
+            handshakes.begin_tls(now, Port::Proxy, *conn);
+        }
+        assert_eq!((handshakes.late(now), handshakes.deadline()), (None, Some(due)));
+        handshakes.forget(all[0]);
+        assert_eq!(handshakes.late(due), Some(all[1]));
+        let counts = [Port::Proxy, Port::Upstream].map(|port| handshakes.count(port));
+        assert_eq!(counts, [all.len() - 1, 0]);
+    }
+}

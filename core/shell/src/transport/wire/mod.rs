@@ -1,0 +1,247 @@
+//! The transport layer between a state machine and its socket: plain TCP, Noise with the cluster
+//! keys, or TLS, optionally preceded by an HTTP CONNECT handshake with a proxy.
+//!
+//! Each handshake or encryption protocol is a [`Session`], which is sans-IO like the state
+//! machines. A [`Channel`] moves bytes between the state machine, the session and a real or
+//! simulated [`Socket`]. To add a transport, implement [`Session`] and add a variant to [`Wire`].
+
+mod channel;
+mod connect;
+mod handshakes;
+mod inbox;
+mod noise;
+mod tls;
+mod under_tls;
+
+pub use channel::{Channel, Origin, Socket, Stop};
+pub use connect::{Connect, ConnectRequest};
+pub use handshakes::PendingHandshakes;
+pub use noise::Noise;
+pub use tls::Tls;
+
+use super::tls::{Profile, TlsPort};
+use bytes::{Bytes, BytesMut};
+use pico_core::Outbox;
+use pico_core::Seed;
+use pico_core::gossip::Ring;
+use pico_core::host::{self, Port};
+use pico_core::note::Distrust;
+use std::sync::Arc;
+
+/// The transport of one connection, which determines how its data is encrypted.
+#[derive(Debug)]
+#[doc(alias = "Transport")]
+pub enum Wire {
+    /// Plain TCP, without encryption.
+    Plain,
+    /// Noise with the cluster keys (`spec/link.md`, "Transport encryption").
+    Noise(Box<Noise>),
+    /// TLS (`spec/tls.md`).
+    Tls(Box<Tls>),
+    /// An HTTP CONNECT handshake with a proxy. Application data waits until the handshake succeeds
+    /// and another transport replaces this one.
+    Connect(Box<Connect>),
+}
+
+/// The settings for outbound connections that are dialed with [`host::Wire::Profile`].
+#[derive(Clone, Debug)]
+pub enum DialProfile {
+    /// Connect directly, using TLS.
+    Tls(Profile),
+    /// Connect through an HTTP proxy.
+    Connect(ConnectRequest),
+}
+
+/// A sans-IO transport session: the handshake and the encryption of one connection.
+pub trait Session {
+    /// Passes bytes read from the socket to the session. Call [`poll`](Self::poll) until it returns
+    /// `Ok(None)` before reading from the socket again.
+    fn received(&mut self, bytes: BytesMut);
+
+    /// Returns the next event, or `None` if more input is needed.
+    ///
+    /// An error is fatal, and later calls return it again. Any alert for the peer is in the outbox.
+    fn poll(&mut self) -> Result<Option<Event>, Distrust>;
+
+    /// Encrypts data from `outbox`, up to the session's buffer limit, and returns the number of
+    /// bytes consumed. Returns 0 while earlier output is still waiting for the socket.
+    #[doc(alias = "encrypt")]
+    fn seal(&mut self, outbox: &Outbox) -> usize;
+
+    /// Queues the record that marks the end of our stream. Repeated calls have no effect. The FIN
+    /// may be sent once the outbox is empty.
+    fn finish(&mut self);
+
+    /// Returns the bytes waiting to be written to the socket.
+    fn outbox(&self) -> &Outbox;
+
+    /// Reports that `count` bytes of the outbox were written to the socket.
+    fn sent(&mut self, count: usize);
+
+    /// Returns whether the handshake has completed and no error has occurred since. [`Event::Open`]
+    /// may still be waiting to be polled.
+    fn is_open(&self) -> bool;
+
+    /// Reports that the socket reached end of stream or failed without an authenticated
+    /// [`Event::End`]. Returns the handshake or authentication error, if there was one.
+    fn cut(&mut self) -> Option<Distrust>;
+}
+
+/// An event produced by a transport.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Event {
+    /// The connection is established. Emitted once, before any other event.
+    Open,
+    /// TLS negotiation has completed. Emitted right after `Open`, with the client certificate if
+    /// one was presented.
+    Negotiated(Option<Bytes>),
+    /// Application data, at least one byte.
+    Bytes(BytesMut),
+    /// The client does not use TLS, and the port allows that. Contains the bytes received so far,
+    /// which are application data.
+    Plain(BytesMut),
+    /// The peer closed its side of the stream cleanly.
+    End,
+    /// The TCP stream ended without TLS `close_notify`, so an attacker on the path may have
+    /// truncated it.
+    Truncated,
+    /// The session keys have encrypted half of the records that they safely can, so the connection
+    /// must be replaced soon.
+    Expiring,
+}
+
+/// The transport factory of a driver, which creates a [`Wire`] for each connection.
+#[derive(Clone, Debug)]
+#[doc(alias = "TransportFactory")]
+pub struct Wires {
+    cluster: Option<Cluster>,
+    seed: Seed,
+    made: u64,
+    tls: Vec<Arc<TlsPort>>,
+    /// The settings for outbound connections, indexed by profile number.
+    profiles: Arc<[DialProfile]>,
+    /// The driver's connection limit, which includes connections that are still in their handshake.
+    connections: usize,
+}
+
+/// The shared secrets with which the nodes of a cluster authenticate each other.
+#[derive(Clone, Debug)]
+struct Cluster {
+    keys: Ring,
+    /// The Noise prologue, which contains the cluster name and must match on both sides.
+    prologue: Arc<[u8]>,
+}
+
+impl Wires {
+    /// Creates a factory without cluster keys, for a process that is not in a cluster or is in an
+    /// unencrypted one.
+    pub fn plain() -> Self {
+        Self {
+            cluster: None,
+            seed: Seed::new([0; 32]),
+            made: 0,
+            tls: Vec::new(),
+            profiles: Arc::default(),
+            connections: 0,
+        }
+    }
+
+    /// Creates a factory for a node of the cluster `name`, using Noise unless `keys` is empty. Each
+    /// driver must use a different `seed`.
+    pub fn of(keys: &Ring, name: &str, seed: Seed) -> Self {
+        let prologue = [PROLOGUE, name.as_bytes()].concat().into();
+        let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
+        Self { cluster, seed, made: 0, tls: Vec::new(), profiles: Arc::default(), connections: 0 }
+    }
+
+    /// Enables TLS on the given ports. `connections` is the driver's connection limit.
+    #[must_use]
+    #[doc(alias = "with_tls")]
+    pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
+        Self { tls, connections, ..self }
+    }
+
+    /// Sets the profiles for outbound connections. [`host::Wire::Profile`] holds an index into this
+    /// list.
+    #[must_use]
+    #[doc(alias = "with_dial_profiles")]
+    pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
+        Self { profiles, ..self }
+    }
+
+    /// Returns whether a TLS port must stop accepting, given its number of pending handshakes and
+    /// the driver's total number of connections.
+    ///
+    /// A port stops when its handshakes reach half of the driver's connection limit, or when the
+    /// total number of connections exceeds that limit by a small reserve. A port without pending
+    /// handshakes never stops, so that a new connection can reach the state machine, which can then
+    /// evict another connection to make room.
+    pub fn is_full(&self, handshakes: usize, connections: usize) -> bool {
+        let most = self.connections;
+        handshakes > 0 && (connections >= most + RESERVE || handshakes >= most / 2)
+    }
+
+    /// Creates the transport for an outbound connection.
+    pub fn dialled(&mut self, wire: host::Wire) -> Wire {
+        match wire {
+            host::Wire::Plain => Wire::Plain,
+            host::Wire::Cluster => self.noise(Noise::dial),
+            host::Wire::Profile(number) => {
+                let profile = usize::try_from(number).ok().and_then(|at| self.profiles.get(at));
+                match profile.expect("the state machine dials only configured profiles") {
+                    DialProfile::Tls(profile) => Wire::Tls(Box::new(profile.dial())),
+                    DialProfile::Connect(to) => Wire::Connect(Box::new(Connect::new(to.clone()))),
+                }
+            }
+        }
+    }
+
+    /// Creates the transport for a connection accepted on `port`.
+    pub fn accepted(&mut self, port: Port) -> Wire {
+        if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
+            let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
+            return Wire::Tls(Box::new(tls.or_plain(tls_port.accepts_plain())));
+        }
+        match port {
+            Port::Proxy | Port::Upstream | Port::Admin | Port::Redirect => Wire::Plain,
+            Port::Gossip => self.noise(Noise::accept),
+        }
+    }
+
+    fn noise(&mut self, make: fn(&Cluster, Seed) -> Noise) -> Wire {
+        let Some(cluster) = &self.cluster else { return Wire::Plain };
+        self.made += 1;
+        Wire::Noise(Box::new(make(cluster, self.seed.fork_at("wire", self.made))))
+    }
+}
+
+impl Wire {
+    /// Returns the transport's session, or `None` for plain TCP.
+    pub fn session(&mut self) -> Option<&mut dyn Session> {
+        match self {
+            Self::Plain => None,
+            Self::Noise(noise) => Some(&mut **noise),
+            Self::Tls(tls) => Some(&mut **tls),
+            Self::Connect(connect) => Some(&mut **connect),
+        }
+    }
+
+    /// Returns whether the transport is ready for application data, so that the state machine can
+    /// be notified of the connection.
+    pub fn is_open(&self) -> bool {
+        match self {
+            Self::Plain => true,
+            Self::Noise(noise) => noise.is_open(),
+            Self::Tls(tls) => tls.is_open(),
+            Self::Connect(_) => false,
+        }
+    }
+}
+
+/// How far the number of connections may exceed the connection limit because of pending handshakes.
+/// The state machine can evict an old connection to make room for a new one only after the new
+/// one's handshake is complete.
+const RESERVE: usize = 32;
+
+/// The fixed prefix of the Noise prologue, which is followed by the cluster name.
+const PROLOGUE: &[u8] = b"pico.node.v1 ";
