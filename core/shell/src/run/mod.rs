@@ -2,6 +2,7 @@
 
 pub mod agent;
 mod merged_notes;
+mod node_files;
 pub mod server;
 mod token_file;
 mod users_file;

@@ -1,8 +1,8 @@
 //! Binds a node's ports and runs its state machines.
 
-use super::Failure;
+use super::{Failure, node_files};
+use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
-use crate::auth::{self, fetcher};
 use crate::config::{Refusal, Server};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
@@ -23,7 +23,6 @@ use pico_core::server::Membership;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
-use std::sync::mpsc::Sender;
 
 /// A node whose ports are bound and that is ready to run.
 pub struct Plan {
@@ -181,7 +180,11 @@ impl Plan {
         }
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
-        let _watch = self.watch(signals)?;
+        let watcher = node_files::watch(&self.server, self.post.clone())?;
+        #[cfg(unix)]
+        if let Some(watcher) = watcher.clone().filter(|_| signals) {
+            hangup::take_over(move || watcher.trigger())?;
+        }
         let (post, drain) = (self.post.clone(), signals.then(|| self.drain()));
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
@@ -200,6 +203,7 @@ impl Plan {
                 .await
         })??;
         threads.join()?;
+        drop(watcher);
         post.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
@@ -216,30 +220,6 @@ impl Plan {
             threads.spawn::<P, _>("pico-tokens".into(), wiring, make, |_| ())?;
         }
         Ok(threads)
-    }
-
-    /// Watches the TLS, authentication and endpoints files for changes until the returned handle is
-    /// dropped. If `signals` is set, SIGHUP triggers an immediate check.
-    fn watch(&self, signals: bool) -> io::Result<Option<Sender<()>>> {
-        let post = self.post.clone();
-        let (ports, to) = (self.server.auth_ports.clone(), self.post.clone());
-        let (endpoints, workers) = (self.server.endpoints.clone(), self.server.workers);
-        let others = (!ports.is_empty() || endpoints.is_some()).then_some(move || {
-            let unusable =
-                endpoints.as_ref().is_some_and(|file| file.reload_if_changed(&to, workers));
-            auth::reload_if_changed(&ports, &to) + u64::from(unusable)
-        });
-        let watch = super::watch::watch(self.server.tls_ports.clone(), others, move |message| {
-            post.to_worker(WorkerId(0), message);
-        })?;
-        #[cfg(unix)]
-        if let Some(watch) = watch.clone().filter(|_| signals) {
-            // Ignore a send error: the watcher stops only when the node has stopped serving.
-            hangup::take_over(move || watch.send(()).unwrap_or_default())?;
-        }
-        #[cfg(not(unix))]
-        let _ = signals;
-        Ok(watch)
     }
 
     fn worker(&self, id: WorkerId) -> impl FnOnce() -> Worker + Send + 'static {

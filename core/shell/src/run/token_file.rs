@@ -1,5 +1,6 @@
 //! Reloads the agent's token file and warns before the token expires.
 
+use super::watch::Watcher;
 use crate::config::read_token;
 use crate::driver::mail::Post;
 use crate::sys::clock::Clock;
@@ -7,40 +8,32 @@ use crate::{auth, log};
 use pico_core::agent::{Letter, Token};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::Builder;
 use std::time::Duration;
 
-/// Starts a thread that polls the token file until the returned handle is dropped. The thread sends
-/// each new token to the workers, and logs a warning if the current token is about to expire.
+/// Sends each new token in `file` to the workers, and logs a warning if the current token is about
+/// to expire.
 pub(super) fn watch(
     file: Option<PathBuf>,
     mut current: String,
     post: Post<Letter>,
-) -> io::Result<Sender<()>> {
-    let (stop, stopped) = channel();
+) -> io::Result<Option<Watcher>> {
+    let mut end = Expiry::of(&current);
+    end.warn_if_due(file.as_deref());
+    if file.is_none() && end.0.is_none() {
+        return Ok(None);
+    }
     let poll = move || {
-        let mut end = Expiry::of(&current);
-        loop {
-            end.warn_if_due(file.as_deref());
-            // Stop if there is neither a file to reload nor an expiration to warn about.
-            if file.is_none() && end.0.is_none() {
-                return;
-            }
-            if stopped.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Timeout) {
-                return;
-            }
-            // Ignore read errors: the file may be in the middle of an update.
-            let found = file.as_ref().and_then(|file| read_token(file).ok());
-            if let Some(token) = found.filter(|found| *found != current) {
-                post.send_to_workers(Letter::Token(Token(token.clone().leak())));
-                end = Expiry::of(&token);
-                current = token;
-            }
+        // Ignore read errors: the file may be in the middle of an update.
+        let found = file.as_ref().and_then(|file| read_token(file).ok());
+        if let Some(token) = found.filter(|found| *found != current) {
+            post.send_to_workers(Letter::Token(Token(token.clone().leak())));
+            end = Expiry::of(&token);
+            current = token;
         }
+        end.warn_if_due(file.as_deref());
+        POLL_INTERVAL
     };
-    Builder::new().name("pico-token".into()).spawn(poll)?;
-    Ok(stop)
+    Watcher::spawn(POLL_INTERVAL, poll).map(Some)
 }
 
 /// A token's expiration time and the time of the next warning, or `None` if no warning is pending.

@@ -1,5 +1,6 @@
 //! Reloads the agent's HTTP Basic authentication users files when they change.
 
+use super::watch::Watcher;
 use crate::config::endpoints::read_users_file;
 use crate::driver::mail::Post;
 use crate::log;
@@ -9,16 +10,14 @@ use pico_core::endpoints::Users;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::Builder;
 use std::time::Duration;
 
-/// Starts a thread that polls the users files and sends changes to the workers, until the returned
-/// handle is dropped. Pipes are not watched, because they can be read only once.
+/// Sends changes of the users files to the workers. Pipes are not watched, because they can be read
+/// only once.
 pub(super) fn watch(
     known: &BTreeMap<PathBuf, Users>,
     post: Post<Letter>,
-) -> io::Result<Option<Sender<()>>> {
+) -> io::Result<Option<Watcher>> {
     let files = known.iter().filter(|(file, _)| file.is_file());
     let watched = files.map(|(file, users)| {
         let again = file.clone();
@@ -32,28 +31,24 @@ pub(super) fn watch(
     if watched.is_empty() {
         return Ok(None);
     }
-    let (stop, stopped) = channel();
-    let look = move || {
-        while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            for (file, users, reloaded) in &mut watched {
-                let (change, found) = (reloaded.reload_if_changed(), reloaded.get());
-                if let Some(Change::Invalid(why)) = &change {
-                    log::users_unusable(why);
-                }
-                if found != *users || change == Some(Change::Applied) {
-                    log::users_changed(file);
-                }
-                if found != *users {
-                    let old = std::mem::replace(users, found.clone());
-                    let both = Box::leak(Box::new([old, found]));
-                    post.send_to_workers(Letter::Users(both));
-                }
+    let poll = move || {
+        for (file, users, reloaded) in &mut watched {
+            let (change, found) = (reloaded.reload_if_changed(), reloaded.get());
+            if let Some(Change::Invalid(why)) = &change {
+                log::users_unusable(why);
             }
-            log::flush();
+            if found != *users || change == Some(Change::Applied) {
+                log::users_changed(file);
+            }
+            if found != *users {
+                let old = std::mem::replace(users, found.clone());
+                let both = Box::leak(Box::new([old, found]));
+                post.send_to_workers(Letter::Users(both));
+            }
         }
+        POLL_INTERVAL
     };
-    Builder::new().name("pico-users".into()).spawn(look)?;
-    Ok(Some(stop))
+    Watcher::spawn(POLL_INTERVAL, poll).map(Some)
 }
 
 /// The polling interval of the users files.
