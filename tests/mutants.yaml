@@ -1029,7 +1029,7 @@
   replace: self.is_lost() && !shared
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-reads-without-a-bound
-  file: core/src/server/tunnel/splice.rs
+  file: core/src/server/shortcuts/splice.rs
   find: self.limits.outbox_bytes.saturating_sub(self.in_flight)
   replace: self.limits.outbox_bytes
   killed-by: { tests: [server::shortcuts] }
@@ -1045,6 +1045,6 @@
   killed-by: { tests: [server::shortcuts] }
 - name: what-a-shortcut-has-lost-goes-to-its-dead-holder
   file: core/src/server/worker/shortcuts.rs
-  find: (better || !is_healthy(place))
+  find: (better || !self.is_healthy(place))
   replace: better
   killed-by: { tests: [server::shortcuts] }

@@ -34,8 +34,7 @@ use retry::{Failed, reason_for_client};
 pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
-    /// The node that this call bypasses, if the call uses a shortcut (a direct tunnel from the
-    /// agent to this node).
+    /// The node that this call bypasses, if its target is a substitute for that node.
     holder: Option<Boot>,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(EndpointId, RequestHead)>,
@@ -126,8 +125,7 @@ pub(crate) enum Action {
 #[derive(Debug)]
 pub(crate) struct Placement {
     pub(crate) place: Place,
-    /// The node that the call bypasses, if the target is a shortcut (a direct tunnel from the agent
-    /// to this node).
+    /// The node that was chosen as the upstream, if `place` is a local substitute for that node.
     pub(crate) holder: Option<Boot>,
     pub(crate) endpoint: EndpointId,
     pub(crate) head: RequestHead,

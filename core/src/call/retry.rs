@@ -41,11 +41,10 @@ impl Failed {
         Tried { place, failure }
     }
 
-    /// Classifies a failure on a shortcut, which is a direct tunnel from the agent that bypasses
-    /// the node `holder`.
-    fn tried_by_shortcut(self, holder: Boot) -> Tried {
+    /// Classifies a failure on a target that substitutes for the node `holder`.
+    fn tried_on_substitute(self, holder: Boot) -> Tried {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
-        // leads to the same service, and may be the reason that the shortcut broke.
+        // leads to the same service, and may be the reason that the substitute broke.
         let shared = self.is_cut_off() || self.reset.reason == Reason::ServiceUnreachable;
         let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
         Tried { place, failure: Failure::Lost }
@@ -71,7 +70,7 @@ impl Call {
         let failed = Failed { place, reset };
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.holder {
-            Some(holder) => failed.tried_by_shortcut(holder),
+            Some(holder) => failed.tried_on_substitute(holder),
             None => failed.tried(self.caller, self.started),
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
@@ -128,10 +127,9 @@ impl Call {
         live && harmless && left && replayable
     }
 
-    /// If the call is being retried because its shortcut (a direct tunnel from the agent) was lost,
-    /// returns the node that the shortcut bypassed. The fault may lie with the agent, that node, or
-    /// the shortcut alone.
-    pub(crate) fn holder_of_lost_shortcut(&self) -> Option<Boot> {
+    /// If the call is being retried because a substitute was lost, returns the node that it
+    /// bypassed. The fault may lie with the agent, that node, or the substitute alone.
+    pub(crate) fn holder_of_lost_substitute(&self) -> Option<Boot> {
         self.holder
             .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
     }

@@ -12,12 +12,10 @@ use core::time::Duration;
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
-    /// The number of calls in flight to each target. If the target is a shortcut (a direct tunnel
-    /// from an agent), the entry also names the node that the shortcut bypasses.
+    /// The number of calls in flight to each target, and the node for which it substitutes, if any.
     calls: BTreeMap<Place, (u32, Option<Boot>)>,
-    /// For each other node, the number of calls in flight that bypass it on a shortcut (a direct
-    /// tunnel from its agent). These calls still count toward that node's load.
-    by_shortcuts: BTreeMap<Place, u32>,
+    /// For each other node, the calls in flight on its substitutes, which count toward its load.
+    substituted: BTreeMap<Place, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Place)>,
     /// Tunnels that are suspected of being dead.
@@ -32,7 +30,7 @@ impl Loads {
     pub const fn new() -> Self {
         Self {
             calls: BTreeMap::new(),
-            by_shortcuts: BTreeMap::new(),
+            substituted: BTreeMap::new(),
             busy: VecDeque::new(),
             suspected: BTreeSet::new(),
             avoided: VecDeque::new(),
@@ -77,13 +75,13 @@ impl Loads {
         self.begin_for(place, None);
     }
 
-    /// Increments the number of calls in flight to the target `place`. If the target is a shortcut
-    /// that bypasses the node `holder`, the call also counts toward that node's load.
+    /// Increments the number of calls in flight to the target `place`. If the target substitutes
+    /// for the node `holder`, the call also counts toward that node's load.
     pub(crate) fn begin_for(&mut self, place: Place, holder: Option<Boot>) {
         let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
         *calls = calls.saturating_add(1);
         if let Some(holder) = *holder {
-            let calls = self.by_shortcuts.entry(Place::Node(holder)).or_default();
+            let calls = self.substituted.entry(Place::Node(holder)).or_default();
             *calls = calls.saturating_add(1);
         }
     }
@@ -92,9 +90,9 @@ impl Loads {
     pub fn end(&mut self, place: Place) {
         if let Some((calls, holder)) = self.calls.get_mut(&place) {
             if let Some(holder) = holder.map(Place::Node) {
-                match self.by_shortcuts.get_mut(&holder) {
+                match self.substituted.get_mut(&holder) {
                     Some(calls) if *calls > 1 => *calls -= 1,
-                    Some(_) | None => _ = self.by_shortcuts.remove(&holder),
+                    Some(_) | None => _ = self.substituted.remove(&holder),
                 }
             }
             *calls = calls.saturating_sub(1);
@@ -120,9 +118,9 @@ impl Loads {
     /// Returns the load of the target `place` if it received one more call. The load is the number
     /// of calls in flight, plus a penalty if large bodies congest the target.
     pub(super) fn work(&self, place: Place) -> u64 {
-        let by_shortcuts = self.by_shortcuts.get(&place).copied().unwrap_or(0);
+        let substituted = self.substituted.get(&place).copied().unwrap_or(0);
         let busy = if self.is_busy(place) { BUSY_CALLS } else { 0 };
-        u64::from(self.get(place)) + u64::from(by_shortcuts) + busy + 1
+        u64::from(self.get(place)) + u64::from(substituted) + busy + 1
     }
 
     /// Returns `true` if the target `place` has recently carried large bodies, which delay other

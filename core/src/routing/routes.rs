@@ -74,7 +74,7 @@ pub struct Routes {
     count: usize,
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
-    pub(crate) shortcuts: Arc<Shortcuts>,
+    pub(super) shortcuts: Arc<Shortcuts>,
 }
 
 impl Routes {

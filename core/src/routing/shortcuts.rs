@@ -3,50 +3,54 @@
 
 use super::choose::Loads;
 use super::endpoint::EndpointId;
-use super::routes::{Place, Upstream};
+use super::routes::{Place, Routes, Upstream};
 use crate::id::Boot;
 use crate::seed::Dice;
 use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The shortcuts (direct tunnels from agents) of each endpoint, each with the node that it
-/// bypasses.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Shortcuts(BTreeMap<EndpointId, Vec<(Place, Boot)>>);
+/// The shortcuts of each endpoint, each with the node that it bypasses.
+pub(super) type Shortcuts = BTreeMap<EndpointId, Vec<(Place, Boot)>>;
 
-impl Shortcuts {
+impl Routes {
     /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or
     /// unregisters the tunnel if `holder` is `None`.
     ///
     /// A shortcut is ignored if there are already too many. It then receives no calls, so its agent
     /// eventually closes it.
-    pub(crate) fn set(&mut self, endpoint: EndpointId, place: Place, holder: Option<Boot>) {
-        let mut all = self.0.remove(&endpoint).unwrap_or_default();
+    pub(crate) fn set_shortcut(
+        &mut self,
+        endpoint: EndpointId,
+        place: Place,
+        holder: Option<Boot>,
+    ) {
+        let table = Arc::make_mut(&mut self.shortcuts);
+        let mut all = table.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != place);
         all.extend(holder.map(|holder| (place, holder)));
         all.truncate(EACH_MAX);
-        if !all.is_empty() && self.0.len() < ENDPOINTS_MAX {
-            self.0.insert(endpoint, all);
+        if !all.is_empty() && table.len() < ENDPOINTS_MAX {
+            table.insert(endpoint, all);
         }
     }
 
-    /// Returns an endpoint's shortcuts (direct tunnels from its agents), each with the node that it
-    /// bypasses.
-    pub(crate) fn of(&self, endpoint: &EndpointId) -> &[(Place, Boot)] {
-        self.0.get(endpoint).map_or(&[], |all| all)
+    /// Returns the local tunnels that substitute for other nodes' upstreams of `endpoint`, each
+    /// with the node that it bypasses.
+    pub(crate) fn substitutes(&self, endpoint: &EndpointId) -> &[(Place, Boot)] {
+        self.shortcuts.get(endpoint).map_or(&[], |all| all)
     }
 
-    /// Returns a shortcut (a direct tunnel from the agent) that bypasses the `chosen` remote node,
-    /// or `None` if the call should use the link to that node.
-    pub(crate) fn choose(
+    /// Returns a shortcut that bypasses the `chosen` node, or `None` to use the link to that node.
+    pub(crate) fn choose_shortcut(
         &self,
         endpoint: &EndpointId,
         chosen: Upstream,
         loads: &Loads,
         dice: &mut Dice,
     ) -> Option<Place> {
-        let mut fit = self.of(endpoint).iter().filter_map(|&(place, holder)| {
+        let mut fit = self.substitutes(endpoint).iter().filter_map(|&(place, holder)| {
             (Place::Node(holder) == chosen.place && !loads.is_degraded(place)).then_some(place)
         });
         let (count, tunnels) = (fit.clone().count(), narrow(chosen.weight.into()));
@@ -71,5 +75,5 @@ pub(crate) const EXACT_WEIGHT_MAX: usize = 3;
 /// The maximum number of endpoints with shortcuts. Kept small because every change copies the whole
 /// map.
 const ENDPOINTS_MAX: usize = 1_024;
-/// The maximum number of shortcuts (direct tunnels from agents) per endpoint.
+/// The maximum number of shortcuts per endpoint.
 const EACH_MAX: usize = 64;

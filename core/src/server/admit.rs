@@ -21,7 +21,6 @@ use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, HEADER};
 use crate::tunnel::node;
-use crate::tunnel::shortcut::ShortcutField;
 use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -106,26 +105,11 @@ impl Admission {
         if !self.is_standalone() {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
-        let shortcut = self.shortcut(&request.head);
+        let shortcut = super::shortcuts::granted(&self.settings, &request.head.fields);
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
         Ok(Admitted { endpoint, answer, token: None, shortcut })
-    }
-
-    /// Parses the header with which an agent requests a shortcut (an extra tunnel to a specific
-    /// node). Returns `None` unless the shortcut ends at this node, or this node is asked to relay
-    /// it there.
-    fn shortcut(&self, head: &RequestHead) -> Option<ShortcutField> {
-        let (asked, me) = (ShortcutField::read(&head.fields)?, self.settings.boot);
-        let is_match = asked.first == me || asked.holder == me && asked.splice;
-        (is_match && self.settings.has_shortcuts()).then_some(asked)
-    }
-
-    /// Returns whether a request on the gossip port opens a spliced shortcut: an agent's tunnel to
-    /// this node that another node relays byte for byte.
-    pub(super) fn is_splice(&self, head: &RequestHead) -> bool {
-        self.shortcut(head).is_some_and(|asked| asked.first == self.settings.boot)
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.

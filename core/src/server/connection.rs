@@ -5,17 +5,16 @@ use super::admin::AdminConnection;
 use super::answer::Reply;
 use super::client::{http1::Http1Connection, http2::Http2Connection};
 use super::message::{CallId, PendingCall};
+use super::shortcuts::{self, splice::SpliceHalf};
 use super::status::{Format, Query};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
-use super::tunnel::splice::{Passed, SpliceHalf};
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement};
 use crate::endpoints::EndpointRules;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
-use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
@@ -222,19 +221,12 @@ pub(super) enum Action {
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),
-    /// Relay this agent connection byte for byte to another node. The agent has requested a
-    /// shortcut (an extra tunnel) to that node.
-    Splice(Box<Admitted>),
-    /// Convert this connection from another node into an agent connection, because that node relays
-    /// an agent's tunnel on it (a spliced shortcut).
-    AcceptSplice(Box<Request>),
-    /// Send this message to the other connection of a splice (a pair of connections that relay each
-    /// other's bytes).
-    Pass(ConnId, Passed),
-    /// The tunnel with this connection number has started serving this endpoint. If the tunnel is a
-    /// shortcut, the last field is the node that it bypasses.
+    /// Relay a shortcut between an agent and another node.
+    Shortcut(shortcuts::Action),
+    /// The tunnel with this connection number has started serving this endpoint, possibly as a
+    /// substitute for another node.
     Serves(EndpointId, u64, Option<Boot>),
-    /// The agent connection with this number no longer accepts calls for this endpoint.
+    /// The tunnel with this connection number no longer accepts calls for this endpoint.
     Leaves(EndpointId, u64, Option<Boot>),
     /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
@@ -274,8 +266,7 @@ pub(super) struct Admitted {
     pub(super) answer: ResponseHead,
     /// The agent's token and its permissions, if the port requires a token.
     pub(super) token: Option<(Token, Access)>,
-    /// The parameters of the requested shortcut, if the agent opens this tunnel to bypass another
-    /// node.
+    /// The shortcut that the agent has been granted, if any.
     pub(super) shortcut: Option<ShortcutField>,
 }
 
@@ -331,8 +322,7 @@ pub(super) enum Kind {
     Outbound(Box<OutboundLink>),
     /// A connection from another node to this node.
     Inbound(Box<InboundLink>),
-    /// One of the two connections with which this node relays an agent's tunnel to another node (a
-    /// spliced shortcut).
+    /// One of the two connections of a spliced shortcut.
     Splice(Box<SpliceHalf>),
 }
 

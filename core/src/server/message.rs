@@ -67,8 +67,7 @@ pub enum ToNode {
     FindUpstream(Box<PendingCall>),
     /// A local upstream was added or removed.
     Changed(Change),
-    /// A shortcut (an agent's direct tunnel to this node, bypassing another node) was added or
-    /// removed.
+    /// A shortcut was added or removed.
     Shortcut {
         /// The endpoint that the shortcut serves.
         endpoint: EndpointId,
@@ -143,15 +142,13 @@ pub enum ToWorker {
     /// Returns a call from [`ToNode::FindUpstream`], so that the worker routes it again. The
     /// latest routes are sent before this message.
     RetryRouting(Box<PendingCall>),
-    /// Asks the worker that owns a tunnel to offer the agent a shortcut (a direct tunnel to the
-    /// entry node), or to withdraw the offer.
+    /// Asks the worker that owns a tunnel to offer its agent a shortcut, or to withdraw the offer.
     OfferShortcut {
         /// The agent's tunnel.
         tunnel: Place,
         /// The entry node to which the agent should open a direct tunnel.
         first: Boot,
-        /// `true` to ask the agent to open the direct tunnel (shortcut), `false` to withdraw that
-        /// offer.
+        /// Whether the agent should open the shortcut or close it.
         wanted: bool,
     },
     /// The new routing table.

@@ -21,6 +21,7 @@ mod counts;
 pub(crate) mod message;
 pub(crate) mod node;
 mod settings;
+mod shortcuts;
 pub mod status;
 mod tally;
 mod tunnel;

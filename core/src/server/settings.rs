@@ -6,7 +6,7 @@ use crate::head::Fields;
 use crate::host::Port;
 use crate::id::Boot;
 use crate::limits::Limits;
-use crate::quotas::{Quota, Quotas};
+use crate::quotas::Quotas;
 use crate::routing::PublicUrl;
 use crate::rpc;
 use alloc::string::String;
@@ -114,16 +114,6 @@ impl Settings {
             }
         }
         Some(client)
-    }
-
-    /// Returns whether the node supports shortcuts (extra tunnels from agents directly to entry
-    /// nodes). Quotas on agents disable shortcuts, because the extra connections would use up those
-    /// quotas.
-    pub(super) fn has_shortcuts(&self) -> bool {
-        let shared = Quota::of_port(Port::Proxy).filter(|_| self.agents_at_proxy);
-        let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];
-        let counted = quotas.into_iter().flatten().any(|quota| self.quotas.get(quota).is_some());
-        self.shortcut_requests > 0 && !counted && !self.quotas.counts_tunnels_by_token()
     }
 
     /// Returns the identity that the node sends in a tunnel's hello.

@@ -38,11 +38,3 @@ impl ShortcutField {
 }
 
 const NAME: &str = "x-pico-shortcut";
-
-/// The header by which a node that opens a link announces that it accepts shortcuts (direct tunnels
-/// from agents that are registered with other nodes).
-pub(crate) const TAKES_SHORTCUTS: &str = "x-pico-shortcuts";
-
-/// The header that carries the agent's address when the owning node relays (splices) an agent's
-/// shortcut connection to the entry node.
-pub(crate) const AGENT_ADDRESS: &str = "x-pico-agent";

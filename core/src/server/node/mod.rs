@@ -155,7 +155,7 @@ impl Node {
         match message {
             ToNode::Changed(change) => self.change(&change),
             ToNode::Shortcut { endpoint, place, holder } => {
-                Arc::make_mut(&mut self.routes.shortcuts).set(endpoint, place, holder);
+                self.routes.set_shortcut(endpoint, place, holder);
                 self.trust(place);
                 self.changed = true;
             }
@@ -197,7 +197,7 @@ impl Node {
         match change {
             Change::Put(endpoint, upstream) => {
                 self.suspect_others(endpoint, upstream.place);
-                self.suspect_shortcuts(endpoint);
+                self.suspect_substitutes(endpoint);
             }
             Change::Remove(_, place) => self.trust(*place),
         }
@@ -210,7 +210,7 @@ impl Node {
     /// Handles the addition or removal of another node's upstream.
     fn change_elsewhere(&mut self, change: &Change) {
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        self.suspect_shortcuts(endpoint);
+        self.suspect_substitutes(endpoint);
         if let Change::Put(endpoint, new) = change {
             let mut known = self.routes.get(endpoint).iter();
             if !known.any(|old| old.place == new.place && old.weight >= new.weight) {

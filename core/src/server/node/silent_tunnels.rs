@@ -3,7 +3,6 @@
 use super::Node;
 use crate::routing::{EndpointId, Place};
 use crate::server::message::ToWorker;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Node {
@@ -24,12 +23,11 @@ impl Node {
         !others.is_empty()
     }
 
-    /// Marks an endpoint's shortcuts (agent tunnels that bypass another node) as possibly dead, so
-    /// that they are pinged. Also called when an upstream is removed, because the same agent may
-    /// have had a shortcut.
-    pub(super) fn suspect_shortcuts(&mut self, endpoint: &EndpointId) {
-        for (place, _) in Arc::clone(&self.routes.shortcuts).of(endpoint) {
-            self.suspect(*place);
+    /// Marks an endpoint's substitutes as possibly dead, so that they are pinged. An agent whose
+    /// upstream was added or removed may have left a substitute behind.
+    pub(super) fn suspect_substitutes(&mut self, endpoint: &EndpointId) {
+        for (place, _) in self.routes.substitutes(endpoint).to_vec() {
+            self.suspect(place);
         }
     }
 

@@ -4,7 +4,6 @@
 mod calls;
 mod lease;
 mod opening;
-mod shortcut;
 
 use super::handshake::ServerHandshake;
 use super::registration::Registration;
@@ -12,7 +11,7 @@ use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
-use crate::id::WorkerId;
+use crate::id::{Boot, WorkerId};
 use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
@@ -27,7 +26,7 @@ use crate::server::answer;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
-use crate::server::status::TunnelRow;
+use crate::server::status::{ShortcutKind, TunnelRow};
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, stage::Stage};
 use crate::wall::Wall;
@@ -53,9 +52,8 @@ pub(in crate::server) struct AgentConnection {
     /// The connection's number, unique within its worker.
     number: u64,
     peer: SocketAddr,
-    /// Whether another node relays this connection between the agent and this node (a spliced
-    /// shortcut).
-    spliced: bool,
+    /// How the agent reaches this node, which matters only if the tunnel is a shortcut.
+    kind: ShortcutKind,
     seed: Seed,
     admission: Admission,
     settings: Arc<Settings>,
@@ -92,7 +90,7 @@ impl AgentConnection {
             clock,
             number,
             peer,
-            spliced: false,
+            kind: ShortcutKind::Direct,
             seed,
             admission: Admission::new(full, Arc::clone(&settings)),
             settings,
@@ -149,6 +147,21 @@ impl AgentConnection {
         self.stage.rpc(now, rpc::Input::Urls(urls));
     }
 
+    /// Offers the agent a shortcut to the entry node `first`, or withdraws the offer.
+    pub(in crate::server) fn offer_shortcut(&mut self, now: Instant, first: Boot, wanted: bool) {
+        self.stage.rpc(now, rpc::Input::Shortcut(first, wanted));
+    }
+
+    /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.
+    pub(in crate::server) fn holder(&self) -> Option<Boot> {
+        self.registration.as_ref()?.holder
+    }
+
+    /// Returns the node that relays this tunnel's bytes, if any.
+    pub(in crate::server) fn spliced_by(&self) -> Option<Boot> {
+        self.holder().filter(|_| self.kind == ShortcutKind::Spliced)
+    }
+
     /// Returns whether the tunnel's token expires soon and has not been replaced.
     pub(in crate::server) fn expires_soon(&self, now: Instant) -> bool {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
@@ -183,7 +196,7 @@ impl AgentConnection {
             peer: self.peer,
             subject: registration.subject().into(),
             paused: registration.paused,
-            shortcut: registration.holder.map(|_| self.shortcut_kind()),
+            shortcut: registration.holder.map(|_| self.kind),
             agent: registration.agent.clone()?,
             age: now - registration.since,
             rtt: registration.rtt,

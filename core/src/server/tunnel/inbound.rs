@@ -19,10 +19,10 @@ use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::settings::Settings;
+use crate::server::shortcuts::{self, AGENT_ADDRESS};
 use crate::server::status::{Format, inquiry};
 use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
-use crate::tunnel::shortcut::{AGENT_ADDRESS, TAKES_SHORTCUTS};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -48,8 +48,8 @@ pub(in crate::server) struct InboundLink {
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
     drained: bool,
-    /// The other node's instance ID, if that node supports shortcuts (direct tunnels from agents).
-    first: Option<Boot>,
+    /// The other node, if agents may be offered shortcuts to it.
+    pub(in crate::server) entry_node: Option<Boot>,
     settings: Arc<Settings>,
 }
 
@@ -77,7 +77,7 @@ impl InboundLink {
             seed,
             admission: Admission::new(full, Arc::clone(&settings)),
             drained: false,
-            first: None,
+            entry_node: None,
             settings,
         }
     }
@@ -86,12 +86,6 @@ impl InboundLink {
     /// refused.
     pub(in crate::server) const fn set_query_limit_reached(&mut self, limit_reached: bool) {
         self.admission.limit_reached = limit_reached;
-    }
-
-    /// Returns the other node's instance ID, if that node supports shortcuts (direct tunnels from
-    /// agents).
-    pub(in crate::server) const fn takes_shortcuts(&self) -> Option<Boot> {
-        self.first
     }
 
     /// Converts this connection into an agent connection. With `request`, the other node asks to
@@ -134,8 +128,8 @@ impl InboundLink {
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
-            None if self.admission.is_splice(&request.head) => {
-                self.actions.push_back(Action::AcceptSplice(Box::new(request)));
+            None if shortcuts::is_splice(&self.settings, &request.head.fields) => {
+                self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }
             None => match self.admission.link(&request) {
                 Ok(answer) => self.link(now, &request.head.fields, answer),
@@ -175,8 +169,7 @@ impl InboundLink {
 
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
-        let takes = headers.get(TAKES_SHORTCUTS).is_some() && self.settings.has_shortcuts();
-        self.first = node::read_boot(headers).filter(|_| takes);
+        self.entry_node = shortcuts::entry_node(&self.settings, headers);
         let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_boot(&mut answer.fields, self.settings.boot);
         let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);

@@ -5,7 +5,6 @@ mod handshake;
 pub(super) mod inbound;
 pub(super) mod outbound;
 mod registration;
-pub(super) mod splice;
 mod streams;
 
 /// The path on which nodes open links to each other.

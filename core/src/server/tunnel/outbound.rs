@@ -15,8 +15,8 @@ use crate::seed::Seed;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
+use crate::server::shortcuts;
 use crate::time::{Instant, Monotonic};
-use crate::tunnel::shortcut::TAKES_SHORTCUTS;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use alloc::boxed::Box;
@@ -131,9 +131,7 @@ impl OutboundLink {
         self.due = Some(since + trips.max(self.settings.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
         node::push_boot(&mut more, self.settings.boot);
-        if self.settings.has_shortcuts() {
-            more.push(TAKES_SHORTCUTS.as_bytes(), b"1");
-        }
+        shortcuts::announce(&self.settings, &mut more);
         let limits = Arc::clone(&self.settings.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);

@@ -16,7 +16,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
-    /// The node that this tunnel bypasses, or `None` if it is a regular tunnel and not a shortcut.
+    /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
     pub(super) holder: Option<Boot>,
     /// Whether the tunnel has been reported to the worker as serving.
     pub(super) serves: bool,
@@ -31,8 +31,7 @@ pub(super) struct Registration {
     pub(super) rtt: Option<Duration>,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.
     pub(super) suspected: Option<Instant>,
-    /// The deadline for any data to arrive after a call was sent. Used only to detect a dead
-    /// shortcut (an extra tunnel that bypasses another node), and cleared when data arrives.
+    /// The deadline for any data to arrive after a call was sent on a substitute.
     pub(super) awaited: Option<Instant>,
     /// The token that authorizes the tunnel, and the state of its expiry. `None` if the port
     /// requires no token.
@@ -52,10 +51,8 @@ impl Registration {
         self.rtt.unwrap_or_default().saturating_mul(2).saturating_add(Duration::from_millis(500))
     }
 
-    /// Records that a call is about to be sent. Returns `true` if the tunnel is a shortcut (an
-    /// extra tunnel that bypasses another node) and has received nothing for too long after an
-    /// earlier call. The new call can then go through the other node instead of waiting for the
-    /// heartbeat to fail.
+    /// Records that a call is about to be sent. Returns `true` if the tunnel is a substitute that
+    /// has been silent for too long after an earlier call, so the new call needs another route.
     pub(super) fn record_call(&mut self, now: Instant) -> bool {
         if self.holder.is_some() && self.awaited.is_none() {
             self.awaited = Some(now + self.ping_timeout());

@@ -7,7 +7,7 @@ use crate::http1::rules;
 use crate::id::ConnId;
 use crate::outbox::unpin;
 use crate::reason::Reason;
-use crate::routing::{self, Failure, PeerHealth, Place, Tried, Upstream, choose, choose_sticky};
+use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
@@ -43,7 +43,7 @@ impl Worker {
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
         let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
-        let holder = known.and_then(Call::holder_of_lost_shortcut);
+        let holder = known.and_then(Call::holder_of_lost_substitute);
         if !forwarded {
             self.extend_drain_delay();
         }
@@ -79,37 +79,17 @@ impl Worker {
         if found.is_none() && !node_asked {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
-        let may_shortcut = client.is_none() && tried.is_none() && !node_asked;
-        self.send(*pending, found, forwarded, may_shortcut);
-    }
-
-    /// Sends a call to the chosen upstream. If that is another node, the call bypasses it on a
-    /// shortcut (a direct tunnel from the agent) when possible. If no upstream was found, notifies
-    /// the caller instead.
-    fn send(
-        &mut self,
-        pending: PendingCall,
-        found: Option<Upstream>,
-        forwarded: bool,
-        may_shortcut: bool,
-    ) {
-        let PendingCall { call, mut head, end, endpoint, .. } = pending;
         let Some(chosen) = found else {
-            self.placed(call, None);
+            self.placed(pending.call, None);
             return;
         };
-        let (mut place, mut holder) = (chosen.place, None);
-        if let Place::Node(boot) = place
-            && may_shortcut
-            && let Some(shortcut) =
-                self.routes.shortcuts.choose(&endpoint, chosen, &self.loads, &mut self.dice)
-            && self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
-        {
-            (place, holder) = (shortcut, Some(boot));
-        }
-        if forwarded && may_shortcut {
-            self.count_relayed(call.conn, &endpoint, place);
-        }
+        // Only the first attempt of a call that any agent may serve can take a substitute.
+        let (place, holder) = if client.is_none() && tried.is_none() && !node_asked {
+            self.substitute(&pending, chosen, forwarded)
+        } else {
+            (chosen.place, None)
+        };
+        let PendingCall { call, mut head, end, endpoint, .. } = *pending;
         if place.is_remote() {
             head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
         }

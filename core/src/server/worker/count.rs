@@ -127,7 +127,7 @@ impl Worker {
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
-        tally.tunnels.splices = wide(self.splices.len());
+        tally.tunnels.splices = wide(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
             match state {
                 LinkState::Up => tally.links.up += 1,
@@ -238,9 +238,7 @@ impl Worker {
                 | connection::Action::Consult(_)
                 | connection::Action::Verify(..)
                 | connection::Action::Register(_)
-                | connection::Action::Splice(_)
-                | connection::Action::AcceptSplice(_)
-                | connection::Action::Pass(..)
+                | connection::Action::Shortcut(_)
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)
                 | connection::Action::Silent

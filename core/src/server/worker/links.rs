@@ -134,7 +134,7 @@ impl Worker {
         let gone: Vec<ConnId> = gone.collect();
         let before = self.links.nodes();
         if self.links.peers.keys().any(|boot| !peers.contains_key(boot)) {
-            self.close_orphaned_shortcuts(&peers);
+            self.close_relayed_tunnels(&peers);
         }
         self.links.peers = peers;
         if self.links.nodes() != before {

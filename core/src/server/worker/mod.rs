@@ -20,6 +20,7 @@ use super::client::{Client, http1::Http1Connection};
 use super::connection::{self, Entry, Kind, Role};
 use super::message::{Message, ToNode, ToWorker};
 use super::settings::Settings;
+use super::shortcuts::Shortcuts;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
@@ -44,7 +45,6 @@ use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use links::Links;
 use refusals::Refusals;
-use shortcuts::{RelayCounts, Splices};
 use status::StatusQueries;
 use tokens::Tokens;
 
@@ -64,8 +64,7 @@ pub struct Worker {
     routes: Arc<Routes>,
     links: Links,
     loads: Loads,
-    relay_counts: RelayCounts,
-    splices: Splices,
+    shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
     agenda: Agenda<ConnId>,
@@ -113,8 +112,7 @@ impl Worker {
             routes: Arc::default(),
             links: Links::new(),
             loads: Loads::new(),
-            relay_counts: RelayCounts::default(),
-            splices: Splices::new(),
+            shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
             agenda: Agenda::new(),
             touched: VecDeque::new(),
@@ -275,9 +273,7 @@ impl Worker {
             }
             connection::Action::Verify(port, token) => self.verify(conn, port, token),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
-            connection::Action::Splice(admitted) => self.splice(conn, *admitted),
-            connection::Action::AcceptSplice(request) => self.accept_splice(conn, &request),
-            connection::Action::Pass(to, passed) => self.pass(to, passed),
+            connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
             connection::Action::Serves(endpoint, number, holder) => {
                 self.serves(conn, endpoint, number, holder);
             }
@@ -323,7 +319,7 @@ impl Worker {
         if matches!(entry.connection().role(), Role::OutboundLink | Role::Splice) {
             self.links.release(conn);
         }
-        self.splices.remove(&conn);
+        self.shortcuts.splices.remove(&conn);
         self.count_removed(entry);
     }
 

@@ -1,17 +1,22 @@
 //! An agent's opening handshake: admission, token verification, quotas and registration.
 
-use super::{AgentConnection, Registration, Stage, Waiting};
+use super::{AgentConnection, Registration, ServerHandshake, ShortcutKind, Stage, Waiting};
+use crate::head::ResponseHead;
 use crate::host::Port;
 use crate::http1::server as http1;
 use crate::note::Note;
+use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::access::Lease;
 use crate::server::connection::{Action, Admitted};
+use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
+use bytes::BytesMut;
+use core::net::SocketAddr;
 
 impl AgentConnection {
     /// Processes the events of the handshake.
@@ -30,7 +35,7 @@ impl AgentConnection {
         }
     }
 
-    pub(super) fn requested(&mut self, now: Instant, request: &http1::Request) {
+    fn requested(&mut self, now: Instant, request: &http1::Request) {
         let token = self.admission.token(Port::Upstream, &request.head.fields, None);
         match (self.admission.registration(request), token) {
             (Ok(admitted), Ok(None)) => self.claim(now, admitted),
@@ -60,7 +65,7 @@ impl AgentConnection {
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
         if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.settings.boot) {
-            return self.actions.push_back(Action::Splice(Box::new(admitted)));
+            return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let Admitted { endpoint, answer, token, shortcut } = admitted;
         let Some(handshake) = self.stage.take_handshake() else { return };
@@ -81,6 +86,33 @@ impl AgentConnection {
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             replacement_token: None,
         }));
+    }
+
+    /// Accepts the agent's handshake and releases the socket, so that this node can relay its raw
+    /// bytes to another node (a splice).
+    ///
+    /// Returns the agent's address, the bytes received after the handshake, and the unsent output.
+    /// Returns `None` if the agent has already closed its side.
+    pub(in crate::server) fn switch_to_raw(
+        &mut self,
+        now: Instant,
+        answer: ResponseHead,
+    ) -> Option<(SocketAddr, BytesMut, Outbox)> {
+        let ((early, outbox), ended) = self.stage.take_handshake()?.into_raw(now, answer);
+        (!ended).then_some((self.peer, early, outbox))
+    }
+
+    /// Continues a handshake that started on the gossip port. With `request`, another node asks to
+    /// relay an agent's tunnel to this node (a spliced shortcut).
+    pub(in crate::server::tunnel) fn take_over_splice(
+        &mut self,
+        now: Instant,
+        handshake: ServerHandshake,
+        request: &http1::Request,
+    ) {
+        (self.stage, self.kind) = (Stage::Opening(handshake), ShortcutKind::Spliced);
+        self.requested(now, request);
+        self.open(now);
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {

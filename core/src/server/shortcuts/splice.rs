@@ -136,7 +136,7 @@ impl SpliceHalf {
     }
 
     fn pass(&mut self, passed: Passed) {
-        self.actions.push_back(Action::Pass(self.other, passed));
+        self.actions.push_back(super::Action::Pass(self.other, passed).into());
     }
 
     /// Handles the entry node's handshake response. Relaying starts only if that node confirms that

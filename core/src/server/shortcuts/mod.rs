@@ -1,0 +1,119 @@
+//! The node's side of shortcuts: extra tunnels from an agent to an entry node, which substitute for
+//! the link to the node that owns the agent's regular tunnel (`spec/shortcuts.md`).
+//!
+//! This module negotiates shortcuts and holds a worker's state. Connections request work with one
+//! [`Action`], which `worker/shortcuts.rs` performs. Calls, retries and load balancing deal only
+//! with *substitutes*: targets that carry a call in place of the chosen upstream.
+
+pub(super) mod splice;
+
+use super::connection::Admitted;
+use super::settings::Settings;
+use crate::head::Fields;
+use crate::host::Port;
+use crate::http1::server::Request;
+use crate::id::{Boot, ConnId};
+use crate::quotas::Quota;
+use crate::routing::{EndpointId, Place};
+use crate::time::Instant;
+use crate::tunnel::node;
+use crate::tunnel::shortcut::ShortcutField;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+/// A request from a connection to its worker.
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Relay this agent connection byte for byte to the entry node that the agent requested.
+    Splice(Box<Admitted>),
+    /// Convert this connection into an agent connection: another node relays a shortcut on it.
+    AcceptSplice(Box<Request>),
+    /// Send this message to the other connection of a splice.
+    Pass(ConnId, splice::Passed),
+}
+
+impl From<Action> for super::connection::Action {
+    fn from(action: Action) -> Self {
+        Self::Shortcut(action)
+    }
+}
+
+/// A worker's state for offering and splicing shortcuts.
+#[derive(Debug, Default)]
+pub(super) struct Shortcuts {
+    /// How many calls each inbound link has forwarded to each tunnel in the current period. The
+    /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
+    relayed: BTreeMap<(ConnId, Place), u32>,
+    period_end: Option<Instant>,
+    /// The agent connections that the worker relays, each with its entry node and endpoint.
+    pub(super) splices: BTreeMap<ConnId, (Boot, EndpointId)>,
+}
+
+impl Shortcuts {
+    /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
+    pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Place)) -> u32 {
+        if self.period_end.is_none_or(|end| end <= now) {
+            (self.relayed, self.period_end) = (BTreeMap::new(), Some(now + PERIOD));
+        }
+        let calls = self.relayed.entry(pair).or_default();
+        *calls = calls.saturating_add(1);
+        let count = *calls;
+        if self.relayed.len() > PAIRS_MAX {
+            self.relayed.retain(|_, calls| {
+                *calls -= 1;
+                *calls > 0
+            });
+        }
+        count
+    }
+
+    /// Returns whether the limits allow another splice for `endpoint`.
+    pub(super) fn may_splice(&self, endpoint: &EndpointId) -> bool {
+        let its = self.splices.values().filter(|(_, other)| other == endpoint).count();
+        its < ENDPOINT_SPLICES_MAX && self.splices.len() < SPLICES_MAX
+    }
+}
+
+/// Returns whether the node supports shortcuts. Quotas on agents disable shortcuts, because the
+/// extra connections would use up those quotas.
+fn is_enabled(settings: &Settings) -> bool {
+    let shared = Quota::of_port(Port::Proxy).filter(|_| settings.agents_at_proxy);
+    let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];
+    let counted = quotas.into_iter().flatten().any(|quota| settings.quotas.get(quota).is_some());
+    settings.shortcut_requests > 0 && !counted && !settings.quotas.counts_tunnels_by_token()
+}
+
+/// Returns the shortcut that a handshake requests, if it ends at this node or this node may splice
+/// it through.
+pub(super) fn granted(settings: &Settings, headers: &Fields) -> Option<ShortcutField> {
+    let (asked, me) = (ShortcutField::read(headers)?, settings.boot);
+    let is_match = asked.first == me || asked.holder == me && asked.splice;
+    (is_match && is_enabled(settings)).then_some(asked)
+}
+
+/// Returns whether a handshake on the gossip port opens a spliced shortcut to this node.
+pub(super) fn is_splice(settings: &Settings, headers: &Fields) -> bool {
+    granted(settings, headers).is_some_and(|asked| asked.first == settings.boot)
+}
+
+/// Announces in a link's handshake that this node accepts shortcuts, if it does.
+pub(super) fn announce(settings: &Settings, headers: &mut Fields) {
+    if is_enabled(settings) {
+        headers.push(ACCEPTS_SHORTCUTS.as_bytes(), b"1");
+    }
+}
+
+/// Returns the node that sent a link's handshake, if agents may be offered shortcuts to it.
+pub(super) fn entry_node(settings: &Settings, headers: &Fields) -> Option<Boot> {
+    headers.get(ACCEPTS_SHORTCUTS).filter(|_| is_enabled(settings))?;
+    node::read_boot(headers)
+}
+
+const ACCEPTS_SHORTCUTS: &str = "x-pico-shortcuts";
+/// The header that carries the agent's address from the owning node to the entry node.
+pub(super) const AGENT_ADDRESS: &str = "x-pico-agent";
+const PERIOD: Duration = Duration::from_secs(10);
+const PAIRS_MAX: usize = 1_024;
+const SPLICES_MAX: usize = 256;
+const ENDPOINT_SPLICES_MAX: usize = 32;
