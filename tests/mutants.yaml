@@ -444,7 +444,7 @@
 - name: a-route-stays-when-its-tunnel-dies
   file: core/src/server/tunnel/agent.rs
   find: |-
-    self.leave();
+    self.leave(reason);
             self.stage
   replace: self.stage
   killed-by: { tests: [server::calls] }

@@ -227,7 +227,7 @@ pub(super) enum Action {
     /// substitute for another node.
     Serves(EndpointId, u64, Option<Boot>),
     /// The tunnel with this connection number no longer accepts calls for this endpoint.
-    Leaves(EndpointId, u64, Option<Boot>),
+    Leaves(EndpointId, u64, Reason),
     /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
     /// The agent has responded after its tunnel was suspected to be dead.

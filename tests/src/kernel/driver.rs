@@ -219,6 +219,8 @@ where
         turn.drop_late_handshakes();
         let deadline = settle(&mut self.host, clock.local(now), &mut turn);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
+        let events = std::iter::from_fn(|| self.host.poll_event());
+        out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));
         // Run again immediately only if this turn reached its limit of socket inputs. Any other
         // work that `settle` left undone waits for an event, as in a real driver.
         let sockets = &self.sockets;

@@ -87,6 +87,8 @@ pub(super) struct Shared {
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
     pub(super) notes: Vec<(Instant, SeatId, Note)>,
+    /// The events that hosts have reported. They are not part of the trace.
+    pub(super) host_events: Vec<(Instant, SeatId, pico_core::event::Event)>,
 }
 
 /// An entry in the simulation's event queue.
@@ -132,7 +134,13 @@ impl World {
             processes: Vec::new(),
             members: BTreeMap::new(),
             places: BTreeMap::new(),
-            out: Shared { net, events: Events::new(), trace, notes: Vec::new() },
+            out: Shared {
+                net,
+                events: Events::new(),
+                trace,
+                notes: Vec::new(),
+                host_events: Vec::new(),
+            },
             handled: 0,
         }
     }

@@ -7,9 +7,11 @@ use crate::kernel::SeatId;
 use crate::run::{Life, Run};
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::event::Event;
 use pico_core::gossip::State;
 use pico_core::id::Boot;
 use pico_core::note::{Gone, Note};
+use pico_core::server::status::ShortcutKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the cluster-related coverage points that `run` reached.
@@ -63,6 +65,12 @@ fn saw_revival(peer: &Peer) -> bool {
 
 fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
     let mut dead: BTreeMap<(SeatId, &str), Instant> = BTreeMap::new();
+    let is_splice = |event: &Event| matches!(event, Event::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
+    add(
+        reached,
+        Point::Splice,
+        run.world.host_events().iter().any(|(_, _, event)| is_splice(event)),
+    );
     for (at, seat, note) in run.world.notes() {
         if let Note::NodeGone { node, why: Gone::Dead } = note {
             dead.insert((*seat, node), *at);
@@ -73,14 +81,6 @@ fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
                 life.name == *node && before && life.ended.is_none_or(|ended| ended > *at)
             };
             add(reached, Point::CameBack, lives.iter().any(same));
-        }
-        if let Note::Registered { .. } | Note::RegisteredBy { .. } = note {
-            let node = run.cast.whose(*seat);
-            add(
-                reached,
-                Point::Splice,
-                node.is_some_and(|node| !run.case.shape.takes_agents(node.member)),
-            );
         }
         add(reached, Point::Unready, matches!(note, Note::Joined { complete: false, .. }));
         add(reached, Point::Namesake, matches!(note, Note::Namesake { .. }));

@@ -6,12 +6,14 @@
 
 use crate::kit::words::{GET, POST, called, status};
 use crate::kit::{Agent, At, Cluster, Rig, boot, data};
-use pico_core::host::{Address, Input, Port};
+use pico_core::event::Event;
+use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Failure, PeerHealth};
 use pico_core::server::Settings;
+use pico_core::server::status::ShortcutKind;
 use pico_core::{Limits, Reason, rpc};
 use pico_sim::table;
 use std::time::Duration;
@@ -173,6 +175,35 @@ fn calls_take_it_until_it_is_left_and_none_is_lost_by_that() {
         serves(&mut c, tunnel);
         answers(&mut c, shortcut, before);
         c.rest();
+    }
+}
+
+#[test]
+fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
+    let events = |c: &mut Cluster| -> Vec<Event> {
+        let workers = c.nodes.iter_mut().flat_map(|node| &mut node.workers);
+        workers.flat_map(|worker| std::iter::from_fn(|| worker.poll_event())).collect()
+    };
+    for (node, kind, why) in [
+        (0, ShortcutKind::Direct, Reason::Draining),
+        (1, ShortcutKind::Spliced, Reason::ConnectionLost),
+    ] {
+        let (mut c, _) = cluster();
+        let agent = shortcut(&mut c, node);
+        let [Event::ShortcutOpened { shortcut: opened, .. }] = &events(&mut c)[..] else {
+            panic!("expected one event");
+        };
+        assert_eq!((opened.endpoint.as_str(), &*opened.node, opened.kind), ("a", "n1", kind));
+        if why == Reason::Draining {
+            c.agents[agent].1.tell(&mut c.nodes[0], rpc::Input::Drain);
+            c.settle();
+        } else {
+            c.cut(0);
+        }
+        let [Event::ShortcutClosed { shortcut, reason, .. }] = &events(&mut c)[..] else {
+            panic!("expected one event");
+        };
+        assert_eq!((shortcut, *reason), (opened, why));
     }
 }
 

@@ -9,6 +9,7 @@ pub(super) mod splice;
 
 use super::connection::Admitted;
 use super::settings::Settings;
+use crate::event::Shortcut;
 use crate::head::Fields;
 use crate::host::Port;
 use crate::http1::server::Request;
@@ -39,9 +40,11 @@ impl From<Action> for super::connection::Action {
     }
 }
 
-/// A worker's state for offering and splicing shortcuts.
+/// A worker's shortcuts: those that end at it, those that it may offer, and those that it splices.
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
+    /// The shortcuts that accept calls.
+    pub(super) open: BTreeMap<ConnId, Shortcut>,
     /// How many calls each inbound link has forwarded to each tunnel in the current period. The
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
     relayed: BTreeMap<(ConnId, Place), u32>,

@@ -53,7 +53,7 @@ pub(in crate::server) struct AgentConnection {
     number: u64,
     peer: SocketAddr,
     /// How the agent reaches this node, which matters only if the tunnel is a shortcut.
-    kind: ShortcutKind,
+    pub(in crate::server) kind: ShortcutKind,
     seed: Seed,
     admission: Admission,
     settings: Arc<Settings>,
@@ -134,7 +134,7 @@ impl AgentConnection {
     /// Closes the tunnel and aborts its calls in flight.
     pub(in crate::server) fn disconnect(&mut self, now: Instant) {
         self.stage.close(now, Reason::Closed);
-        self.leave();
+        self.leave(Reason::Closed);
     }
 
     /// Sends the agent the number of nodes that it can connect to.
@@ -254,7 +254,7 @@ impl AgentConnection {
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,
-            rpc::Action::PeerDrains => self.leave(),
+            rpc::Action::PeerDrains => self.leave(Reason::Draining),
             // Agents only receive calls, so decline a call that the agent starts.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
             rpc::Action::Said { .. }
@@ -268,18 +268,18 @@ impl AgentConnection {
 
     /// Stops serving the endpoint on this tunnel, and resets the queued calls so that they are
     /// retried elsewhere.
-    fn leave(&mut self) {
+    fn leave(&mut self, reason: Reason) {
         self.streams.give_up().for_each(|call| self.bounce(call, Reason::Draining));
         if let Some(registration) = &mut self.registration
             && core::mem::take(&mut registration.serves)
         {
             let endpoint = registration.endpoint.clone();
-            self.actions.push_back(Action::Leaves(endpoint, self.number, registration.holder));
+            self.actions.push_back(Action::Leaves(endpoint, self.number, reason));
         }
     }
 
     fn close(&mut self, reason: Reason) {
-        self.leave();
+        self.leave(reason);
         self.stage = Stage::Closed;
         // Do not log a tunnel that never served: its agent closed it because it already has a
         // tunnel to this node.

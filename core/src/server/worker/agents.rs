@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::id::{Boot, ConnId};
+use crate::reason::Reason;
 use crate::routing::{self, Change, EndpointId, Place};
 use crate::server::connection::{Admitted, Kind, Role};
 use crate::server::message::ToNode;
@@ -41,11 +42,10 @@ impl Worker {
         self.serving.insert((endpoint.clone(), number), conn);
         self.tally.tunnels.opened += 1;
         self.tally.tunnels.serving += 1;
-        let place = Place::Tunnel { worker: self.id, conn };
-        if holder.is_some() {
-            self.tally.tunnels.shortcuts += 1;
-            return self.send_to_node(ToNode::Shortcut { endpoint, place, holder });
+        if let Some(holder) = holder {
+            return self.add_substitute(conn, endpoint, holder);
         }
+        let place = Place::Tunnel { worker: self.id, conn };
         self.send_urls(conn, &endpoint);
         let upstream = routing::Upstream { place, weight: 1 };
         self.send_to_node(ToNode::Changed(Change::Put(endpoint, upstream)));
@@ -96,20 +96,19 @@ impl Worker {
         }
     }
 
+    /// Records that a tunnel no longer serves `endpoint`, and notifies the control plane.
     pub(super) fn leaves(
         &mut self,
         conn: ConnId,
         endpoint: EndpointId,
         number: u64,
-        holder: Option<Boot>,
+        reason: Reason,
     ) {
         self.tally.tunnels.serving -= 1;
-        let place = Place::Tunnel { worker: self.id, conn };
         self.serving.remove(&(endpoint.clone(), number));
-        if holder.is_some() {
-            self.tally.tunnels.shortcuts -= 1;
-            return self.send_to_node(ToNode::Shortcut { endpoint, place, holder: None });
+        if !self.remove_substitute(conn, reason) {
+            let place = Place::Tunnel { worker: self.id, conn };
+            self.send_to_node(ToNode::Changed(Change::Remove(endpoint, place)));
         }
-        self.send_to_node(ToNode::Changed(Change::Remove(endpoint, place)));
     }
 }

@@ -127,6 +127,7 @@ impl Worker {
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
+        tally.tunnels.shortcuts = wide(self.shortcuts.open.len());
         tally.tunnels.splices = wide(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
             match state {

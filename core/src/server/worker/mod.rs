@@ -277,8 +277,8 @@ impl Worker {
             connection::Action::Serves(endpoint, number, holder) => {
                 self.serves(conn, endpoint, number, holder);
             }
-            connection::Action::Leaves(endpoint, number, holder) => {
-                self.leaves(conn, endpoint, number, holder);
+            connection::Action::Leaves(endpoint, number, reason) => {
+                self.leaves(conn, endpoint, number, reason);
             }
             connection::Action::Silent => {
                 self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));

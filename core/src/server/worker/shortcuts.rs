@@ -1,15 +1,17 @@
 //! The worker's hooks for [shortcuts](crate::server::shortcuts).
 
 use super::Worker;
+use crate::event::{self, Shortcut};
 use crate::head::Fields;
 use crate::host::Event;
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
+use crate::reason::Reason;
 use crate::routing::{
     EXACT_WEIGHT_MAX, EndpointId, Failure, PeerHealth, Peers, Place, Tried, Upstream,
 };
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
-use crate::server::message::{PendingCall, ToWorker};
+use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
 use crate::tunnel::ClientHandshake;
 use alloc::boxed::Box;
@@ -30,6 +32,28 @@ impl Worker {
                 }
             }
         }
+    }
+
+    /// Makes the tunnel `conn` a substitute for the node `holder`, and reports that.
+    pub(super) fn add_substitute(&mut self, conn: ConnId, endpoint: EndpointId, holder: Boot) {
+        let Some(Kind::Agent(agent)) = self.conns.get(conn).map(|one| &one.kind) else { return };
+        let kind = agent.kind;
+        let node = self.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
+        let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
+        self.shortcuts.open.insert(conn, shortcut.clone());
+        self.events.push(event::Event::ShortcutOpened { shortcut });
+        let place = Place::Tunnel { worker: self.id, conn };
+        self.send_to_node(ToNode::Shortcut { endpoint, place, holder: Some(holder) });
+    }
+
+    /// Stops using the tunnel `conn` as a substitute. Returns `false` if it is a regular tunnel.
+    pub(super) fn remove_substitute(&mut self, conn: ConnId, reason: Reason) -> bool {
+        let Some(shortcut) = self.shortcuts.open.remove(&conn) else { return false };
+        let (endpoint, place) =
+            (shortcut.endpoint.clone(), Place::Tunnel { worker: self.id, conn });
+        self.events.push(event::Event::ShortcutClosed { shortcut, reason });
+        self.send_to_node(ToNode::Shortcut { endpoint, place, holder: None });
+        true
     }
 
     /// Returns the target for a call to the `chosen` upstream and, if that target is a shortcut,

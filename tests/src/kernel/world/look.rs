@@ -74,6 +74,11 @@ impl World {
         &self.out.notes
     }
 
+    /// Returns the events that hosts have reported through `Host::poll_event`.
+    pub fn host_events(&self) -> &[(Instant, SeatId, pico_core::event::Event)] {
+        &self.out.host_events
+    }
+
     /// Returns the trace of the run so far.
     pub const fn trace(&self) -> &Trace {
         &self.out.trace

@@ -61,7 +61,7 @@ impl AgentConnection {
                 // keep the tunnel open.
                 Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
                 Err(reason) => {
-                    self.leave();
+                    self.leave(reason);
                     self.stage.close(now, reason);
                 }
             }
@@ -75,7 +75,7 @@ impl AgentConnection {
         // that is no longer accepted is not verified again, so check it here.
         let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
         if lease.any(|(_, lease)| lease.is_over()) && self.is_revoked_by(revocation) {
-            self.leave();
+            self.leave(Reason::Unauthenticated);
             self.stage.close(now, Reason::Unauthenticated);
         }
     }
@@ -96,7 +96,7 @@ impl AgentConnection {
         {
             match due {
                 Due::Renew => self.ask_to_move(now),
-                Due::Leave => self.leave(),
+                Due::Leave => self.leave(Reason::Unauthenticated),
                 Due::Close => self.stage.close(now, Reason::Unauthenticated),
             }
         }
