@@ -23,7 +23,7 @@ fn a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent(o
     ];
     let holder = Server::start(on.server, &args);
     let join = holder.gossip.to_string();
-    let first = Server::start(on.agent, &[&args[..], &["--cluster.join", &join]].concat());
+    let mut first = Server::start(on.agent, &[&args[..], &["--cluster.join", &join]].concat());
     let claims =
         json!({"sub": "owner", "aud": "pico-upstream", "exp": now() + 900, "endpoints": ["a"]});
     let token = ["--connect.token-file", &folder.write("token", &sign(&claims))];
@@ -52,4 +52,8 @@ fn a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent(o
 
     drop(agent);
     until("its end", || counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0"));
+    for message in ["shortcut opened", "shortcut closed"] {
+        let logged = |line: &str| line.contains(message) && line.contains(r#""kind":"spliced""#);
+        first.process.wait_for(message, |line| logged(line).then_some(()));
+    }
 }

@@ -43,7 +43,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
         shown.show(&note);
         log::event(&note);
     });
-    let plan = Plan::new(agent, notes)?;
+    let plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
     log::on_stdout_closed(plan.drain());
     let pause = Pause::listen_for_signals(plan.mailboxes(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit

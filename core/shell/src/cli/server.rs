@@ -20,7 +20,7 @@ pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
     }
     let (notes, end) = watch(log::events(), server.join_timeout);
     let workers = server.workers;
-    let plan = Plan::bind(server, notes)?;
+    let plan = Plan::bind(server, notes)?.with_events(|event| log::node_event(&event));
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {
         if fault(&error) != Fault::Exhausted {

@@ -3,12 +3,13 @@
 use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
 use super::ready::{Ready, Token};
 use crate::sys::clock::Clock;
+use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
 use std::mem;
-use std::panic::RefUnwindSafe;
+use std::panic::{AssertUnwindSafe, RefUnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -23,6 +24,16 @@ pub struct Post<L> {
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
+    events: Option<Arc<EventSink>>,
+}
+
+/// The callback that receives the events of all state machines in a process.
+struct EventSink(AssertUnwindSafe<Box<dyn Fn(Event) + Send + Sync>>);
+
+impl Debug for EventSink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("EventSink")
+    }
 }
 
 /// A destination for messages that has a different message type.
@@ -57,12 +68,32 @@ impl<L> Post<L> {
             mailboxes: Arc::new((0..mailboxes).map(|_| Mailbox::new()).collect()),
             balancer: None,
             forward: None,
+            events: None,
         }
     }
 
     /// Creates a handle that passes all messages to `forward`.
     pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
-        Self { mailboxes: Arc::default(), balancer: None, forward: Some(Arc::new(forward)) }
+        Self {
+            mailboxes: Arc::default(),
+            balancer: None,
+            forward: Some(Arc::new(forward)),
+            events: None,
+        }
+    }
+
+    /// Makes every driver that uses the returned handle, or a clone of it, pass its host's
+    /// [events](Event) to `sink`. The sink runs on the drivers' threads and must not block.
+    #[must_use]
+    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        Self { events: Some(Arc::new(EventSink(AssertUnwindSafe(Box::new(sink))))), ..self }
+    }
+
+    /// Passes an event to the sink, if there is one.
+    pub(super) fn report(&self, event: Event) {
+        if let Some(sink) = &self.events {
+            (sink.0.0)(event);
+        }
     }
 
     /// Adds a connection balancer for workers that share their ports and may each hold
@@ -150,7 +181,12 @@ impl Post<Message> {
 impl<L> Clone for Post<L> {
     fn clone(&self) -> Self {
         let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
-        Self { mailboxes: Arc::clone(&self.mailboxes), balancer, forward }
+        Self {
+            mailboxes: Arc::clone(&self.mailboxes),
+            balancer,
+            forward,
+            events: self.events.clone(),
+        }
     }
 }
 

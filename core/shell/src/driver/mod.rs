@@ -130,6 +130,9 @@ impl<P: Platform, H: Host> Driver<P, H> {
         self.sockets.begin(now, &self.host);
         let deadline = settle(&mut self.host, now, &mut self.sockets);
         self.sockets.deliver();
+        while let Some(event) = self.host.poll_event() {
+            self.sockets.post.report(event);
+        }
         log::flush();
         if self.sockets.done {
             return Poll::Ready(());

@@ -6,6 +6,7 @@
 
 mod access;
 mod event;
+mod host_event;
 mod levels;
 pub(crate) mod outage;
 mod pending;
@@ -13,6 +14,7 @@ mod pending;
 pub(crate) use access::AccessFile;
 use event::PROCESS;
 pub(crate) use event::event;
+pub use host_event::{agent_event, node_event};
 pub use levels::{Format, Level, Levels, Logs, Part};
 use pending::OutputQueue;
 use pico_core::host::{Fault, Port};

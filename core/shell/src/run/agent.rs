@@ -11,6 +11,7 @@ use crate::sys::platform::Platform;
 use crate::transport::wire::{DialProfile, Wires};
 use pico_core::Seed;
 use pico_core::agent::{Agent as Machine, Letter};
+use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use std::cell::Cell;
@@ -41,6 +42,13 @@ impl Plan {
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         Ok(Self { agent, clock, post, notes, seed })
+    }
+
+    /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
+    /// block. Without a sink, events are discarded.
+    #[must_use]
+    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        Self { post: self.post.with_events(sink), ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running agent.

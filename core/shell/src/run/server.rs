@@ -15,6 +15,7 @@ use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
 use crate::{admin, log};
 use pico_core::Seed;
+use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
@@ -144,6 +145,13 @@ impl Plan {
         }
         log::flush();
         Ok(())
+    }
+
+    /// Passes the node's [events](Event) to `sink`, which runs on the worker threads and must not
+    /// block. Without a sink, events are discarded.
+    #[must_use]
+    pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        Self { post: self.post.with_events(sink), ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running node.

@@ -1,0 +1,37 @@
+//! Converts the events that hosts report beside their notes ([`Event`]) to `tracing` events.
+
+use super::Part;
+use pico_core::event::{Event, Shortcut};
+use tracing::info;
+
+/// Logs an event under a component. This is a macro because a `tracing` target is a constant.
+macro_rules! log_event {
+    ($part:expr, $event:expr) => {
+        match $event {
+            // Node names come from peers. Log them as string fields, which are escaped.
+            Event::ShortcutOpened { shortcut: Shortcut { endpoint, node, kind, .. }, .. } => {
+                let (node, kind) = (node.as_str(), kind.name());
+                info!(target: $part.name(), %endpoint, node, kind, "shortcut opened");
+            }
+            Event::ShortcutClosed { shortcut, reason, .. } => {
+                let Shortcut { endpoint, node, kind, .. } = shortcut;
+                let (node, kind, code) = (node.as_str(), kind.name(), reason.told().code);
+                info!(
+                    target: $part.name(), %endpoint, node, kind, code, %reason,
+                    "shortcut closed"
+                );
+            }
+            _ => {}
+        }
+    };
+}
+
+/// Writes a node's event to the log.
+pub fn node_event(event: &Event) {
+    log_event!(Part::Upstream, event);
+}
+
+/// Writes an agent's event to the log.
+pub fn agent_event(event: &Event) {
+    log_event!(Part::Tunnel, event);
+}
