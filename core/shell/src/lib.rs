@@ -32,6 +32,11 @@ mod compat;
 /// Items for Pico's own crates. They are not part of the stable API and can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    /// The client for Pico's own HTTP requests.
+    pub mod http_client {
+        pub use crate::http_client::{Client, Error, Request, Response, Url};
+    }
+
     pub use crate::auth::verifier::Verifier;
 }
 

@@ -15,6 +15,7 @@ mod hostile;
 mod http;
 mod http2;
 mod http2_differential;
+mod http_client;
 mod issuer;
 mod join;
 mod keys;

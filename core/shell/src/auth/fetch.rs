@@ -2,22 +2,15 @@
 
 use super::source::{Location, Remote, Source};
 use crate::driver::mail::Post;
-use crate::driver::names;
-use crate::http_client::{Event, Handle};
+use crate::http_client::{Client, Request, Url};
 use crate::log;
-use crate::parse::address::split_tls;
 use crate::parse::secret::read_secret_line;
-use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use crate::transport::tls::{Profile, ReloadedConfig};
 use http::Method;
-use pico_core::Instant;
-use pico_core::head::{Fields, RequestHead};
 use pico_core::internal::server::{Message, ToVerifier};
 use serde_json::Value;
 use std::sync::Arc;
 use std::thread::Builder;
-use std::time::Duration;
 
 /// A callback that starts fetching a source's keys.
 pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
@@ -53,12 +46,14 @@ pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
 
 /// Downloads the JWKS, using OIDC discovery first if configured.
 fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
+    let mut client = Client::new::<P>();
+    client.tls = remote.tls.clone();
     if !remote.discover {
-        return get::<P>(&remote.url, remote);
+        return get(&mut client, &remote.url, remote);
     }
     let issuer = &*remote.url;
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-    let found = serde_json::from_slice(&get::<P>(&at, remote)?);
+    let found = serde_json::from_slice(&get(&mut client, &at, remote)?);
     let found: Value = found.map_err(|_| {
         format!("{at}: the OIDC discovery document is not valid JSON; check the rule's issuer")
     })?;
@@ -73,64 +68,22 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
         format!("{at}: the OIDC discovery document has no jwks_uri; set keys in the rule")
     })?;
     super::rules::check(url)?;
-    get::<P>(url, remote)
+    get(&mut client, url, remote)
 }
 
 /// Sends a GET request to `url` and returns the response body.
-fn get<P: Platform>(url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
-    let ((host, port), path, secure) = split_tls(url, &["http"])?;
-    let mut fields = Fields::new();
-    fields.push(b"Host", crate::parse::address::format_host_port(&host, port).as_bytes());
-    fields.push(b"Accept", b"application/json");
+fn get(client: &mut Client, url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
+    let mut request = Request::new(Method::GET, Url::parse(url)?).header("Accept", ACCEPT)?;
     if let Some(file) = &remote.token_file {
         let token = read_secret_line("keys-token-file", file)?;
-        fields.push(b"Authorization", format!("Bearer {token}").as_bytes());
+        request = request.header("Authorization", &format!("Bearer {token}"))?;
     }
-    let tls = if secure {
-        let config = ReloadedConfig::open(&remote.tls).map_err(|wrong| wrong.join("; "))?;
-        Some(Profile { config, name: remote.tls.name(&host)? })
-    } else {
-        None
-    };
-    let places = names::resolve_blocking::<P>(&host, port).map_err(|error| error.to_string())?;
-    let mut client = Handle::start::<P>("pico-keys", tls).map_err(|error| error.to_string())?;
-    let mut why = "no such host".to_owned();
-    // Divide the timeout among the addresses, because the first may be unreachable.
-    let share = FETCH_TIMEOUT / u32::try_from(places.len().max(1)).unwrap_or(u32::MAX);
-    for place in places {
-        let path = if path.is_empty() { "/" } else { path };
-        let head = RequestHead::new(Method::GET, path.as_bytes(), fields.clone());
-        let exchange = client.send(place, head, None);
-        match read_response(&client, exchange, share) {
-            Ok(body) => return Ok(body),
-            Err(found) => why = found,
-        }
-    }
-    Err(format!("{url}: {why}"))
-}
-
-fn read_response(client: &Handle, exchange: u64, timeout: Duration) -> Result<Vec<u8>, String> {
-    let (mut body, clock) = (Vec::new(), Clock::start());
-    loop {
-        match client.recv_timeout(timeout.saturating_sub(clock.now() - Instant::ZERO)) {
-            None => return Err("timed out waiting for a response".into()),
-            Some((of, _)) if of != exchange => {}
-            Some((_, Event::Response(head))) if head.status.as_u16() != 200 => {
-                return Err(format!("expected status 200, received {}", head.status.as_u16()));
-            }
-            Some((_, Event::Response(_) | Event::Trailers(_))) => {}
-            Some((_, Event::Data(bytes))) if body.len() + bytes.len() > KEYS_MAX => {
-                return Err("the response is larger than the limit of 1 MiB".into());
-            }
-            Some((_, Event::Data(bytes))) => body.extend_from_slice(&bytes),
-            Some((_, Event::End)) => return Ok(body),
-            Some((_, Event::Failed(reason))) => return Err(reason.to_string()),
-            Some((_, Event::Unreachable(fault))) => return Err(fault.to_string()),
-        }
+    let response = client.send(request).map_err(|why| format!("{url}: {why}"))?;
+    match response.head.status.as_u16() {
+        200 => Ok(response.body),
+        status => Err(format!("{url}: expected status 200, received {status}")),
     }
 }
 
-/// Timeout for a complete response, shared by all of the host's addresses.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of a JWKS or discovery document, in bytes.
-const KEYS_MAX: usize = 1 << 20;
+/// Kubernetes serves its keys only as `application/jwk-set+json` (RFC 7517, section 8.5.1).
+const ACCEPT: &str = "application/json, application/jwk-set+json, */*;q=0.1";

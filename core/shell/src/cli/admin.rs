@@ -2,19 +2,16 @@
 
 use super::tls;
 use crate::config::Refusal;
-use crate::driver::names;
-use crate::http_client::{Event, Handle};
-use crate::parse::address::split_tls;
+use crate::http_client::{Client, Error, Request, Url};
+use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
-use pico_core::head::{Fields, RequestHead};
 use serde::Deserialize;
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Returns the flags for the admin URL, the token file and TLS.
@@ -38,9 +35,8 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
 
 /// A client for the admin port of one node.
 pub(super) struct Session {
-    client: Handle,
-    /// The resolved addresses of the host. The last address that worked comes first.
-    addresses: Vec<SocketAddr>,
+    client: Client,
+    secure: bool,
     host: String,
     /// The bearer token to send, if any.
     token: Option<String>,
@@ -54,7 +50,7 @@ struct ErrorBody {
 }
 
 impl Session {
-    /// Resolves the admin URL given by the flags and starts the HTTP client.
+    /// Creates a client for the admin URL given by the flags.
     pub(super) fn open<P: Platform>(matches: &ArgMatches) -> Result<Self, Failure> {
         let text = |name: &str| matches.get_one::<String>(name);
         let url = text(URL).map_or(DEFAULT_URL, String::as_str);
@@ -66,83 +62,51 @@ impl Session {
         let tls = tls::profile(matches, &host, secure, "--url")?;
         let token = text(TOKEN_FILE).map(|file| secret::token("--token-file", file.as_ref()));
         let token = token.transpose().map_err(Refusal)?;
-        let addresses = names::resolve_blocking::<P>(&host, port)?;
-        let client = Handle::start::<P>("pico-client", tls)?;
-        Ok(Self {
-            client,
-            addresses,
-            host: crate::parse::address::format_host_port(&host, port),
-            token,
-        })
+        let mut client = Client::new::<P>();
+        client.tls = tls.map(|profile| profile.config.tls.clone()).unwrap_or_default();
+        (client.timeout, client.body_max) = (TIMEOUT, RESPONSE_MAX);
+        (client.redirects_max, client.use_proxy) = (0, false);
+        Ok(Self { client, secure, host: format_host_port(&host, port), token })
     }
 
     /// Sends a GET request and returns the response body. Any status other than 200 is an error.
     pub(super) fn get(&mut self, target: &str) -> io::Result<String> {
-        self.request(&Method::GET, target)
+        self.request(Method::GET, target)
     }
 
     /// Sends a POST request and returns the response body. Any status other than 200 is an error.
     pub(super) fn post(&mut self, target: &str) -> io::Result<String> {
-        self.request(&Method::POST, target)
+        self.request(Method::POST, target)
     }
 
-    fn request(&mut self, method: &Method, target: &str) -> io::Result<String> {
-        let mut failure = io::Error::other(format!("cannot resolve {}; check --url", self.host));
-        for at in 0..self.addresses.len() {
-            match self.request_at(at, method, target) {
-                Ok(body) => {
-                    self.addresses.swap(0, at);
-                    return Ok(body);
-                }
-                Err(Failed::Unreachable(error)) => failure = error,
-                Err(Failed::Other(error)) => return Err(error),
+    fn request(&mut self, method: Method, target: &str) -> io::Result<String> {
+        let request = self.build(method, target).map_err(|why| self.failure(&why))?;
+        match self.client.send(request) {
+            Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
+            Err(Error::Connect(fault)) => Err(io::Error::other(format!(
+                "cannot connect to the admin port at {}: {fault}; check --url and that the node is \
+                 running",
+                self.host
+            ))),
+            Err(Error::TooLarge(_)) => {
+                Err(self
+                    .failure("the response is too large; check that --url points to an admin port"))
             }
-        }
-        Err(failure)
-    }
-
-    fn request_at(&mut self, at: usize, method: &Method, target: &str) -> Result<String, Failed> {
-        let Some(to) = self.addresses.get(at).copied() else {
-            return Err(self.failure("the host has no address; check --url"));
-        };
-        let mut fields = Fields::new();
-        fields.push(b"Host", self.host.as_bytes());
-        fields.push(b"Accept", b"application/json");
-        if let Some(token) = &self.token {
-            fields.push(b"Authorization", format!("Bearer {token}").as_bytes());
-        }
-        let head = RequestHead::new(method.clone(), target.as_bytes(), fields);
-        let exchange = self.client.send(to, head, None);
-        let (mut status, mut body) = (0, Vec::new());
-        loop {
-            let Some((of, event)) = self.client.recv_timeout(TIMEOUT) else {
-                return Err(self.failure("timed out waiting for a response"));
-            };
-            match event {
-                _ if of != exchange => {}
-                Event::Response(head) => status = head.status.as_u16(),
-                Event::Trailers(_) => {}
-                Event::Data(bytes) if body.len() + bytes.len() > RESPONSE_MAX => {
-                    return Err(self.failure(
-                        "the response is too large; check that --url points to an admin port",
-                    ));
-                }
-                Event::Data(bytes) => body.extend_from_slice(&bytes),
-                Event::End => return self.parse_response(status, body),
-                Event::Failed(reason) => return Err(self.failure(&reason.to_string())),
-                Event::Unreachable(fault) => {
-                    let error = format!(
-                        "cannot connect to the admin port at {}: {fault}; check --url and that \
-                         the node is running",
-                        self.host
-                    );
-                    return Err(Failed::Unreachable(io::Error::other(error)));
-                }
-            }
+            Err(error) => Err(self.failure(&error.to_string())),
         }
     }
 
-    fn parse_response(&self, status: u16, body: Vec<u8>) -> Result<String, Failed> {
+    fn build(&self, method: Method, target: &str) -> Result<Request, String> {
+        let scheme = if self.secure { "https" } else { "http" };
+        let url = Url::parse(&format!("{scheme}://{}{target}", self.host))?;
+        let request = Request::new(method, url).header("Accept", "application/json")?;
+        match &self.token {
+            Some(token) => request.header("Authorization", &format!("Bearer {token}")),
+            None => Ok(request),
+        }
+    }
+
+    fn parse_response(&self, status: u16, body: Vec<u8>) -> io::Result<String> {
         if status == 200 {
             return String::from_utf8(body)
                 .map_err(|_| self.failure("the response is not valid UTF-8"));
@@ -158,7 +122,7 @@ impl Session {
                     && code == Reason::Unauthenticated.told().code
                     && !error.contains("admin.auth.");
                 let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
-                Failed::Other(io::Error::new(kind, format!("{error} ({code}){hint}")))
+                io::Error::new(kind, format!("{error} ({code}){hint}"))
             }
             Err(_) => self.failure(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"
@@ -166,25 +130,15 @@ impl Session {
         })
     }
 
-    fn failure(&self, why: &str) -> Failed {
-        Failed::Other(io::Error::other(format!(
-            "request to the admin port at {} failed: {why}",
-            self.host
-        )))
+    fn failure(&self, why: &str) -> io::Error {
+        io::Error::other(format!("request to the admin port at {} failed: {why}", self.host))
     }
-}
-
-enum Failed {
-    /// The connection could not be established, so the next address is tried.
-    Unreachable(io::Error),
-    Other(io::Error),
 }
 
 const URL: &str = "admin.url";
 const TOKEN_FILE: &str = "token-file";
 const DEFAULT_URL: &str = "http://127.0.0.1:8003";
-/// Maximum time to wait for each part of a response. Longer than a node's own timeout for querying
-/// another node.
+/// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body in bytes. No page of a list is larger.
 const RESPONSE_MAX: usize = 4 << 20;

@@ -241,8 +241,7 @@ impl Agent {
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
     fn check_server(&mut self, errors: &mut ConfigErrors) {
         let Server { host, port, .. } = self.settings.server.clone();
-        let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
-        self.proxy = self.proxy_url.choose((&host, port), self.secure, variable);
+        self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::variable);
         let mut report = |wrong: Vec<String>| {
             for why in wrong {
                 errors.add(format!("connect.tls.{why}"));

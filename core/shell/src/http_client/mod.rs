@@ -1,190 +1,200 @@
-//! A minimal HTTP client, used by the demo, by admin commands such as `pico status`, and to fetch
-//! JWKS documents.
+//! A blocking HTTP/1.1 client for Pico's own requests, such as fetching a JWKS or calling the admin
+//! API. Each request uses a new connection.
 
+pub(crate) mod exchange;
 pub(crate) mod machine;
+mod request;
+mod url;
 
-use crate::driver::process::MachineThread;
+pub use request::Request;
+pub use url::Url;
+
+use crate::driver::names::resolve_blocking;
+use crate::parse::address::format_host_port;
+use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use crate::transport::tls::Profile;
-use crate::transport::wire::{DialProfile, Wires};
-use bytes::BytesMut;
-use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::host::{Action, App, Fault, Input, Io, Wire};
-use pico_core::http1::client as http1;
-use pico_core::id::ConnId;
-use pico_core::{Limits, Reason};
+use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::wire::{ConnectRequest, DialProfile};
+use exchange::{Event, Handle};
+use pico_core::head::ResponseHead;
+use pico_core::host::Fault;
+use pico_core::{Instant, Reason};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::channel;
+use std::thread::Builder;
 use std::time::Duration;
 
-/// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
-pub(crate) struct Handle {
-    client: MachineThread<Command>,
-    events: Receiver<(u64, Event)>,
-    count: u64,
+/// An HTTP client and its settings.
+pub struct Client {
+    /// TLS settings. After a redirect to another origin, only the trusted CAs apply.
+    pub tls: ClientTls,
+    /// Maximum time for a request, including DNS lookups, redirects and the response body.
+    pub timeout: Duration,
+    /// Maximum size of a response body in bytes.
+    pub body_max: usize,
+    /// Maximum number of redirects to follow. With 0, a redirect is an ordinary response.
+    pub redirects_max: usize,
+    /// Whether `https` requests use the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
+    pub use_proxy: bool,
+    /// Loaded TLS configurations, kept because the system's list of CAs is large.
+    configs: BTreeMap<ClientTls, Arc<ReloadedConfig>>,
+    resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
+    start: fn(Option<DialProfile>, Duration) -> io::Result<Handle>,
 }
 
-/// A part of a response, or the failure of a request.
+/// A final (not 1xx) response with its complete body.
 #[derive(Debug)]
-pub(crate) enum Event {
-    /// The response status and headers.
-    Response(ResponseHead),
-    /// A chunk of the response body.
-    Data(BytesMut),
-    /// The response trailers.
-    Trailers(Fields),
-    /// The response is complete.
-    End,
-    /// The request failed after the connection was established.
+pub struct Response {
+    /// The status and headers.
+    pub head: ResponseHead,
+    /// The body.
+    pub body: Vec<u8>,
+}
+
+/// Why a request produced no response.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The TLS settings are invalid.
+    #[error("{0}")]
+    Tls(String),
+    /// A DNS lookup failed, or the process is out of resources.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The TCP connection, the proxy or TLS failed.
+    #[error("{0}")]
+    Connect(Fault),
+    /// The response was invalid or incomplete.
+    #[error("{0}")]
     Failed(Reason),
-    /// Connecting to the server failed, or TLS with the server failed.
-    Unreachable(Fault),
-}
-
-/// A command for the client thread. The `u64` is the ID of the exchange (request and response).
-enum Command {
-    /// Sends a request, with an optional body, on a new connection.
-    Send(u64, SocketAddr, RequestHead, Option<BytesMut>),
-    /// Sends raw bytes on an upgraded connection, followed by a FIN if the flag is set.
-    Raw(u64, BytesMut, bool),
-    Stop,
-}
-
-impl Handle {
-    /// Starts the client thread. All connections use TLS if `tls` is given.
-    pub(crate) fn start<P: Platform>(name: &str, tls: Option<Profile>) -> io::Result<Self> {
-        let (sender, events) = channel();
-        let wire = if tls.is_some() { Wire::Profile(0) } else { Wire::Plain };
-        let wires = Wires::plain().dialling(tls.into_iter().map(DialProfile::Tls).collect());
-        let client = Client { io: Io::default(), events: sender, limits: Arc::default(), wire };
-        let client = MachineThread::start::<P, _>(name, Vec::new(), wires, |_| client)?;
-        Ok(Self { client, events, count: 0 })
-    }
-
-    /// Sends a request and returns its exchange ID. A request with an `Upgrade` header asks for a
-    /// protocol upgrade, and a gRPC request uses HTTP/2.
-    pub(crate) fn send(&mut self, to: SocketAddr, head: RequestHead, body: Option<&[u8]>) -> u64 {
-        self.count += 1;
-        self.client.send(Command::Send(self.count, to, head, body.map(BytesMut::from)));
-        self.count
-    }
-
-    /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
-    pub(crate) fn raw(&self, exchange: u64, bytes: &[u8], end: bool) {
-        self.client.send(Command::Raw(exchange, BytesMut::from(bytes), end));
-    }
-
-    /// Waits for the next event and returns it with its exchange ID, or `None` on timeout.
-    pub(crate) fn recv_timeout(&self, timeout: Duration) -> Option<(u64, Event)> {
-        self.events.recv_timeout(timeout).ok()
-    }
-}
-
-impl Drop for Handle {
-    fn drop(&mut self) {
-        self.client.send(Command::Stop);
-    }
-}
-
-/// The client's state machine, which opens one connection per exchange.
-struct Client {
-    io: Io<Self>,
-    events: Sender<(u64, Event)>,
-    limits: Arc<Limits>,
-    wire: Wire,
+    /// [`Client::timeout`] has passed.
+    #[error("timed out waiting for a response")]
+    TimedOut,
+    /// The response body exceeds [`Client::body_max`].
+    #[error("the response is larger than the limit of {0} bytes")]
+    TooLarge(usize),
+    /// A redirect is invalid, unsafe, or exceeds [`Client::redirects_max`].
+    #[error("cannot follow a redirect: {0}")]
+    Redirect(String),
 }
 
 impl Client {
-    fn report(&mut self, exchange: u64, event: Event) {
-        // The receiver may have been dropped, which is not an error.
-        let _ = self.events.send((exchange, event));
-    }
-
-    fn end(&mut self, exchange: u64, end: bool) {
-        if end {
-            self.report(exchange, Event::End);
-        }
-    }
-}
-
-impl App for Client {
-    type Machine = machine::Client;
-    /// The ID of the exchange that the connection carries.
-    type Own = u64;
-    type Key = ();
-    type Letter = Command;
-
-    fn io(&self) -> &Io<Self> {
-        &self.io
-    }
-
-    fn io_mut(&mut self) -> &mut Io<Self> {
-        &mut self.io
-    }
-
-    fn react(&mut self, input: Input<Command>) {
-        if let Input::Letter(Command::Send(exchange, to, head, body)) = input {
-            let kind = head.fields.get("content-type").unwrap_or_default();
-            let (http2, tls) = (kind.starts_with(b"application/grpc"), self.wire != Wire::Plain);
-            let (now, limits) = (self.io.clock.now(), Arc::clone(&self.limits));
-            let http = machine::Client::new(now, limits, http2, tls);
-            let stream = http.next_stream().unwrap_or_default();
-            let conn = self.io.reserve(http, exchange);
-            self.io.actions.push_back(Action::Dial { conn, to, wire: self.wire });
-            let upgrade = head.fields.get("upgrade").is_some();
-            let end = body.is_none() && !upgrade;
-            // The request is buffered until the connection is established.
-            let mut say = |input| self.io.say(conn, machine::Input(stream, input));
-            say(http1::Input::Request { head, end, upgrade });
-            say(http1::Input::Credit(self.limits.window_bytes));
-            if let Some(bytes) = body {
-                say(http1::Input::Data { bytes, end: true });
-            }
-        } else if let Input::Letter(Command::Raw(exchange, bytes, end)) = input {
-            let of = self.io.conns.iter().find(|(_, held)| held.own == exchange);
-            if let Some(conn) = of.map(|(conn, _)| conn) {
-                self.io.say(conn, machine::Input(0, http1::Input::Data { bytes, end }));
-                self.run(conn);
-            }
-        } else if let Input::Letter(Command::Stop) = input {
-            self.io.actions.push_back(Action::Done);
-        } else if let Input::Unreachable { conn, fault } = input
-            && let Some(held) = self.io.forget(conn)
-        {
-            self.report(held.own, Event::Unreachable(fault));
+    /// Creates a client on the runtime `P`. By default it trusts the system's CAs, uses a proxy,
+    /// waits 10 s, accepts 1 MiB and follows five redirects.
+    pub fn new<P: Platform>() -> Self {
+        Self {
+            tls: ClientTls::default(),
+            timeout: Duration::from_secs(10),
+            body_max: 1 << 20,
+            redirects_max: 5,
+            use_proxy: true,
+            configs: BTreeMap::new(),
+            resolve: resolve_blocking::<P>,
+            start: Handle::start::<P>,
         }
     }
 
-    fn act(&mut self, id: ConnId, machine::Action(stream, action): machine::Action) {
-        let Some(held) = self.io.conns.get(id) else { return };
-        let (exchange, fault) = (held.own, held.fault);
-        match action {
-            http1::Action::Response { head, end } => {
-                self.report(exchange, Event::Response(head));
-                self.end(exchange, end);
+    /// Sends a request and waits for the response, whatever its status.
+    pub fn send(&mut self, mut request: Request) -> Result<Response, Error> {
+        let (clock, timeout) = (Clock::start(), self.timeout);
+        let left = || timeout.saturating_sub(clock.now() - Instant::ZERO);
+        let (first, mut tls) = (request.url.clone(), self.tls.clone());
+        for _ in 0..=self.redirects_max {
+            let response = self.send_once(&request, &tls, &left)?;
+            if self.redirects_max == 0
+                || !request.follow(&response.head).map_err(Error::Redirect)?
+            {
+                return Ok(response);
             }
-            http1::Action::Data { bytes, end } => {
-                self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
-                self.report(exchange, Event::Data(bytes));
-                self.end(exchange, end);
+            if !request.url.same_origin(&first) {
+                tls = self.roots();
             }
-            http1::Action::Trailers(fields) => {
-                self.report(exchange, Event::Trailers(fields));
-                self.end(exchange, true);
-            }
-            http1::Action::Failed { reason, .. } => self.report(
-                exchange,
-                match fault {
-                    Some(fault @ Fault::Tls(_)) => Event::Unreachable(fault),
-                    Some(_) | None => Event::Failed(reason),
-                },
-            ),
-            http1::Action::Idle | http1::Action::Closed(_) => {
-                self.close(id);
-            }
-            http1::Action::Finish | http1::Action::Taken(_) => {}
         }
+        Err(Error::Redirect(format!("the limit is {} redirects", self.redirects_max)))
+    }
+
+    /// Sends a request to the first address that accepts a connection, so at most one server
+    /// receives the request.
+    fn send_once(
+        &mut self,
+        request: &Request,
+        tls: &ClientTls,
+        left: &impl Fn() -> Duration,
+    ) -> Result<Response, Error> {
+        let (host, port, profile) = self.route(&request.url, tls)?;
+        // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
+        let (resolve, (sender, resolved)) = (self.resolve, channel());
+        Builder::new()
+            .name("pico-lookup".into())
+            .spawn(move || sender.send(resolve(&host, port)))?;
+        let addresses = resolved.recv_timeout(left()).map_err(|_| Error::TimedOut)??;
+        // Divide the time among the addresses, because the first may be unreachable.
+        let share = left() / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+        let mut handle = (self.start)(profile, share)?;
+        let mut fault = Fault::Unreachable;
+        for address in addresses {
+            let body = Some(&*request.body).filter(|body| !body.is_empty());
+            handle.send(address, request.head(), body);
+            let (mut head, mut body) = (None, Vec::new());
+            fault = loop {
+                let timeout = Some(left()).filter(|left| !left.is_zero());
+                let next = timeout.and_then(|timeout| handle.recv_timeout(timeout));
+                match next.ok_or(Error::TimedOut)?.1 {
+                    // The final response replaces any interim responses.
+                    Event::Response(latest) => head = Some(latest),
+                    Event::Data(bytes) if body.len() + bytes.len() > self.body_max => {
+                        return Err(Error::TooLarge(self.body_max));
+                    }
+                    Event::Data(bytes) => body.extend_from_slice(&bytes),
+                    Event::Trailers(_) => {}
+                    Event::End => {
+                        let head = head.ok_or(Error::Failed(Reason::BadResponse))?;
+                        return Ok(Response { head, body });
+                    }
+                    Event::Failed(_, Some(fault @ (Fault::Tls(_) | Fault::Proxy(_)))) => {
+                        return Err(Error::Connect(fault));
+                    }
+                    Event::Failed(reason, _) => return Err(Error::Failed(reason)),
+                    Event::Unreachable(fault) => break fault,
+                }
+            };
+        }
+        Err(Error::Connect(fault))
+    }
+
+    /// Returns the host and port to connect to, which may be a proxy's, and the transport to use.
+    fn route(
+        &mut self,
+        url: &Url,
+        tls: &ClientTls,
+    ) -> Result<(String, u16, Option<DialProfile>), Error> {
+        let (host, port) = (&url.host, url.port);
+        let tls = url.secure.then(|| self.profile(tls, host)).transpose()?;
+        let setting = if self.use_proxy { ProxyUrl::Unset } else { ProxyUrl::Off };
+        let ProxyChoice::By(proxy, _) = setting.choose((host, port), url.secure, variable) else {
+            return Ok((host.clone(), port, tls.map(DialProfile::Tls)));
+        };
+        let mut connect =
+            ConnectRequest::new(&format_host_port(host, port), proxy.user.as_deref(), tls);
+        if proxy.tls {
+            connect = connect.by_tls(self.profile(&self.roots(), &proxy.host)?);
+        }
+        Ok((proxy.host, proxy.port, Some(DialProfile::Connect(connect))))
+    }
+
+    /// Returns the TLS settings for proxies and other origins: no client certificate and no
+    /// overrides.
+    fn roots(&self) -> ClientTls {
+        ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() }
+    }
+
+    fn profile(&mut self, tls: &ClientTls, host: &str) -> Result<Profile, Error> {
+        let config = self.configs.get(tls).cloned().map_or_else(|| ReloadedConfig::open(tls), Ok);
+        let config = config.map_err(|wrong| Error::Tls(wrong.join("; ")))?;
+        self.configs.insert(tls.clone(), Arc::clone(&config));
+        Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? })
     }
 }

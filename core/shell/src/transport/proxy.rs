@@ -1,5 +1,5 @@
-//! Selects the HTTP proxy through which an agent connects to its server, from `connect.proxy-url`
-//! or the standard environment variables (`spec/proxies.md`).
+//! Selects the HTTP proxy for an outbound connection, from `connect.proxy-url` or the
+//! standard environment variables (`spec/proxies.md`).
 
 use super::no_proxy;
 use crate::parse::address::{self, format_host_port};
@@ -119,6 +119,11 @@ impl ProxyUrl {
             },
         }
     }
+}
+
+/// Reads an environment variable of this process, for [`ProxyUrl::choose`].
+pub(crate) fn variable(name: &str) -> Option<String> {
+    Some(std::env::var_os(name)?.to_string_lossy().into_owned())
 }
 
 /// The configuration key that overrides all proxy environment variables.

@@ -1,6 +1,6 @@
 //! The demo's HTTP client.
 
-use crate::http_client::{Event, Handle};
+use crate::http_client::exchange::{Event, Handle};
 use crate::sys::platform::Platform;
 use http::Method;
 use pico_core::Reason;
@@ -49,7 +49,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 impl Caller {
     /// Starts a client that sends requests to the proxy port at `to`.
     pub(super) fn start<P: Platform>(to: SocketAddr) -> io::Result<Self> {
-        Ok(Self { client: Handle::start::<P>("demo-client", None)?, to, replies: BTreeMap::new() })
+        Ok(Self { client: Handle::start::<P>(None, TIMEOUT)?, to, replies: BTreeMap::new() })
     }
 
     /// Sends subsequent requests to a different proxy port.
@@ -141,7 +141,7 @@ impl Caller {
             }
             Event::Data(bytes) => reply.body.extend_from_slice(&bytes),
             Event::End => reply.ended = true,
-            Event::Failed(reason) => reply.failed = Some(reason),
+            Event::Failed(reason, _) => reply.failed = Some(reason),
             Event::Unreachable(_) => reply.failed = Some(Reason::ConnectionLost),
         }
         Ok(())
