@@ -1,7 +1,18 @@
 //! The runtime-independent I/O layer around Pico's state machines: drivers, transports,
 //! configuration, logging and the command line.
 //!
-//! An async runtime plugs in by implementing [`Platform`].
+//! An async runtime plugs in by implementing [`Platform`]. [`run`] starts a node or an agent.
+//!
+//! The default `cli` feature adds the `pico` program: `main`, the benchmark and the load balancer.
+
+#![cfg_attr(
+    not(feature = "cli"),
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "only the command line uses some items of lower layers"
+    )
+)]
 
 // The layers, lowest first. A module imports only from the modules above it in this list, which
 // `.ci/purity` checks. Blank lines keep rustfmt from sorting them.
@@ -25,6 +36,7 @@ pub mod admin;
 
 pub mod run;
 
+#[cfg(feature = "cli")]
 mod cli;
 
 mod compat;
@@ -40,6 +52,7 @@ pub mod internal {
     pub use crate::auth::verifier::Verifier;
 }
 
+#[cfg(feature = "cli")]
 pub use cli::main;
 pub use compat::paths::*;
 pub use driver::mail::Post;

@@ -72,7 +72,9 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             if let Some(parent) = matches.get_one::<u32>("parent") {
                 cluster::exit_with_parent(*parent)?;
             }
-            server::run::<P>(settings::Server::load(matches, false)?.0)
+            server::run::<P>(
+                settings::Server::load(settings::SERVER_KEYS.sources(matches), false)?.0,
+            )
         }
         #[cfg(unix)]
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
@@ -107,7 +109,7 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
         ));
     }
     let word = |name: &str| matches.try_get_one::<String>(name).ok().flatten();
-    let loaded = settings::Agent::load(matches, name == "start");
+    let loaded = settings::Agent::load(settings::AGENT_KEYS.sources(matches), name == "start");
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = word("addr").map(|addr| {
         let endpoint = word("endpoint").cloned().map_or_else(|| random_name::generate(token), Ok);

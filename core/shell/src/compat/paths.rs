@@ -1,10 +1,12 @@
 //! The released module paths.
 
+#[cfg(feature = "cli")]
 pub use crate::cli::{bench, load_balancer as balancer};
 pub use crate::sys::{clock, listen, platform};
 
 /// The entry point of the `pico` program, and the former paths of the items in [`run`](crate::run).
 pub mod command {
+    #[cfg(feature = "cli")]
     pub use crate::cli::main;
     pub use crate::run::{Failure, agent, server};
 }

@@ -8,7 +8,7 @@ use access::ServiceAccess;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
 
-use super::layers::ListenerItem;
+use super::layers::{ListenerItem, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::tls::{file, name};
 use super::value::flag;
@@ -22,7 +22,6 @@ use crate::parse::yaml::{Entry, LISTENERS};
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::transport::wire::{ConnectRequest, DialProfile};
-use clap::ArgMatches;
 use pico_core::Limits;
 use pico_core::agent::{HostHeader, Listener, Proxy, Server, Service, Settings, service_name};
 use pico_core::endpoints::Users;
@@ -81,16 +80,20 @@ pub(crate) struct AccessLog {
 }
 
 impl Agent {
+    /// Loads a YAML configuration file. The file must list at least one listener.
+    ///
+    /// Unlike `pico agent`, this function ignores the `PICO_*` environment variables.
+    pub fn from_file(path: &str) -> Result<Self, Refusal> {
+        Ok(Self::load(Sources::file(path), true)?.0)
+    }
+
     /// Loads the agent configuration from the defaults, the file, the environment and the flags, in
     /// increasing precedence. Also returns the effective value of each key.
     ///
     /// If `runnable` is set, the file must define at least one listener.
-    pub(crate) fn load(
-        matches: &ArgMatches,
-        runnable: bool,
-    ) -> Result<(Self, Vec<Setting>), Refusal> {
+    pub(crate) fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
-        let layers = KEYS.load(&mut agent, matches, &mut errors);
+        let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listed, &layers.file) {
             errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
         }

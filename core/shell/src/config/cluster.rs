@@ -29,7 +29,7 @@ impl Cluster {
     /// in increasing precedence. Also returns the effective value of each key.
     pub(crate) fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
-        let layers = KEYS.load(&mut cluster, matches, &mut errors);
+        let layers = KEYS.load(&mut cluster, KEYS.sources(matches), &mut errors);
         errors.finish()?;
         Ok((cluster, KEYS.settings(&layers)))
     }

@@ -1,7 +1,4 @@
-//! Definitions of configuration keys, and the command-line flags and help derived from them.
-
-use clap::{Arg, ArgAction};
-use std::fmt::Write as _;
+//! Definitions of configuration keys.
 
 /// The definition of one configuration key for the settings type `S`.
 pub(crate) struct Key<S> {
@@ -44,50 +41,6 @@ impl<S> Key<S> {
     pub(super) fn placeholder(&self) -> &'static str {
         self.value.trim_end_matches("...")
     }
-
-    fn action(&self) -> ArgAction {
-        if self.is_list() { ArgAction::Append } else { ArgAction::Set }
-    }
-
-    /// Returns the default value as help text shows it, or `None` if the key has no default.
-    fn default_label(&self) -> Option<String> {
-        let default = self.default.trim_matches(['(', ')']);
-        (!default.is_empty()).then(|| format!("[default: {default}]"))
-    }
-
-    /// Returns `text` followed by the default value, if there is one.
-    fn with_default(&self, text: &str) -> String {
-        self.default_label().map_or_else(|| text.to_owned(), |label| format!("{text} {label}"))
-    }
-
-    /// Returns the entry for `--help`: the description, then the default and the variable.
-    fn long_help(&self) -> String {
-        let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
-        let variable = Some(format!("[env: {}]", variable(self.name)));
-        let labels: Vec<_> =
-            [self.default_label(), repeatable, variable].into_iter().flatten().collect();
-        format!("{}\n{}", self.help, labels.join(" "))
-    }
-
-    /// Returns the command-line flag for this key.
-    fn flag(&self) -> Arg {
-        let hint = match self.placeholder() {
-            "FILE" => clap::ValueHint::FilePath,
-            "URL" => clap::ValueHint::Url,
-            _ => clap::ValueHint::Other,
-        };
-        Arg::new(self.name)
-            .long(self.name)
-            .env(variable(self.name))
-            // The long help names the variable, and must never show its value.
-            .hide_env(true)
-            .hide_env_values(true)
-            .value_name(self.placeholder())
-            .value_hint(hint)
-            .action(self.action())
-            .help(self.with_default(self.help))
-            .long_help(self.long_help())
-    }
 }
 
 impl<S> Keys<S> {
@@ -113,51 +66,6 @@ impl<S> Keys<S> {
         self.rows().map(|key| key.name)
     }
 
-    /// Returns `--config`, a flag for each key, and hidden flags for the unsupported keys.
-    pub(crate) fn arguments(&self) -> Vec<Arg> {
-        let file = Arg::new(CONFIG)
-            .long(CONFIG)
-            .env("PICO_CONFIG")
-            .hide_env_values(true)
-            .value_name("FILE")
-            .value_hint(clap::ValueHint::FilePath)
-            .help("Read the configuration from this YAML file");
-        let unsupported = self.unsupported.iter().map(|name| {
-            Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
-        });
-        std::iter::once(file).chain(self.flags()).chain(unsupported).collect()
-    }
-
-    /// Returns a flag for each key, under its topic heading.
-    pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
-        let has_summary = !self.common.is_empty();
-        self.topics().into_iter().flat_map(move |(heading, keys)| {
-            let flags = keys.into_iter().map(Key::flag);
-            flags.map(move |flag| flag.help_heading(heading).hide_short_help(has_summary))
-        })
-    }
-
-    /// Returns the section of `-h` that lists the common keys and points to `--help`.
-    ///
-    /// The section is formatted here because clap would print a heading for every topic, which
-    /// does not fit on one screen.
-    pub(crate) fn summary(&self) -> String {
-        let rows = self.common.iter().filter_map(|(name, summary)| {
-            let key = self.rows().find(|key| key.name == *name)?;
-            Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
-        });
-        let rows: Vec<_> = rows.collect();
-        if rows.is_empty() {
-            return String::new();
-        }
-        let width = rows.iter().map(|(flag, _)| flag.len()).max().unwrap_or_default();
-        let mut text = "Common options:\n".to_owned();
-        for (flag, summary) in rows {
-            let _ = writeln!(text, "      {flag:<width$}  {summary}");
-        }
-        text + "\nUse --help to list all options by topic.\n\n"
-    }
-
     pub(super) fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(&name)
     }
@@ -169,10 +77,7 @@ pub(super) fn variable(name: &str) -> String {
     "PICO_".chars().chain(name.chars().map(upper)).collect()
 }
 
-/// The flag that names the configuration file.
-pub(super) const CONFIG: &str = "config";
-
-#[cfg(test)]
+#[cfg(all(test, feature = "cli"))]
 mod tests {
     use super::super::{AGENT_KEYS, CLIENT_TLS_KEYS, CLUSTER_KEYS, SERVER_KEYS};
     use super::*;

@@ -80,11 +80,11 @@ impl Kind {
     ) -> Result<Vec<Setting>, Refusal> {
         Ok(match self {
             Self::Server => {
-                let (server, settings) = Server::load(matches, runnable)?;
+                let (server, settings) = Server::load(SERVER_KEYS.sources(matches), runnable)?;
                 effective_settings(server, settings)
             }
             Self::Agent => {
-                let (agent, settings) = Agent::load(matches, runnable)?;
+                let (agent, settings) = Agent::load(AGENT_KEYS.sources(matches), runnable)?;
                 for warning in agent.warnings {
                     log::write_stderr(&format!("warning: {warning}"));
                 }

@@ -1,13 +1,10 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
-use super::key::{CONFIG, Key, Keys, variable};
-use super::{ConfigErrors, Refusal, UNAVAILABLE};
+use super::key::{Key, Keys};
+use super::{ConfigErrors, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
-use crate::parse::text::trim_value;
 use crate::parse::yaml::{self, Entry};
-use clap::ArgMatches;
-use clap::parser::ValueSource;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -20,6 +17,24 @@ pub(crate) struct Setting {
     pub(crate) value: String,
     /// The source of the value: `default`, a file location, an environment variable or a flag.
     pub(crate) from: String,
+}
+
+/// The inputs from which a configuration is loaded.
+#[derive(Default)]
+pub(crate) struct Sources {
+    /// The path of the configuration file.
+    pub(super) file: Option<String>,
+    /// The values from flags and environment variables, by key.
+    pub(super) overrides: BTreeMap<&'static str, Assignment>,
+    /// The flags and variables that are set although this version does not support them.
+    pub(super) unsupported: Vec<String>,
+}
+
+impl Sources {
+    /// Returns sources that consist of only a file.
+    pub(super) fn file(path: &str) -> Self {
+        Self { file: Some(path.to_owned()), ..Self::default() }
+    }
 }
 
 /// Information collected while loading a configuration: the source of each value, and the
@@ -37,11 +52,11 @@ pub(super) struct Layers {
 
 /// The values of one key from the highest-precedence source that set it.
 #[derive(Default)]
-struct Assignment {
-    texts: Vec<String>,
-    from: String,
+pub(super) struct Assignment {
+    pub(super) texts: Vec<String>,
+    pub(super) from: String,
     /// The file location of each value. Empty if the values came from a flag or variable.
-    locations: Vec<String>,
+    pub(super) locations: Vec<String>,
 }
 
 impl Layers {
@@ -91,65 +106,33 @@ impl ListenerItem {
     }
 }
 
-impl<S: Default> Keys<S> {
-    /// Reads the settings from flags and environment variables, for commands without a
-    /// configuration file.
-    pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal> {
-        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
-        self.load_flags(&mut settings, matches, &mut Layers::default(), &mut errors);
-        errors.finish()?;
-        Ok(settings)
-    }
-}
-
 impl<S> Keys<S> {
     /// Fills `settings` from the file, the environment and the flags, collecting all errors.
     pub(super) fn load(
         &self,
         settings: &mut S,
-        matches: &ArgMatches,
+        mut sources: Sources,
         errors: &mut ConfigErrors,
     ) -> Layers {
         let mut layers = Layers::default();
-        let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
-        let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
-        if let Some(path) = named.filter(|path| !(variable_only && path.is_empty())) {
+        if let Some(path) = &sources.file {
             self.load_file(settings, path, &mut layers, errors);
         }
-        self.reject_unsupported(matches, errors);
-        self.load_flags(settings, matches, &mut layers, errors);
-        layers
-    }
-
-    fn load_flags(
-        &self,
-        settings: &mut S,
-        matches: &ArgMatches,
-        layers: &mut Layers,
-        errors: &mut ConfigErrors,
-    ) {
+        for name in sources.unsupported {
+            errors.add(format!("{name} {UNAVAILABLE}"));
+        }
         for key in self.rows() {
-            let Some(texts) = matches.get_many::<String>(key.name) else { continue };
-            let texts = texts.map(|text| trim_value(text));
-            let from = match matches.value_source(key.name) {
-                // An empty environment variable counts as unset.
-                Some(ValueSource::EnvVariable) if texts.clone().all(str::is_empty) => continue,
-                Some(ValueSource::EnvVariable) => variable(key.name),
-                Some(_) | None => format!("--{}", key.name),
-            };
-            if key.is_list() {
-                // A list from a flag or variable replaces the list from the file.
-                let emptied = (key.set)(settings, "");
-                errors.take(emptied.map_err(|why| format!("{from}: {why}")));
-            }
-            let mut given = Assignment { from, ..Assignment::default() };
-            for text in texts {
-                let set = (key.set)(settings, text);
-                errors.take(set.map_err(|why| format!("{}: {why}", given.from)));
-                given.texts.push(text.to_owned());
+            let Some(given) = sources.overrides.remove(key.name) else { continue };
+            // A list from a flag or variable replaces the list from the file.
+            let clear = key.is_list().then_some("");
+            for text in clear.into_iter().chain(given.texts.iter().map(String::as_str)) {
+                errors.take(
+                    (key.set)(settings, text).map_err(|why| format!("{}: {why}", given.from)),
+                );
             }
             layers.given.insert(key.name, given);
         }
+        layers
     }
 
     fn load_file(
@@ -211,19 +194,6 @@ impl<S> Keys<S> {
         }
         let listeners = [yaml::LISTENERS].into_iter().filter(|_| !self.listener.is_empty());
         unknown(name, self.rows().map(|key| key.name).chain(listeners))
-    }
-
-    fn reject_unsupported(&self, matches: &ArgMatches, errors: &mut ConfigErrors) {
-        for unsupported in self.unsupported {
-            if matches.value_source(unsupported).is_some() {
-                errors.add(format!("--{unsupported} {UNAVAILABLE}"));
-            }
-            let variable = variable(unsupported);
-            let set = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-            for name in set.into_iter().filter(|name| has_prefix(name, &variable, '_')) {
-                errors.add(format!("{name} {UNAVAILABLE}"));
-            }
-        }
     }
 
     /// Returns the effective value and source of each key in definition order, followed by the

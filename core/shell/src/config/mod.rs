@@ -6,12 +6,16 @@
 
 mod agent;
 mod auth;
-#[cfg(unix)]
+#[cfg(all(unix, feature = "cli"))]
 mod cluster;
 pub(crate) mod endpoints;
+#[cfg(feature = "cli")]
+mod flags;
 mod key;
+#[cfg(feature = "cli")]
 mod kind;
 mod layers;
+#[cfg(feature = "cli")]
 mod reference;
 mod server;
 mod tls;
@@ -20,16 +24,18 @@ mod value;
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use agent::Agent;
 pub(crate) use agent::{listener, read_token};
-#[cfg(unix)]
+#[cfg(all(unix, feature = "cli"))]
 pub(crate) use cluster::Cluster;
+#[cfg(feature = "cli")]
 pub(crate) use kind::Kind;
 pub(crate) use layers::Setting;
+#[cfg(feature = "cli")]
 pub(crate) use reference::reference;
 pub use server::Server;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 
 pub(crate) use agent::KEYS as AGENT_KEYS;
-#[cfg(unix)]
+#[cfg(all(unix, feature = "cli"))]
 pub(crate) use cluster::KEYS as CLUSTER_KEYS;
 pub(crate) use server::KEYS as SERVER_KEYS;
 pub(crate) use tls::CLIENT_TLS_KEYS;

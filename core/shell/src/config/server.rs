@@ -6,6 +6,7 @@ mod quotas;
 pub(crate) use keys::KEYS;
 
 use super::auth::Auth;
+use super::layers::Sources;
 use super::tls::Tls;
 use super::{ConfigErrors, Refusal, Setting};
 use crate::auth::{AuthPort, Saved};
@@ -13,7 +14,6 @@ use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
 use crate::parse::cluster_keys::{read_key_file, ring};
 use crate::transport::tls::TlsPort;
-use clap::ArgMatches;
 use pico_core::Limits;
 use pico_core::auth::Revocation;
 use pico_core::gossip::{self, Pace, Ring};
@@ -81,16 +81,23 @@ pub struct Server {
 }
 
 impl Server {
+    /// Loads a YAML configuration file.
+    ///
+    /// Unlike `pico server`, this function ignores the `PICO_*` environment variables.
+    pub fn from_file(path: &str) -> Result<Self, Refusal> {
+        Ok(Self::load(Sources::file(path), false)?.0)
+    }
+
     /// Loads the server configuration from the defaults, the file, the environment and the flags,
     /// in increasing precedence. Also returns the effective value of each key.
     ///
     /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
     pub(crate) fn load(
-        matches: &ArgMatches,
+        sources: Sources,
         reject_expired: bool,
     ) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
-        let layers = KEYS.load(&mut server, matches, &mut errors);
+        let layers = KEYS.load(&mut server, sources, &mut errors);
         server.check(&mut errors);
         if reject_expired {
             server.tls.refuse_expired(&mut errors);

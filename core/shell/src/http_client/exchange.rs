@@ -186,7 +186,7 @@ impl App for Client {
                 self.end(exchange, true);
             }
             http1::Action::Failed { reason, .. } => {
-                self.report(exchange, Event::Failed(reason, fault))
+                self.report(exchange, Event::Failed(reason, fault));
             }
             http1::Action::Idle | http1::Action::Closed(_) => {
                 self.close(id);

@@ -3,6 +3,8 @@
 //! Inputs and actions are those of the HTTP/1 client, tagged with a stream ID. An HTTP/1 connection
 //! always uses stream 0.
 
+#![cfg_attr(not(feature = "cli"), allow(unreachable_pub, reason = "public through `bench::Load`"))]
+
 use pico_core::host::{Event, Protocol};
 use pico_core::http1::client as http1;
 use pico_core::http2::{StreamId, client as http2};

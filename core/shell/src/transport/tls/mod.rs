@@ -17,16 +17,22 @@ use crate::sys::reload::{Change, Reloaded};
 use files::Loaded;
 use pico_core::host::Port;
 use rustls::ServerConfig;
-use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Returns the crypto provider for all connections. It uses the cipher suites of *ring*, which
-/// encrypts twice as fast as aws-lc-rs on CPUs with AVX2 but without AVX-512.
+/// Returns the crypto provider for all connections.
+///
+/// The command line uses the cipher suites of *ring*, which encrypts twice as fast as aws-lc-rs on
+/// CPUs with AVX2 but without AVX-512. The library alone does not: with two providers enabled,
+/// rustls panics in an embedding program that relies on the default provider.
 fn provider() -> Arc<CryptoProvider> {
-    let cipher_suites = ring::DEFAULT_CIPHER_SUITES.to_vec();
-    Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() })
+    Arc::new(CryptoProvider {
+        #[cfg(feature = "cli")]
+        cipher_suites: rustls::crypto::ring::DEFAULT_CIPHER_SUITES.to_vec(),
+        ..aws_lc_rs::default_provider()
+    })
 }
 
 /// A port's TLS configuration, shared by all workers. A reload affects only new connections.

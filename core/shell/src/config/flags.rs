@@ -1,0 +1,151 @@
+//! The command-line flags, environment variables and help that are derived from configuration keys.
+
+use super::key::{Key, Keys, variable};
+use super::layers::{Assignment, Sources};
+use super::{ConfigErrors, Refusal};
+use crate::parse::suggest::has_prefix;
+use crate::parse::text::trim_value;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches};
+use std::fmt::Write as _;
+
+impl<S> Key<S> {
+    fn action(&self) -> ArgAction {
+        if self.is_list() { ArgAction::Append } else { ArgAction::Set }
+    }
+
+    /// Returns the default value as help text shows it, or `None` if the key has no default.
+    fn default_label(&self) -> Option<String> {
+        let default = self.default.trim_matches(['(', ')']);
+        (!default.is_empty()).then(|| format!("[default: {default}]"))
+    }
+
+    /// Returns `text` followed by the default value, if there is one.
+    fn with_default(&self, text: &str) -> String {
+        self.default_label().map_or_else(|| text.to_owned(), |label| format!("{text} {label}"))
+    }
+
+    /// Returns the entry for `--help`: the description, then the default and the variable.
+    fn long_help(&self) -> String {
+        let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
+        let variable = Some(format!("[env: {}]", variable(self.name)));
+        let labels: Vec<_> =
+            [self.default_label(), repeatable, variable].into_iter().flatten().collect();
+        format!("{}\n{}", self.help, labels.join(" "))
+    }
+
+    /// Returns the command-line flag for this key.
+    fn flag(&self) -> Arg {
+        let hint = match self.placeholder() {
+            "FILE" => clap::ValueHint::FilePath,
+            "URL" => clap::ValueHint::Url,
+            _ => clap::ValueHint::Other,
+        };
+        Arg::new(self.name)
+            .long(self.name)
+            .env(variable(self.name))
+            // The long help names the variable, and must never show its value.
+            .hide_env(true)
+            .hide_env_values(true)
+            .value_name(self.placeholder())
+            .value_hint(hint)
+            .action(self.action())
+            .help(self.with_default(self.help))
+            .long_help(self.long_help())
+    }
+}
+
+impl<S> Keys<S> {
+    /// Returns `--config`, a flag for each key, and hidden flags for the unsupported keys.
+    pub(crate) fn arguments(&self) -> Vec<Arg> {
+        let file = Arg::new(CONFIG)
+            .long(CONFIG)
+            .env("PICO_CONFIG")
+            .hide_env_values(true)
+            .value_name("FILE")
+            .value_hint(clap::ValueHint::FilePath)
+            .help("Read the configuration from this YAML file");
+        let unsupported = self.unsupported.iter().map(|name| {
+            Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
+        });
+        std::iter::once(file).chain(self.flags()).chain(unsupported).collect()
+    }
+
+    /// Returns a flag for each key, under its topic heading.
+    pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
+        let has_summary = !self.common.is_empty();
+        self.topics().into_iter().flat_map(move |(heading, keys)| {
+            let flags = keys.into_iter().map(Key::flag);
+            flags.map(move |flag| flag.help_heading(heading).hide_short_help(has_summary))
+        })
+    }
+
+    /// Returns the section of `-h` that lists the common keys and points to `--help`.
+    ///
+    /// The section is formatted here because clap would print a heading for every topic, which
+    /// does not fit on one screen.
+    pub(crate) fn summary(&self) -> String {
+        let rows = self.common.iter().filter_map(|(name, summary)| {
+            let key = self.rows().find(|key| key.name == *name)?;
+            Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
+        });
+        let rows: Vec<_> = rows.collect();
+        if rows.is_empty() {
+            return String::new();
+        }
+        let width = rows.iter().map(|(flag, _)| flag.len()).max().unwrap_or_default();
+        let mut text = "Common options:\n".to_owned();
+        for (flag, summary) in rows {
+            let _ = writeln!(text, "      {flag:<width$}  {summary}");
+        }
+        text + "\nUse --help to list all options by topic.\n\n"
+    }
+
+    /// Collects the configuration file, flags and environment variables of a command.
+    pub(crate) fn sources(&self, matches: &ArgMatches) -> Sources {
+        let mut sources = self.overrides(matches);
+        let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
+        let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
+        sources.file = named.filter(|path| !(variable_only && path.is_empty())).map(str::to_owned);
+        for unsupported in self.unsupported {
+            if matches.value_source(unsupported).is_some() {
+                sources.unsupported.push(format!("--{unsupported}"));
+            }
+            let variable = variable(unsupported);
+            let set = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+            sources.unsupported.extend(set.filter(|name| has_prefix(name, &variable, '_')));
+        }
+        sources
+    }
+
+    /// Reads the settings from flags and environment variables, for commands without a
+    /// configuration file.
+    pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal>
+    where
+        S: Default,
+    {
+        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
+        self.load(&mut settings, self.overrides(matches), &mut errors);
+        errors.finish().map(|()| settings)
+    }
+
+    fn overrides(&self, matches: &ArgMatches) -> Sources {
+        let overrides = self.rows().filter_map(|key| {
+            let texts = matches.get_many::<String>(key.name)?;
+            let texts: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
+            let from = match matches.value_source(key.name) {
+                // An empty environment variable counts as unset.
+                Some(ValueSource::EnvVariable) if texts.iter().all(String::is_empty) => {
+                    return None;
+                }
+                Some(ValueSource::EnvVariable) => variable(key.name),
+                Some(_) | None => format!("--{}", key.name),
+            };
+            Some((key.name, Assignment { texts, from, locations: Vec::new() }))
+        });
+        Sources { overrides: overrides.collect(), ..Sources::default() }
+    }
+}
+
+/// The flag that names the configuration file.
+const CONFIG: &str = "config";
