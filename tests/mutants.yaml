@@ -344,9 +344,9 @@
   replace: "[StatusCode::SWITCHING_PROTOCOLS].contains(&status)"
   killed-by: { tests: [http1::rules::a_101_and_a_426_say_by_upgrade_what_they_mean] }
 - name: a-service-that-is-done-with-is-reset
-  file: core/src/agent/conn_events.rs
-  find: if held.is_idle() {
-  replace: if held.is_idle() && held.was_cut() {
+  file: core/src/agent/io.rs
+  find: idle.then_some(Action::Finish(conn))
+  replace: "(idle && cut).then_some(Action::Finish(conn))"
   killed-by: { tests: [agent::forward::a_connection_to_a_service_that_is_done_with_ends_by_fin] }
 - name: a-date-is-written-beside-another
   file: core/src/http1/server/writing.rs
@@ -516,7 +516,7 @@
 
 # The agent
 - name: a-back-off-is-never-reset
-  file: core/src/agent/registration.rs
+  file: core/src/agent/tunnels/attempts.rs
   find: |-
     registration.failures = 0;
             }
@@ -526,34 +526,34 @@
             if served != Served::ByOther {
   killed-by: { tests: [agent::register] }
 - name: a-back-off-is-reset-before-a-tunnel-has-held
-  file: core/src/agent/registration.rs
-  find: now.since(since) >= enough)
-  replace: now.since(since) <= enough || now.since(since) >= enough)
+  file: core/src/agent/tunnels/registration.rs
+  find: io.now().since(since) >= enough
+  replace: io.now().since(since) >= enough.min(Duration::ZERO)
   killed-by: { tests: [agent::flapping] }
 - name: a-back-off-does-not-grow
-  file: core/src/agent/backoff.rs
+  file: core/src/agent/tunnels/backoff.rs
   find: self.failures = self.failures.saturating_add(1);
   replace: ""
   killed-by: { tests: [agent::register] }
 - name: an-outage-of-before-keeps-who-moves-waiting
-  file: core/src/agent/backoff.rs
+  file: core/src/agent/tunnels/backoff.rs
   find: Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
   replace: Served::ByDraining => (limits.backoff_min, limits.backoff_max),
   killed-by: { tests: [agent::flapping] }
 - name: a-wait-that-was-asked-for-is-forgotten-at-the-next-address
-  file: core/src/agent/registration.rs
+  file: core/src/agent/tunnels/attempts.rs
   find: let retry_after = retry_after.max(failure.retry_after);
   replace: let _ = retry_after; let retry_after = failure.retry_after;
   killed-by: { tests: [agent::register] }
 - name: a-tunnel-that-ended-is-not-dialled-again
-  file: core/src/agent/registration.rs
-  find: if registration.conn() == Some(ended) {
-  replace: if registration.conn() == Some(ended) && registration.failures > 0 {
+  file: core/src/agent/tunnels/mod.rs
+  find: if registration.conn() == Some(conn) {
+  replace: if registration.conn() == Some(conn) && registration.failures > 0 {
   killed-by: { tests: [agent::register] }
 - name: a-drain-of-an-agent-closes-before-its-calls-end
-  file: core/src/agent/drain.rs
-  find: self.feed_rpc(conn, rpc::Input::Drain);
-  replace: self.close_tunnel(conn, Reason::Draining);
+  file: core/src/agent/tunnels/mod.rs
+  find: "old.clone() {\n                    self.uplinks.send(io, conn, rpc::Input::Drain);"
+  replace: "old.clone() { self.uplinks.close(io, conn, Reason::Draining);"
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
   file: core/src/rpc/receive.rs
@@ -561,46 +561,44 @@
   replace: if false && reset == STOP_SENDING && stream.is_undelivered() {
   killed-by: { tests: [rpc::calls, rpc::vectors] }
 - name: attempts-race-through-a-proxy
-  file: core/src/agent/redundancy.rs
-  find: if self.proxy.is_none()
-  replace: if true
+  file: core/src/agent/tunnels/attempts.rs
+  find: "&& self.proxy.is_none()"
+  replace: ""
   killed-by: { tests: [agent::attempts] }
 - name: a-connection-to-a-service-serves-two-endpoints
-  file: core/src/agent/pool.rs
-  find: idle.listener == call.listener
-  replace: idle.listener == call.listener || true
+  file: core/src/agent/services/pool.rs
+  find: idle.listener == listener
+  replace: idle.listener == listener || true
   killed-by: { tests: [agent::pool_laws] }
 - name: a-stale-connection-is-not-tried-again
-  file: core/src/agent/service.rs
-  find: let again = reused
-  replace: let again = !reused
+  file: core/src/agent/calls/request.rs
+  find: let again = wanted
+  replace: let again = !wanted
   killed-by: { tests: [agent::retry] }
 - name: a-post-on-a-stale-connection-is-sent-twice
-  file: core/src/agent/service.rs
-  find: (!sent || call.kind == RequestKind::Idempotent)
-  replace: (!sent || call.kind != RequestKind::Upgrade)
+  file: core/src/agent/calls/request.rs
+  find: "(!sent || self.is_idempotent())"
+  replace: "(!sent || !self.is_upgrade())"
   killed-by: { tests: [agent::retry] }
 - name: a-connection-whose-call-was-given-up-is-kept
-  file: core/src/agent/call.rs
-  find: "self.pass(id, Word::Reset(Reset { reason, started: true }));"
-  replace: let _ = id;
+  file: core/src/agent/services/mod.rs
+  find: "self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));"
+  replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
 - name: what-is-for-pico-alone-reaches-the-service
-  file: core/src/agent/heads.rs
+  file: core/src/agent/calls/heads.rs
   find: "upgrade, rules::is_pico"
   replace: "upgrade, |_| false"
   killed-by: { tests: [agent::forward] }
 - name: the-time-for-a-handshake-goes-on-behind-it
-  file: core/src/agent/uplink.rs
-  find: |-
-    if self.mark_online(at, conn) {
-                        self.set_due(conn, None);
-  replace: if self.mark_online(at, conn) {
+  file: core/src/agent/tunnels/mod.rs
+  find: "since: io.now() });\n        self.uplinks.set_due(conn, None);"
+  replace: "since: io.now() });"
   killed-by: { tests: [agent::register] }
 - name: a-node-that-drains-is-not-left
-  file: core/src/agent/uplink.rs
-  find: self.on_peer_drain(at, conn, node);
-  replace: ""
+  file: core/src/agent/tunnels/mod.rs
+  find: "UplinkEvent::Replace => self.replace(io, at, conn),"
+  replace: UplinkEvent::Replace => {}
   killed-by: { tests: [agent::register] }
 - name: a-continue-is-left-out-of-a-link-that-is-full
   file: core/src/call/mod.rs
@@ -608,7 +606,7 @@
   replace: "!full && (needed || !full)"
   killed-by: { tests: [simulator::found] }
 - name: an-interim-response-is-taken-for-an-answer
-  file: core/src/agent/service.rs
+  file: core/src/agent/calls/callers.rs
   find: call.response < Response::Begun {
   replace: call.response == Response::None {
   killed-by: { tests: [agent::retry::a_call_is_tried_again_only_if_it_cannot_run_twice] }
@@ -992,14 +990,14 @@
   replace: core::mem::replace(continued, true)
   killed-by: { tests: [agent::forward] }
 - name: a-second-tunnel-goes-to-the-same-node
-  file: core/src/agent/uplink.rs
-  find: taken && !extra
-  replace: taken && extra
+  file: core/src/agent/tunnels/mod.rs
+  find: taken && !self.get(at).extra
+  replace: taken && self.get(at).extra
   killed-by: { tests: [agent::redundancy] }
 - name: a-tunnel-without-a-node-is-dialled-for-ever
-  file: core/src/agent/redundancy.rs
-  find: self.active_count(listener) > self.nodes_for(listener)
-  replace: self.active_count(listener) > self.nodes_for(listener) + 100
+  file: core/src/agent/tunnels/redundancy.rs
+  find: self.active_count() > self.nodes()
+  replace: self.active_count() > self.nodes() + 100
   killed-by: { tests: [agent::redundancy] }
 - name: agents-do-not-hear-of-a-new-node
   file: core/src/server/worker/links.rs

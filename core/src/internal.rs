@@ -1,5 +1,12 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
+/// The state machine of an agent, with all features, and its options and messages.
+pub mod agent {
+    pub use crate::agent::machine::Agent;
+    pub use crate::agent::message::{ListenerId, Message, Token};
+    pub use crate::agent::options::{ListenerOptions, Options};
+}
+
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};

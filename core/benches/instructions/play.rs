@@ -9,11 +9,12 @@ use crate::seat::Driver;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::Method;
-use pico_core::agent::{self, Agent, HostHeader};
+use pico_core::agent;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::agent::{Agent, ListenerOptions, Options};
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
@@ -339,15 +340,16 @@ fn peers(last: usize, scale: &Scale) -> Peers {
 }
 
 fn agent(now: Instant, others: usize) -> Agent {
-    let listener = |name: String| agent::Listener {
-        endpoint: name.parse().expect("valid endpoint name"),
-        service: agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() },
-        host_header: HostHeader::Keep,
+    let listener = |name: String| {
+        ListenerOptions::new(
+            name.parse().expect("valid endpoint name"),
+            agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() },
+        )
     };
     let others = (0..others).map(|at| format!("bench-{at}"));
     let listeners = others.chain(["bench".to_owned()]).map(listener).collect();
     let server = agent::Server { host: NODE.ip().to_string(), port: 8002, prefix: String::new() };
-    let mut settings = agent::Settings::new(server, Identity::default(), listeners);
+    let mut settings = Options::new(server, Identity::default(), listeners);
     settings.log_requests = true;
     Agent::new(now, settings, Seed::from_u64(2), Arc::default()).expect("valid agent settings")
 }

@@ -1,12 +1,13 @@
 //! The agent's DNS cache. Concurrent lookups of the same name are coalesced into one.
 
-use super::call::CallId;
-use super::{Agent, Alarm};
+use super::calls::CallId;
+use super::message::Message;
+use super::tunnels::Slot;
 use crate::host::{Action, Fault};
 use crate::id::AskId;
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
-use alloc::string::{String, ToString as _};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -14,55 +15,49 @@ use core::time::Duration;
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    all: Vec<Name>,
+    all: BTreeMap<NameId, Name>,
     ids: BTreeMap<(String, u16), NameId>,
+    /// The number of calls to [`Names::add`] so far, which is the ID of the next new entry.
+    added: u64,
     asks: u64,
     /// A random number that selects the first address to try, so that agents do not all connect to
     /// the same address.
     rotation: u64,
 }
 
-/// The index of a name in the DNS cache. Names are never removed.
+/// Identifies an entry in the DNS cache.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct NameId(usize);
+pub(super) struct NameId(u64);
 
 /// An operation that is waiting for a DNS lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Waiter {
     /// A registration that needs the server's addresses to open its tunnel.
-    Registration(usize),
+    Registration(Slot),
     /// A call that needs its service's addresses.
     Call(CallId),
     /// Shortcuts (direct tunnels to entry nodes) that need the server's addresses.
     Shortcuts,
 }
 
-/// The result of looking up a name in the DNS cache.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Lookup {
-    /// The addresses are cached and available from [`Names::address`].
-    Known,
-    /// A DNS lookup is already in progress, and the operation will be resumed when it completes.
-    Waiting,
-    /// The name is not cached. The caller must start a DNS lookup with this ID and deadline, and
-    /// the operation will be resumed when it completes.
-    Ask(AskId, Instant),
-}
+/// On success, whether the resolved addresses differ from the cached ones. An error means that no
+/// addresses are available.
+pub(super) type Resolved = Result<bool, Fault>;
 
 /// The outcome of a DNS lookup.
 #[derive(Debug)]
 pub(super) struct Answer {
     /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
-    /// On success, whether the resolved addresses differ from the cached ones. An error means that
-    /// no addresses are available.
-    pub(super) result: Result<bool, Fault>,
+    pub(super) result: Resolved,
 }
 
 #[derive(Debug)]
 struct Name {
     host: String,
     port: u16,
+    /// The number of calls to [`Names::add`] that have not been released.
+    users: usize,
     addresses: Vec<SocketAddr>,
     /// When the cached addresses expire.
     expiry: Expiry,
@@ -88,46 +83,62 @@ impl Names {
 
     /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
     pub(super) fn add(&mut self, host: &str, port: u16) -> NameId {
-        let new = NameId(self.all.len());
-        let id = *self.ids.entry((host.into(), port)).or_insert(new);
-        if id != new {
-            return id;
-        }
+        let id = *self.ids.entry((host.into(), port)).or_insert(NameId(self.added));
+        self.added += 1;
         let literal = host.parse::<IpAddr>().ok();
-        self.all.push(Name {
+        let name = self.all.entry(id).or_insert_with(|| Name {
             host: host.into(),
             port,
+            users: 0,
             addresses: literal.into_iter().map(|ip| SocketAddr::new(ip, port)).collect(),
             expiry: if literal.is_some() { Expiry::Never } else { Expiry::Expired },
             pending: None,
             waiters: Vec::new(),
         });
-        new
+        name.users += 1;
+        id
     }
 
-    /// Checks the cache for the addresses of `id`. On a miss, records `waiter` to be resumed when
-    /// the lookup completes.
-    pub(super) fn lookup(
+    /// Undoes one [`add`](Self::add). Returns `true` if that removed the entry.
+    pub(super) fn release(&mut self, id: NameId) -> bool {
+        let name = self.name_mut(id);
+        name.users -= 1;
+        if name.users > 0 {
+            return false;
+        }
+        let key = (core::mem::take(&mut name.host), name.port);
+        self.ids.remove(&key);
+        self.all.remove(&id);
+        true
+    }
+
+    /// Returns `true` if the addresses of `id` are cached and have not expired.
+    pub(super) fn is_cached(&self, now: Instant, id: NameId) -> bool {
+        match self.name(id).expiry {
+            Expiry::Never => true,
+            Expiry::Time(until) => now < until,
+            Expiry::Expired => false,
+        }
+    }
+
+    /// Records `waiter` to be resumed when the lookup of `id` completes. If none is in progress,
+    /// returns the action that starts a lookup, which fails at `deadline`.
+    pub(super) fn wait(
         &mut self,
-        now: Instant,
         id: NameId,
         waiter: Waiter,
-        timeout: Duration,
-    ) -> Lookup {
-        let name = self.name_mut(id);
-        match name.expiry {
-            Expiry::Never => return Lookup::Known,
-            Expiry::Time(until) if now < until => return Lookup::Known,
-            Expiry::Time(_) | Expiry::Expired => name.waiters.push(waiter),
-        }
-        if name.pending.is_some() {
-            return Lookup::Waiting;
-        }
+        deadline: Instant,
+    ) -> Option<Action<Message>> {
         let ask = AskId(self.asks);
+        let name = self.name_mut(id);
+        name.waiters.push(waiter);
+        if name.pending.is_some() {
+            return None;
+        }
+        name.pending = Some((ask, deadline));
+        let lookup = Action::Resolve { ask, host: name.host.clone(), port: name.port };
         self.asks += 1;
-        let give_up = now + timeout;
-        self.name_mut(id).pending = Some((ask, give_up));
-        Lookup::Ask(ask, give_up)
+        Some(lookup)
     }
 
     /// Removes `waiter` from the operations that are waiting for the DNS lookup of the name `id`.
@@ -153,7 +164,7 @@ impl Names {
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Answer> {
         let open = |name: &&mut Name| name.pending.is_some_and(|(pending, _)| pending == ask);
-        self.all.iter_mut().find(open).map(|name| name.conclude(now, result))
+        self.all.values_mut().find(open).map(|name| name.conclude(now, result))
     }
 
     /// Fails the DNS lookup of the name `id` if the lookup has timed out.
@@ -185,23 +196,17 @@ impl Names {
         self.name(id).addresses.first().map(SocketAddr::is_ipv4)
     }
 
-    /// Returns the configured host and port of the cache entry `id`.
-    pub(super) fn host_port(&self, id: NameId) -> (&str, u16) {
-        let name = self.name(id);
-        (&name.host, name.port)
-    }
-
     /// Returns the deadline of the DNS lookup in progress for the name `id`.
-    pub(super) fn give_up(&self, id: NameId) -> Option<Instant> {
+    pub(super) fn deadline(&self, id: NameId) -> Option<Instant> {
         self.name(id).pending.map(|(_, give_up)| give_up)
     }
 
     fn name(&self, id: NameId) -> &Name {
-        self.all.get(id.0).expect("names are never removed")
+        self.all.get(&id).expect("a name is released after its last use")
     }
 
     fn name_mut(&mut self, id: NameId) -> &mut Name {
-        self.all.get_mut(id.0).expect("names are never removed")
+        self.all.get_mut(&id).expect("a name is released after its last use")
     }
 }
 
@@ -224,39 +229,6 @@ impl Name {
             Err(fault) => Err(fault),
         };
         Answer { waiters, result }
-    }
-}
-
-impl Agent {
-    /// Handles the result of a DNS lookup from the driver.
-    pub(super) fn resolved(&mut self, ask: AskId, result: Result<Vec<SocketAddr>, Fault>) {
-        if let Some(answer) = self.names.answered(self.clock.now(), ask, result) {
-            self.resume_waiters(answer);
-        }
-    }
-
-    /// Resumes all operations that waited for a DNS lookup.
-    pub(super) fn resume_waiters(&mut self, answer: Answer) {
-        for waiter in answer.waiters {
-            match waiter {
-                Waiter::Registration(at) => self.server_resolved(at, answer.result),
-                Waiter::Call(id) => self.service_resolved(id, answer.result),
-                Waiter::Shortcuts => self.shortcuts_resolved(),
-            }
-        }
-    }
-
-    /// Looks up a name for `waiter`, and starts a DNS lookup on a cache miss.
-    pub(super) fn lookup(&mut self, name: NameId, waiter: Waiter) -> Lookup {
-        let now = self.clock.now();
-        let found = self.names.lookup(now, name, waiter, self.limits.dial_timeout);
-        if let Lookup::Ask(ask, give_up) = found {
-            let (host, port) = self.names.host_port(name);
-            let host = host.to_string();
-            self.actions.push_back(Action::Resolve { ask, host, port });
-            self.agenda.want(Alarm::Name(name), Some(give_up));
-        }
-        found
     }
 }
 

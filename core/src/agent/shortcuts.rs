@@ -4,29 +4,43 @@
 //! Shortcuts are tracked separately from registrations, so their state never affects whether a
 //! listener is online.
 
-use super::conn::Conn;
-use super::failure::Failure;
-use super::names::{Lookup, Waiter};
-use super::{Agent, Alarm};
+use super::io::{Io, Timer};
+use super::names::Waiter;
+use super::settings::TUNNELS_MAX;
+use super::tunnels::Tunnels;
+use super::uplinks::{Uplink, UplinkEvent};
+use crate::event::{self, Event};
+use crate::head::Fields;
 use crate::id::{Boot, ConnId};
 use crate::note::Why;
+use crate::reason::Reason;
 use crate::rpc;
+use crate::server::status::ShortcutKind;
 use crate::time::Instant;
 use crate::tunnel::shortcut::ShortcutField;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The state of a shortcut (a direct tunnel to an entry node) that the owning node has offered.
+/// The shortcuts of an agent.
+#[derive(Default, Debug)]
+pub(super) struct Shortcuts {
+    all: Vec<Shortcut>,
+    /// Whether a state change may require opening or closing a shortcut.
+    changed: bool,
+}
+
+/// The state of a shortcut that the owning node has offered.
 #[derive(Debug)]
-pub(super) struct Shortcut {
+struct Shortcut {
     /// The regular tunnel on which the shortcut was offered. The shortcut carries calls that would
     /// otherwise use this tunnel.
     tunnel: ConnId,
-    registration: usize,
     field: ShortcutField,
     /// The number of connection attempts made for this shortcut to an entry node.
     dials: usize,
     stage: Stage,
+    /// How the shortcut was reported as open, until it is reported as closed.
+    reported: Option<event::Shortcut>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,126 +61,158 @@ enum Stage {
     Failed(Instant),
 }
 
-impl Shortcut {
-    /// Returns the shortcut's connection, if it has one.
-    const fn conn(&self) -> Option<ConnId> {
-        match self.stage {
-            Stage::Trying(conn) | Stage::Open { conn, .. } | Stage::Leaving(conn) => Some(conn),
-            Stage::Resolving | Stage::Queued | Stage::Failed(_) => None,
+impl Shortcuts {
+    /// Returns the additional handshake headers for `conn`, which are empty for a regular tunnel.
+    pub(super) fn headers(&self, conn: ConnId) -> Fields {
+        let mut fields = Fields::new();
+        if let Some(one) = self.all.iter().find(|one| one.conn() == Some(conn)) {
+            one.field.push(&mut fields);
         }
+        fields
     }
-}
 
-impl Agent {
-    /// Handles a node's request to open or close a shortcut (a direct tunnel) to the entry node
-    /// `first`. If `wanted` is set, opens the shortcut. Otherwise drains the existing one, but only
-    /// if the owning node relays its bytes (a splice).
-    pub(super) fn shortcut_offered(&mut self, tunnel: ConnId, first: Boot, wanted: bool) {
-        let Some(uplink) = self.uplink_mut(tunnel) else { return };
-        let (registration, Some(holder)) = (uplink.registration, uplink.boot) else { return };
-        let known = self.shortcuts.iter_mut().find(|one| {
-            (one.tunnel, one.field.first) == (tunnel, first)
-                && !matches!(one.stage, Stage::Leaving(_))
-        });
-        let may_have_more = self.registrations.len() > self.listeners.len();
-        if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
-            // Extend the shortcut's lifetime even if it is idle. It may start receiving calls once
-            // the owning node's other tunnels have shortcuts too.
-            *until = self.clock.now() + MIN_LIFETIME;
-            let conn = *conn;
-            if !wanted && self.uplink_mut(conn).is_some_and(|its| its.boot == Some(holder)) {
-                self.leave_shortcut(conn);
-            }
-        } else if wanted && known.is_none() && may_have_more && self.shortcuts.len() < SHORTCUTS_MAX
-        {
-            let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Resolving);
-            self.shortcuts.push(Shortcut { tunnel, registration, field, dials: 0, stage });
-            self.names.leave(self.server, Waiter::Shortcuts);
-            if self.lookup(self.server, Waiter::Shortcuts) == Lookup::Known {
-                self.shortcuts_resolved();
-            }
+    /// Handles an event of a connection to the server if it concerns a shortcut. Returns `false` if
+    /// `tunnels` must handle the event instead.
+    pub(super) fn handle(
+        &mut self,
+        io: &mut Io,
+        tunnels: &mut Tunnels,
+        conn: ConnId,
+        event: &UplinkEvent,
+    ) -> bool {
+        if let UplinkEvent::Rpc(rpc::Action::Shortcut(first, wanted)) = event {
+            self.on_offer(io, tunnels, conn, *first, *wanted);
+            return true;
         }
+        let Some(one) = self.find(conn) else { return false };
+        let now = io.now();
+        let failed = |retry_after| Stage::Failed(now + MIN_LIFETIME.max(retry_after));
+        one.stage = match event {
+            UplinkEvent::Accepted(answer) if ShortcutField::read(answer) == Some(one.field) => {
+                tunnels.uplinks.open(io, conn);
+                Stage::Open { conn, until: now + MIN_LIFETIME, calls: 0 }
+            }
+            // The node did not grant the shortcut. The next attempt may reach another node.
+            UplinkEvent::Accepted(_) => {
+                tunnels.uplinks.remove(io, conn);
+                Stage::Queued
+            }
+            UplinkEvent::Refused(refusal, _) => failed(refusal.retry_after),
+            UplinkEvent::Unreachable(fault) => one.after_close(io, tunnels, Why::Fault(*fault)),
+            UplinkEvent::Closed(why) => one.after_close(io, tunnels, *why),
+            // A pong, cluster size or URL list only confirms that the connection works. The agent
+            // takes those values from its regular tunnel.
+            UplinkEvent::Rpc(
+                rpc::Action::RoundTrip(_) | rpc::Action::Nodes(_) | rpc::Action::Urls(_),
+            ) => {
+                tunnels.uplinks.set_due(conn, None);
+                one.report_open(io, tunnels, conn);
+                return true;
+            }
+            UplinkEvent::Replace => {
+                self.leave(io, tunnels, conn, Reason::Draining);
+                return true;
+            }
+            UplinkEvent::Rpc(_) | UplinkEvent::Timeout => return false,
+        };
+        self.changed = true;
+        true
     }
 
     /// Queues the shortcuts that were waiting for the server's DNS lookup, whether or not it
     /// succeeded.
-    pub(super) fn shortcuts_resolved(&mut self) {
-        for one in self.shortcuts.iter_mut().filter(|one| one.stage == Stage::Resolving) {
+    pub(super) fn on_resolved(&mut self) {
+        for one in self.all.iter_mut().filter(|one| one.stage == Stage::Resolving) {
             one.stage = Stage::Queued;
         }
-        self.shortcuts_changed = true;
+        self.changed = true;
     }
 
-    /// Returns the `x-pico-shortcut` handshake header to send on `conn`, or `None` if `conn` is a
-    /// regular tunnel.
-    pub(super) fn shortcut_field(&self, conn: ConnId) -> Option<ShortcutField> {
-        self.shortcuts.iter().find(|one| one.conn() == Some(conn)).map(|one| one.field)
+    pub(super) fn on_timer(&mut self) {
+        self.changed = true;
     }
 
-    /// Marks a shortcut as open after a node granted it.
-    pub(super) fn shortcut_opened(&mut self, conn: ConnId) {
-        let until = self.clock.now() + MIN_LIFETIME;
-        self.move_shortcut(conn, |_| Stage::Open { conn, until, calls: 0 });
-    }
-
-    /// Updates the shortcut whose connection `conn` has closed. Returns `false` if `conn` was not a
-    /// shortcut.
-    pub(super) fn shortcut_ended(&mut self, conn: ConnId, failure: Failure) -> bool {
-        let now = self.clock.now();
-        // Retry if the attempt reached a node that did not grant the shortcut, or could not
-        // connect. The next attempt may reach another address or node.
-        let unreached = matches!(failure.why, Why::Fault(_)) && self.proxy.is_none();
-        let known = self.move_shortcut(conn, |stage| match stage {
-            Stage::Trying(_) if failure.wrong_node || unreached => Stage::Queued,
-            Stage::Leaving(_) => Stage::Failed(now),
-            Stage::Resolving
-            | Stage::Queued
-            | Stage::Trying(_)
-            | Stage::Open { .. }
-            | Stage::Failed(_) => Stage::Failed(now + MIN_LIFETIME.max(failure.retry_after)),
-        });
-        if known && failure.is_auth_failure() {
-            self.back_off_from_proxy();
+    /// Opens and closes shortcuts as needed, if they or the regular tunnels have changed.
+    #[inline]
+    pub(super) fn update(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
+        while core::mem::take(&mut self.changed) | tunnels.take_changed() {
+            self.review(io, tunnels);
         }
-        known
     }
 
-    /// Drains `conn` if it is an open shortcut, or closes it if it is a shortcut that is still
-    /// connecting.
-    pub(super) fn leave_shortcut(&mut self, conn: ConnId) {
-        let now = self.clock.now();
-        if self.uplink_mut(conn).is_some_and(|uplink| uplink.stage.is_open()) {
-            if self.move_shortcut(conn, |_| Stage::Leaving(conn)) {
-                self.feed_rpc(conn, rpc::Input::Drain);
+    /// Handles a node's request to open or close a shortcut to the entry node `first`. If `wanted`
+    /// is set, opens the shortcut. Otherwise drains the existing one, but only if the owning node
+    /// relays its bytes (a splice).
+    fn on_offer(
+        &mut self,
+        io: &mut Io,
+        tunnels: &mut Tunnels,
+        tunnel: ConnId,
+        first: Boot,
+        wanted: bool,
+    ) {
+        let boot = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.boot);
+        let Some(holder) = boot(tunnel) else { return };
+        let may_add = wanted && tunnels.allows_several() && self.all.len() < SHORTCUTS_MAX;
+        let known = self.all.iter_mut().find(|one| {
+            (one.tunnel, one.field.first) == (tunnel, first)
+                && !matches!(one.stage, Stage::Leaving(_))
+        });
+        if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
+            // Extend the shortcut's lifetime even if it is idle. It may start receiving calls once
+            // the owning node's other tunnels have shortcuts too.
+            *until = io.now() + MIN_LIFETIME;
+            let conn = *conn;
+            if !wanted && boot(conn) == Some(holder) {
+                self.leave(io, tunnels, conn, Reason::Closed);
             }
-        } else if self.move_shortcut(conn, |_| Stage::Failed(now)) {
-            self.remove(conn);
+        } else if may_add && known.is_none() {
+            let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Resolving);
+            self.all.push(Shortcut { tunnel, field, dials: 0, stage, reported: None });
+            io.names.leave(tunnels.server(), Waiter::Shortcuts);
+            if io.resolve(tunnels.server(), Waiter::Shortcuts) {
+                self.on_resolved();
+            }
+        }
+    }
+
+    /// Drains an open shortcut, or closes one that is still connecting.
+    fn leave(&mut self, io: &mut Io, tunnels: &mut Tunnels, conn: ConnId, reason: Reason) {
+        self.changed = true;
+        let Some(one) = self.find(conn) else { return debug_assert!(false, "not a shortcut") };
+        one.report_closed(io, reason);
+        if tunnels.uplinks.tunnel(conn).is_some() {
+            one.stage = Stage::Leaving(conn);
+            tunnels.uplinks.send(io, conn, rpc::Input::Drain);
+        } else {
+            one.stage = Stage::Failed(io.now());
+            tunnels.uplinks.remove(io, conn);
         }
     }
 
     /// Closes shortcuts that are no longer useful, and dials the next queued shortcut.
-    pub(super) fn review_shortcuts(&mut self) {
-        let now = self.clock.now();
-        let (mut all, mut useless) = (core::mem::take(&mut self.shortcuts), Vec::new());
-        let mut dialing = all.iter().any(|one| matches!(one.stage, Stage::Trying(_)));
-        all.retain_mut(|one| {
-            let registration = self.registrations.get(one.registration);
-            let needed = registration.is_some_and(|its| its.conn() == Some(one.tunnel));
+    fn review(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
+        let (now, mut useless) = (io.now(), Vec::new());
+        let mut dialing = self.all.iter().any(|one| matches!(one.stage, Stage::Trying(_)));
+        self.all.retain_mut(|one| {
+            let needed = tunnels.current(one.tunnel).is_some();
             match one.stage {
                 Stage::Queued | Stage::Failed(_) if !needed => return false,
                 Stage::Failed(until) if until <= now => return false,
-                Stage::Trying(conn) | Stage::Open { conn, .. } if !needed => useless.push(conn),
+                Stage::Trying(conn) | Stage::Open { conn, .. } if !needed => {
+                    useless.push((conn, Reason::Closed));
+                }
                 Stage::Queued if !dialing => {
-                    let conn = self.dial_shortcut(one);
+                    let conn = one.dial(io, tunnels);
                     dialing = conn.is_some();
                     one.stage = conn.map_or(Stage::Failed(now + MIN_LIFETIME), Stage::Trying);
                 }
                 Stage::Open { conn, until, calls: before } if until <= now => {
-                    let calls = self.uplink_mut(conn).map_or(0, |one| one.stage.calls_accepted());
+                    let calls = tunnels.uplinks.get(conn).map_or(0, Uplink::calls_accepted);
                     one.stage = Stage::Open { conn, until: now + MIN_LIFETIME, calls };
-                    let tunnel = self.conns.get_mut(conn).and_then(Conn::tunnel_mut);
-                    let idle = tunnel.is_none_or(|tunnel| tunnel.calls() == 0);
-                    useless.extend((idle && calls < before + CALLS_MIN).then_some(conn));
+                    let idle = tunnels.uplinks.tunnel(conn).is_none_or(|one| one.calls() == 0);
+                    let unused = idle && calls < before + CALLS_MIN;
+                    useless.extend(unused.then_some((conn, Reason::IdleTimeout)));
                 }
                 Stage::Resolving
                 | Stage::Queued
@@ -176,46 +222,83 @@ impl Agent {
                 | Stage::Failed(_) => {}
             }
             if let Stage::Open { until, .. } | Stage::Failed(until) = one.stage {
-                self.agenda.want(Alarm::Shortcuts, Some(until));
+                io.timers.want(Timer::Shortcuts, Some(until));
             }
             true
         });
-        self.shortcuts = all;
-        for conn in useless {
-            self.leave_shortcut(conn);
+        for (conn, reason) in useless {
+            self.leave(io, tunnels, conn, reason);
         }
     }
 
-    /// Dials the server's next address for a shortcut (a direct tunnel to an entry node). The agent
-    /// cannot choose which node it reaches, so it makes several attempts. After that, it also lets
-    /// the owning node relay the connection to the entry node (a splice).
-    fn dial_shortcut(&mut self, shortcut: &mut Shortcut) -> Option<ConnId> {
-        let nodes = self.registrations.get(shortcut.registration)?.nodes;
-        let direct = 2 * nodes.clamp(2, super::TUNNELS_MAX);
-        if shortcut.dials >= 2 * direct || !self.dials.refused_for(self.clock.now()).is_zero() {
-            return None;
-        }
-        let to = self.names.address(self.server, shortcut.dials, 0)?;
-        shortcut.field.splice = shortcut.dials >= direct;
-        shortcut.dials += 1;
-        Some(self.dial_uplink(shortcut.registration, to))
-    }
-
-    /// Changes the stage of the shortcut that uses `conn` to the one that `next` returns. Returns
-    /// `false` if `conn` is not a shortcut.
-    fn move_shortcut(&mut self, conn: ConnId, next: impl FnOnce(Stage) -> Stage) -> bool {
-        let found = self.shortcuts.iter_mut().find(|one| one.conn() == Some(conn));
-        self.shortcuts_changed |= found.is_some();
-        found.map(|one| one.stage = next(one.stage)).is_some()
+    fn find(&mut self, conn: ConnId) -> Option<&mut Shortcut> {
+        self.all.iter_mut().find(|one| one.conn() == Some(conn))
     }
 }
 
-/// How long a shortcut (a direct tunnel to an entry node) stays open at least. This is also the
-/// delay before a failed shortcut can be tried again.
+impl Shortcut {
+    /// Returns the shortcut's connection, if it has one.
+    const fn conn(&self) -> Option<ConnId> {
+        match self.stage {
+            Stage::Trying(conn) | Stage::Open { conn, .. } | Stage::Leaving(conn) => Some(conn),
+            Stage::Resolving | Stage::Queued | Stage::Failed(_) => None,
+        }
+    }
+
+    /// Dials the server's next address. The agent cannot choose which node it reaches, so it makes
+    /// several attempts. After that, it also lets the owning node relay the connection to the entry
+    /// node (a splice).
+    fn dial(&mut self, io: &mut Io, tunnels: &mut Tunnels) -> Option<ConnId> {
+        let (registration, nodes) = tunnels.current(self.tunnel)?;
+        let direct = 2 * nodes.clamp(2, TUNNELS_MAX);
+        if self.dials >= 2 * direct || tunnels.is_suspended(io) {
+            return None;
+        }
+        let to = io.names.address(tunnels.server(), self.dials, 0)?;
+        self.field.splice = self.dials >= direct;
+        self.dials += 1;
+        Some(tunnels.uplinks.dial(io, registration, to))
+    }
+
+    /// Reports that the shortcut is open, once its node has identified itself.
+    fn report_open(&mut self, io: &mut Io, tunnels: &Tunnels, conn: ConnId) {
+        if let (Stage::Open { .. }, None) = (self.stage, &self.reported)
+            && let Some(at) = tunnels.uplinks.registration(conn)
+        {
+            let direct =
+                tunnels.uplinks.get(conn).is_some_and(|one| one.boot == Some(self.field.first));
+            let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
+            let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node(conn));
+            let shortcut = self.reported.insert(event::Shortcut { endpoint, node, kind }).clone();
+            io.events.push(Event::ShortcutOpened { shortcut });
+        }
+    }
+
+    fn report_closed(&mut self, io: &mut Io, reason: Reason) {
+        if let Some(shortcut) = self.reported.take() {
+            io.events.push(Event::ShortcutClosed { shortcut, reason });
+        }
+    }
+
+    /// Returns the next stage after the shortcut's connection has failed or closed.
+    fn after_close(&mut self, io: &mut Io, tunnels: &mut Tunnels, why: Why) -> Stage {
+        self.report_closed(
+            io,
+            if let Why::Reason(reason) = why { reason } else { Reason::ConnectionLost },
+        );
+        tunnels.check_proxy_auth(io, why);
+        // Retry if the attempt could not connect, because the next one uses another address.
+        let unreached = matches!(why, Why::Fault(_)) && !tunnels.uses_proxy();
+        let delay =
+            if matches!(self.stage, Stage::Leaving(_)) { Duration::ZERO } else { MIN_LIFETIME };
+        let retries = unreached && matches!(self.stage, Stage::Trying(_));
+        if retries { Stage::Queued } else { Stage::Failed(io.now() + delay) }
+    }
+}
+
+/// How long a shortcut stays open at least, and the delay before a failed one can be tried again.
 const MIN_LIFETIME: Duration = Duration::from_mins(1);
-/// The number of calls that a shortcut (a direct tunnel to an entry node) must carry per
-/// `MIN_LIFETIME` period to stay open.
+/// The number of calls that a shortcut must carry per `MIN_LIFETIME` period to stay open.
 const CALLS_MIN: u64 = 100;
-/// The maximum number of shortcuts (direct tunnels to entry nodes) that an agent tracks, including
-/// connecting and failed ones.
+/// The maximum number of shortcuts that an agent tracks, including connecting and failed ones.
 const SHORTCUTS_MAX: usize = 32;

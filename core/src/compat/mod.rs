@@ -2,6 +2,7 @@
 //!
 //! Nothing else in this crate uses them. Each item is re-exported at its released path.
 
+pub(crate) mod agent;
 pub(crate) mod aliases;
 pub(crate) mod letter;
 pub mod prefetch;

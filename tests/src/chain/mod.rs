@@ -10,9 +10,10 @@ use crate::case::{Case, Member, Role};
 use crate::kernel::{Place, SeatId, Trace, World};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
-use pico_core::agent::{self, Agent, HostHeader};
+use pico_core::agent;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::agent::{Agent, ListenerOptions, Options};
 use pico_core::internal::server::{Node, Worker};
 use pico_core::rpc::Identity;
 use pico_core::server::Settings;
@@ -58,10 +59,10 @@ impl Chain {
         world.seat(place, "node", |_, now| Node::new(now, 1, settings));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
-        let listener = agent::Listener { endpoint, service: to, host_header: HostHeader::Keep };
+        let listener = ListenerOptions::new(endpoint, to);
         let (host, port) = (UPSTREAM.ip().to_string(), UPSTREAM.port());
         let server = agent::Server { host, port, prefix: String::new() };
-        let settings = agent::Settings::new(server, Identity::default(), vec![listener]);
+        let settings = Options::new(server, Identity::default(), vec![listener]);
         let process = world.process(Member { role: Role::Agent, at: 0 });
         let place = Place { process, address: Address::Worker(id) };
         let agent = world.seat(place, "agent", |seed, now| {

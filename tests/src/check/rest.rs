@@ -5,7 +5,7 @@ use crate::actors::Client;
 use crate::case::Role;
 use crate::kernel::SeatId;
 use crate::run::{Life, Moment, Run};
-use pico_core::agent::Agent;
+use pico_core::internal::agent::Agent;
 use pico_core::internal::server::Worker;
 
 /// Checks for leaked resources once the cluster is idle, and for running processes after the final

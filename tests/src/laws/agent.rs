@@ -10,11 +10,12 @@ use crate::fuzz::http1_text;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::agent::{
-    Agent as Machine, HostHeader, Letter, Listener, Server, Service, Settings, Token,
-};
+use pico_core::agent::{Server, Service};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId};
+use pico_core::internal::agent::{
+    Agent as Machine, ListenerId, ListenerOptions, Message, Options, Token,
+};
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::VecDeque;
@@ -75,6 +76,10 @@ pub enum Step {
     Token(bool),
     /// The agent starts a graceful shutdown.
     Drain,
+    /// A listener with this ID is added.
+    Add(usize),
+    /// The listener with this ID is removed.
+    Remove(usize),
 }
 
 impl Agent {
@@ -148,16 +153,13 @@ impl Subject for Agent {
         };
         let limits = Arc::new(limits);
         let endpoints = if choices.chance(1, 2) { &["a", "b"][..] } else { &["a"] };
-        let listener = |name: &&str| Listener {
-            endpoint: name.parse().expect("a valid name"),
-            service: Service { host: (*choices.pick(&["10.0.0.2", "service"])).into(), port: 80 },
-            host_header: HostHeader::Keep,
-        };
+        let listener = |name: &&str| listener(name, choices.pick::<&str>(&SERVICES));
         let listeners = endpoints.iter().map(listener).collect();
         let server = Server { host: "10.0.0.1".into(), port: SERVER, prefix: String::new() };
-        let mut settings = Settings::new(server, Identity::default(), listeners);
+        let mut settings = Options::new(server, Identity::default(), listeners);
         settings.log_requests = true;
         settings.fresh_tokens = true;
+        settings.keep_running = endpoints.len() == 1;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("the settings are valid");
         let (conns, dials, lookups) = (Vec::new(), VecDeque::new(), VecDeque::new());
@@ -186,7 +188,11 @@ impl Subject for Agent {
             28 => Step::Stall(which, choices.chance(1, 2)),
             29 => Step::Take(which, choices.size(10_000)),
             30 if choices.chance(1, 4) => Step::Drain,
-            30 => Step::Token(choices.chance(1, 2)),
+            30 => match (choices.chance(1, 2), which.checked_sub(5)) {
+                (other, None) => Step::Token(other),
+                (true, Some(id)) => Step::Add(id),
+                (false, Some(id)) => Step::Remove(id),
+            },
             31 => Step::Refuse(which),
             _ => Step::Dialed(true),
         }
@@ -226,16 +232,24 @@ impl Subject for Agent {
                 .conn(*at, |conn| conn.server && conn.node.is_none())
                 .map(|conn| Event::Bytes(conn.id, REFUSAL.to_vec())),
             Step::Token(other) => {
-                let token = Token(if *other { "other" } else { "one" });
-                Some(Event::Input(Input::Letter(Letter::Token(token))))
+                let token = Token(if *other { "other" } else { "one" }.into());
+                Some(Event::Input(Input::Letter(Message::Token(token))))
             }
-            Step::Drain => Some(Event::Input(Input::Letter(Letter::Drain))),
+            Step::Drain => Some(Event::Input(Input::Letter(Message::Drain))),
+            Step::Add(id) => {
+                let options = listener("c", SERVICES[id % 2]);
+                let message = Message::add_listener(ListenerId(*id as u64), options);
+                Some(Event::Input(Input::Letter(message.expect("the options are valid"))))
+            }
+            Step::Remove(id) => {
+                Some(Event::Input(Input::Letter(Message::RemoveListener(ListenerId(*id as u64)))))
+            }
         };
         events.extend(event);
         events
     }
 
-    fn observe(&mut self, action: Action<Letter>, seen: &mut Seen) {
+    fn observe(&mut self, action: Action<Message>, seen: &mut Seen) {
         seen.exact(&action);
         match action {
             Action::Dial { conn, to, .. } => self.dials.push_back((conn, to)),
@@ -295,6 +309,13 @@ impl Subject for Agent {
         Ok(())
     }
 }
+
+fn listener(endpoint: &str, host: &str) -> ListenerOptions {
+    let service = Service { host: host.into(), port: 80 };
+    ListenerOptions::new(endpoint.parse().expect("a valid name"), service)
+}
+
+const SERVICES: [&str; 2] = ["10.0.0.2", "service"];
 
 /// An upper bound on the duration of an agent's attempt to open a tunnel.
 const ATTEMPT_MAX: Duration = Duration::from_mins(1);

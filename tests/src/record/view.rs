@@ -204,6 +204,12 @@ fn normalize_note(note: &Note) -> Note {
     note
 }
 
+impl Spoken for pico_core::internal::agent::Message {
+    fn spoken(&self, lane: &str, view: &mut View<'_>) {
+        view.event(lane, self);
+    }
+}
+
 impl Spoken for agent::Letter {
     fn spoken(&self, lane: &str, view: &mut View<'_>) {
         view.event(lane, self);

@@ -6,9 +6,10 @@ use crate::case::{Member, Role};
 use crate::kernel::{Place, ProcessId, SeatId};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::agent::{self, Agent, HostHeader};
+use pico_core::agent;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::agent::{Agent, ListenerOptions, Options, Token};
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Seed};
@@ -84,24 +85,23 @@ impl Run {
     fn agent_seat(&mut self, member: Member, process: ProcessId, name: &str) -> SeatId {
         let service = Member { role: Role::Service, at: member.at };
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
-        let listener = agent::Listener {
-            endpoint: EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid"),
-            service: agent::Service { host: service.ip().to_string(), port: SERVICE },
-            host_header: HostHeader::Keep,
-        };
+        let listener = ListenerOptions::new(
+            EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid"),
+            agent::Service { host: service.ip().to_string(), port: SERVICE },
+        );
         let port = PORTS[1].1;
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
         let me = Identity { id: name.to_owned(), agent: "sim".into() };
         let tunnels = self.case.shape.tunnels;
         let wire = self.wire();
         let token = self.agent_token(member);
-        let usual = agent::Settings::new(server, me, vec![listener]);
-        let fresh_tokens = token.is_some();
-        let settings = agent::Settings { tunnels, wire, token, fresh_tokens, ..usual };
+        let mut options = Options::new(server, me, vec![listener]);
+        (options.tunnels, options.wire) = (tunnels, wire);
+        (options.fresh_tokens, options.token) = (token.is_some(), token.map(Token));
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
         let seat = self.world.seat(place, name, |seed, now| {
-            Agent::new(now, settings, seed.clone(), limits).expect("the agent settings are valid")
+            Agent::new(now, options, seed.clone(), limits).expect("the agent settings are valid")
         });
         self.enable_tls_client(seat)
     }

@@ -6,7 +6,7 @@ use crate::case::{Case, Fault, Member, Role, Span};
 use crate::gossip;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::agent;
+use pico_core::internal::agent;
 use pico_core::internal::server::{Message, ToNode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -310,7 +310,7 @@ impl Run {
                 self.world.tell(seat, gossip::Order::Leave);
             }
             Role::Node => self.world.tell(seat, Message::Node(ToNode::Drain)),
-            Role::Agent => self.world.tell(seat, agent::Letter::Drain),
+            Role::Agent => self.world.tell(seat, agent::Message::Drain),
             Role::Service | Role::Balancer | Role::Client | Role::Operator => {
                 return self.execute(member, Order::Crash { back, renamed: false });
             }

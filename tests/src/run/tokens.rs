@@ -5,10 +5,10 @@ use crate::case::{Member, Role, Span};
 use crate::kernel::{BEGINNING, Place, ProcessId};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::agent;
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
+use pico_core::internal::agent;
 use pico_core::internal::server::{Message, ToNode};
 use pico_shell::auth::{AuthPort, sign};
 use pico_shell::internal::Verifier;
@@ -131,9 +131,7 @@ impl Run {
         }
         let seat = self.cast.now(member).map(|life| life.seats[0]);
         if let Some((seat, token)) = seat.zip(self.agent_token(member)) {
-            // The token must be `'static`. Leaking is acceptable because a run issues few tokens.
-            let token = agent::Token(token.leak());
-            self.world.tell(seat, agent::Letter::Token(token));
+            self.world.tell(seat, agent::Message::Token(agent::Token(token)));
         }
     }
 

@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVER, settings};
-use pico_core::agent::{Proxy, Settings};
+use crate::kit::{Node, Rig, SERVER, with_tunnels};
+use pico_core::agent::Proxy;
 use pico_core::host::{Input, Wire};
 use pico_core::id::ConnId;
 use pico_core::note::Note;
@@ -45,8 +45,8 @@ struct World {
 impl World {
     fn new(seed: u64, addresses: u8, tunnels: usize, by_proxy: bool) -> Self {
         let proxy = Proxy { host: "proxy.test".into(), port: SERVER, wire: Wire::Profile(0) };
-        let mut settings =
-            Settings { tunnels, proxy: by_proxy.then_some(proxy), ..settings(&["a"]) };
+        let mut settings = with_tunnels(tunnels);
+        settings.proxy = by_proxy.then_some(proxy);
         settings.server.host = "pico.test".into();
         Self {
             rig: Rig::seeded(settings, seed),

@@ -2,8 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{self, Node, Rig, SERVICE, settings};
-use pico_core::agent::Settings;
+use crate::kit::{self, Node, Rig, SERVICE, settings, with_tunnels};
 use pico_core::host::Host as _;
 use pico_core::id::ConnId;
 use pico_core::note::Note;
@@ -142,7 +141,7 @@ fn a_second_tunnel_that_is_refused_is_no_trouble_and_not_asked_for_again_at_once
 
 #[test]
 fn who_may_have_three_tunnels_keeps_two_nodes_and_the_one_beside() {
-    let mut rig = Rig::new(Settings { tunnels: 3, ..settings(&["a"]) });
+    let mut rig = Rig::new(with_tunnels(3));
     let mut first = rig.reach(1);
     first.pump_far(&mut rig, FAR);
     first.rpc(&mut rig, rpc::Input::Nodes(2));

@@ -3,8 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
-use pico_core::agent::{HostHeader, Letter};
+use pico_core::agent::HostHeader;
 use pico_core::host::{Host as _, Input};
+use pico_core::internal::agent::Message;
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Reason};
@@ -30,11 +31,11 @@ fn calls_share_a_connection_one_after_the_other_the_last_used_first() {
 fn a_paused_agent_refuses_new_calls_and_goes_on_with_those_under_way() {
     let (mut rig, mut node, local) = pooled();
     let first = node.call(&mut rig, "GET", &[], true);
-    rig.input(Input::Letter(Letter::Pause(true)));
+    rig.input(Input::Letter(Message::Pause(true)));
     let refused = node.call(&mut rig, "GET", &[], true);
     assert_eq!(node.heard(refused), ["Paused false"]);
     answered(&mut rig, &mut node, local, first);
-    rig.input(Input::Letter(Letter::Pause(false)));
+    rig.input(Input::Letter(Message::Pause(false)));
     rig.text(local);
     node.call(&mut rig, "GET", &[], true);
     assert!(!rig.text(local).is_empty());

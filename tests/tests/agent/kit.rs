@@ -5,10 +5,11 @@
 #![allow(unreachable_pub, reason = "a module of tests has no outside")]
 
 use bytes::BytesMut;
-use pico_core::agent::{Agent, HostHeader, Letter, Listener, Server, Service, Settings};
+use pico_core::agent::{Server, Service};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
+use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::{self, Word};
@@ -40,27 +41,35 @@ pub struct Rig {
     pub trace: Vec<String>,
 }
 
-pub fn settings(endpoints: &[&str]) -> Settings {
-    let listener = |name: &&str| Listener {
-        endpoint: EndpointId::parse(name.as_bytes()).unwrap(),
-        service: Service { host: "127.0.0.1".into(), port: SERVICE },
-        host_header: HostHeader::Keep,
+pub fn settings(endpoints: &[&str]) -> Options {
+    let listener = |name: &&str| {
+        ListenerOptions::new(
+            EndpointId::parse(name.as_bytes()).unwrap(),
+            Service { host: "127.0.0.1".into(), port: SERVICE },
+        )
     };
     let server = Server { host: "127.0.0.1".into(), port: SERVER, prefix: String::new() };
     let identity = rpc::Identity { id: "agent".into(), agent: "test".into() };
-    Settings::new(server, identity, endpoints.iter().map(listener).collect())
+    Options::new(server, identity, endpoints.iter().map(listener).collect())
+}
+
+/// Returns options for the endpoint `a` with at most `tunnels` tunnels.
+pub fn with_tunnels(tunnels: usize) -> Options {
+    let mut options = settings(&["a"]);
+    options.tunnels = tunnels;
+    options
 }
 
 impl Rig {
-    pub fn new(settings: Settings) -> Self {
+    pub fn new(settings: Options) -> Self {
         Self::seeded(settings, 7)
     }
 
-    pub fn seeded(settings: Settings, seed: u64) -> Self {
+    pub fn seeded(settings: Options, seed: u64) -> Self {
         Self::limited(settings, seed, Limits::default())
     }
 
-    pub fn limited(settings: Settings, seed: u64, limits: Limits) -> Self {
+    pub fn limited(settings: Options, seed: u64, limits: Limits) -> Self {
         let limits = Arc::new(limits);
         let agent = Agent::new(Instant::ZERO, settings, Seed::from_u64(seed), limits).unwrap();
         let mut rig = Self {
@@ -118,7 +127,7 @@ impl Rig {
         }
     }
 
-    pub fn input(&mut self, input: Input<Letter>) {
+    pub fn input(&mut self, input: Input<Message>) {
         self.agent.handle(self.now, input);
         self.settle();
     }
@@ -141,7 +150,7 @@ impl Rig {
     }
 
     pub fn drain(&mut self) {
-        self.input(Input::Letter(Letter::Drain));
+        self.input(Input::Letter(Message::Drain));
     }
 
     /// Advances time by `span`, and ticks the agent at each of its deadlines.

@@ -4,9 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{Rig, settings};
-use pico_core::agent::{Proxy, Settings};
+use pico_core::agent::Proxy;
 use pico_core::host::{Fault, Input, Wire};
 use pico_core::id::ConnId;
+use pico_core::internal::agent::Options;
 use pico_core::note::{Note, ProxyError, Why};
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use std::time::Duration;
 const UNAUTHORIZED: Fault = Fault::Proxy(ProxyError::Status(401));
 
 /// Returns the settings of an agent that serves `endpoints` through the proxy host `proxy`.
-fn behind(proxy: &str, endpoints: &[&str]) -> Settings {
+fn behind(proxy: &str, endpoints: &[&str]) -> Options {
     let proxy = Proxy { host: proxy.into(), port: 3128, wire: Wire::Profile(0) };
-    Settings { proxy: Some(proxy), ..settings(endpoints) }
+    let mut options = settings(endpoints);
+    options.proxy = Some(proxy);
+    options
 }
 
 /// Asserts that exactly one dial is pending, and returns its connection.

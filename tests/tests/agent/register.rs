@@ -4,6 +4,7 @@
 
 use crate::kit::{Rig, SERVER, SERVICE, settings};
 use pico_core::host::{Fault, Input};
+use pico_core::internal::agent::Token;
 use pico_core::note::{Note, Why};
 use pico_core::rpc;
 use proptest::prelude::*;
@@ -15,7 +16,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
 fn it_asks_for_its_endpoint_with_its_token_below_the_prefix() {
     let mut settings = settings(&["my-end"]);
     settings.server.prefix = "/below/".into();
-    settings.token = Some("secret".into());
+    settings.token = Some(Token("secret".into()));
     let mut rig = Rig::new(settings);
     let conn = rig.dialed(SERVER);
     rig.connect(conn);

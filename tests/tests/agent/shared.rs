@@ -4,7 +4,7 @@
 use crate::kit::{Node, Rig, SERVICE, answered, settings, up};
 use bytes::BytesMut;
 use http::{Method, StatusCode};
-use pico_core::agent::{Protocol, Settings};
+use pico_core::agent::Protocol;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Input, Wire};
 use pico_core::http1::Cause;
@@ -269,7 +269,9 @@ fn a_busy_service_loses_no_call() {
 #[test]
 fn who_signs_in_on_a_connection_shares_none() {
     let protocol = Protocol::Http2(Wire::Plain);
-    let mut rig = Rig::new(Settings { service_protocols: vec![protocol], ..settings(&["a"]) });
+    let mut options = settings(&["a"]);
+    options.listeners[0].protocol = Some(protocol);
+    let mut rig = Rig::new(options);
     let mut node = rig.online();
     node.call(&mut rig, "GET", &[("X-Pico-Connection", "1f")], true);
     let local = rig.dialed(SERVICE);

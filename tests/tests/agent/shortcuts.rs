@@ -1,17 +1,20 @@
 //! When an agent opens and closes a shortcut, which is an additional tunnel to the node where
 //! clients connect (`spec/shortcuts.md`).
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
-use pico_core::agent::Settings;
+use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
+use pico_core::event::Event;
+use pico_core::host::Host as _;
 use pico_core::id::Boot;
+use pico_core::internal::agent::{ListenerId, Message, Options};
 use pico_core::rpc::{Input, Reset, Word};
+use pico_core::server::status::ShortcutKind;
 use pico_core::{Reason, host};
 use std::time::Duration;
 
 const FIRST: Boot = Boot(1);
 
 /// Creates an agent whose node has just offered it a shortcut to the node `FIRST`.
-fn offered(settings: Settings) -> (Rig, Node) {
+fn offered(settings: Options) -> (Rig, Node) {
     let mut rig = Rig::new(settings);
     let mut holder = rig.reach(2);
     holder.pump(&mut rig);
@@ -171,6 +174,43 @@ fn it_opens_one_at_a_time_one_to_each_node_and_32_at_most() {
 
 #[test]
 fn an_agent_that_is_to_have_one_tunnel_opens_none() {
-    let (rig, _) = offered(Settings { tunnels: 1, ..settings(&["a"]) });
+    let (rig, _) = offered(with_tunnels(1));
     assert!(rig.dials.is_empty());
+}
+
+#[test]
+fn opening_and_closing_are_each_reported_once() {
+    for (node, kind) in [(FIRST.0, ShortcutKind::Direct), (2, ShortcutKind::Spliced)] {
+        let (mut rig, mut holder) = offered(settings(&["a"]));
+        (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
+        assert_eq!(rig.agent.poll_event(), None);
+        let mut first = rig.reach(node);
+        rig.pass([&mut holder, &mut first], 70);
+        let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
+        let [
+            Event::ShortcutOpened { shortcut: opened, .. },
+            Event::ShortcutClosed { shortcut, reason, .. },
+        ] = &events[..]
+        else {
+            panic!("{events:?}");
+        };
+        assert_eq!(
+            (opened.endpoint.as_str(), opened.node.as_str(), opened.kind),
+            ("a", "node", kind)
+        );
+        assert_eq!((shortcut, *reason), (opened, Reason::IdleTimeout));
+    }
+}
+
+#[test]
+fn removing_a_listener_drains_its_shortcut() {
+    let (mut rig, mut holder, mut first) = opened();
+    let call = first.call(&mut rig, "GET", &[], true);
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    rig.input(host::Input::Letter(Message::RemoveListener(ListenerId(0))));
+    holder.pump(&mut rig);
+    assert!(holder.closed && !rig.done);
+    answered(&mut rig, &mut first, local, call);
+    assert!(first.closed && rig.done);
 }

@@ -5,15 +5,15 @@
 use crate::kit::{Rig, SERVER, settings};
 use pico_core::Machine as _;
 use pico_core::Reason;
-use pico_core::agent::{Letter, Token};
 use pico_core::host::Input;
+use pico_core::internal::agent::{Message, Token};
 use pico_core::note::{Note, Why};
 use pico_core::tunnel;
 
 /// Creates an agent for `endpoints` whose token can be replaced at run time.
 fn rig(endpoints: &[&str]) -> Rig {
     let mut settings = settings(endpoints);
-    settings.token = Some("old".into());
+    settings.token = Some(Token("old".into()));
     settings.fresh_tokens = true;
     Rig::new(settings)
 }
@@ -27,8 +27,8 @@ fn refusal() -> String {
     answer(401, "unauthenticated")
 }
 
-fn take(rig: &mut Rig, token: &'static str) {
-    rig.input(Input::Letter(Letter::Token(Token(token))));
+fn take(rig: &mut Rig, token: &str) {
+    rig.input(Input::Letter(Message::Token(Token(token.into()))));
 }
 
 /// Completes the next dial to the server, and returns the token that the agent presents.

@@ -2,9 +2,10 @@
 //! between an agent and its server.
 
 use bytes::BytesMut;
-use pico_core::agent::{self, Agent, HostHeader, Letter, Listener, Service, Settings};
+use pico_core::agent::{self, Service};
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::ConnId;
+use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
 use pico_core::note::Note;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -67,13 +68,12 @@ impl World {
     fn new(faults: usize) -> Self {
         let limits = Arc::new(Limits::default());
         let now = Instant::ZERO + Duration::from_secs(1);
-        let listener = Listener {
-            endpoint: "a".parse().expect("a name"),
-            service: Service { host: "10.0.0.2".into(), port: 80 },
-            host_header: HostHeader::Keep,
-        };
+        let listener = ListenerOptions::new(
+            "a".parse().expect("a name"),
+            Service { host: "10.0.0.2".into(), port: 80 },
+        );
         let server = agent::Server { host: "10.0.0.1".into(), port: 8002, prefix: String::new() };
-        let settings = Settings::new(server, Identity::default(), vec![listener]);
+        let settings = Options::new(server, Identity::default(), vec![listener]);
         let agent = Agent::new(now, settings, Seed::from_u64(3), Arc::clone(&limits));
         Self {
             now,
@@ -102,7 +102,7 @@ impl World {
         fault
     }
 
-    fn tell(&mut self, input: Input<Letter>) {
+    fn tell(&mut self, input: Input<Message>) {
         self.agent.handle(self.now, input);
     }
 
@@ -168,7 +168,7 @@ impl World {
         assert!(self.links.len() <= 1, "{} connections at once", self.links.len());
     }
 
-    fn act(&mut self, choices: &mut Choices, action: &Action<Letter>) {
+    fn act(&mut self, choices: &mut Choices, action: &Action<Message>) {
         match *action {
             Action::Dial { conn, .. } => {
                 let fault = self.fault(choices);

@@ -3,14 +3,14 @@
 use crate::cli::screen::Screen;
 use crate::driver::mail::Post;
 use crate::log;
-use pico_core::agent::Letter;
+use pico_core::internal::agent::Message;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The agent's paused state, and the workers and screen to notify when it changes.
 pub(super) struct Pause {
     paused: Mutex<bool>,
-    post: Post<Letter>,
+    post: Post<Message>,
     screen: Arc<Screen>,
 }
 
@@ -22,7 +22,7 @@ impl Pause {
         expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
     )]
     pub(super) fn listen_for_signals(
-        post: Post<Letter>,
+        post: Post<Message>,
         screen: Arc<Screen>,
     ) -> io::Result<Arc<Self>> {
         let pause = Arc::new(Self { paused: Mutex::new(false), post, screen });
@@ -53,7 +53,7 @@ impl Pause {
         let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
         let next = next(*paused);
         if std::mem::replace(&mut *paused, next) != next {
-            self.post.send_to_workers(Letter::Pause(*paused));
+            self.post.send_to_workers(Message::Pause(*paused));
             self.screen.paused(*paused);
             log::paused(*paused);
             log::flush();

@@ -127,9 +127,9 @@ impl<L> Post<L> {
     /// Delivers a copy of the message to every worker.
     pub(crate) fn send_to_workers(&self, letter: L)
     where
-        L: Copy,
+        L: Clone,
     {
-        (FIRST_WORKER..self.len()).for_each(|index| self.deliver(index, &mut vec![letter]));
+        (FIRST_WORKER..self.len()).for_each(|index| self.deliver(index, &mut vec![letter.clone()]));
     }
 
     /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.

@@ -10,10 +10,10 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::wire::{DialProfile, Wires};
 use pico_core::Seed;
-use pico_core::agent::{Agent as Machine, Letter};
 use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
+use pico_core::internal::agent::{Agent as Machine, Message, Options};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use std::sync::Arc;
 pub struct Plan {
     agent: Agent,
     clock: Clock,
-    post: Post<Letter>,
+    post: Post<Message>,
     notes: Notes,
     seed: Seed,
 }
@@ -54,11 +54,11 @@ impl Plan {
     /// Returns a function that starts a graceful shutdown of the running agent.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
         let post = self.post.clone();
-        move || post.send_to_workers(Letter::Drain)
+        move || post.send_to_workers(Message::Drain)
     }
 
     /// Returns the workers' mailboxes.
-    pub(crate) fn mailboxes(&self) -> Post<Letter> {
+    pub(crate) fn mailboxes(&self) -> Post<Message> {
         self.post.clone()
     }
 
@@ -115,19 +115,19 @@ impl Plan {
 
     /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker,
     /// and each worker has at least one listener.
-    fn workers(&self) -> Result<Vec<(Machine, Wiring<Letter>)>, Refusal> {
-        let listeners = u16::try_from(self.agent.settings.listeners.len()).unwrap_or(u16::MAX);
-        let workers = self.agent.workers.min(listeners).max(1);
+    fn workers(&self) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
+        let mut shared = Options::from(self.agent.settings.clone());
+        let listeners = std::mem::take(&mut shared.listeners);
+        let workers = self.agent.workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
-        let worker = |(me, notes)| {
-            let mut settings = self.agent.settings.clone();
-            settings.listeners = round_robin_share(settings.listeners, me, workers);
-            settings.service_wires = round_robin_share(settings.service_wires, me, workers);
-            settings.service_protocols = round_robin_share(settings.service_protocols, me, workers);
-            settings.service_rules = round_robin_share(settings.service_rules, me, workers);
+        let worker = |(me, notes): (u16, _)| {
+            let mut options = shared.clone();
+            options
+                .listeners
+                .extend(listeners.iter().skip(me.into()).step_by(workers.into()).cloned());
             let limits = Arc::new(self.agent.limits.clone());
             let seed = self.seed.fork_at("agent", u64::from(me));
-            let machine = Machine::new(self.clock.now(), settings, seed, limits)
+            let machine = Machine::new(self.clock.now(), options, seed, limits)
                 .map_err(|why| Refusal(why.to_string()))?;
             let me = Address::Worker(WorkerId(me));
             let wires = Wires::plain().dialling(Arc::clone(&profiles));
@@ -135,9 +135,4 @@ impl Plan {
         };
         (0..).zip(merged_notes(workers, &self.notes)).map(worker).collect()
     }
-}
-
-/// Returns one worker's round-robin share of a list.
-fn round_robin_share<T>(all: Vec<T>, worker: u16, workers: u16) -> Vec<T> {
-    all.into_iter().skip(worker.into()).step_by(workers.into()).collect()
 }

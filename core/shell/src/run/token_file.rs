@@ -5,7 +5,7 @@ use crate::config::read_token;
 use crate::driver::mail::Post;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
-use pico_core::agent::{Letter, Token};
+use pico_core::internal::agent::{Message, Token};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use std::time::Duration;
 pub(super) fn watch(
     file: Option<PathBuf>,
     mut current: String,
-    post: Post<Letter>,
+    post: Post<Message>,
 ) -> io::Result<Option<Watcher>> {
     let mut end = Expiry::of(&current);
     end.warn_if_due(file.as_deref());
@@ -26,7 +26,7 @@ pub(super) fn watch(
         // Ignore read errors: the file may be in the middle of an update.
         let found = file.as_ref().and_then(|file| read_token(file).ok());
         if let Some(token) = found.filter(|found| *found != current) {
-            post.send_to_workers(Letter::Token(Token(token.clone().leak())));
+            post.send_to_workers(Message::Token(Token(token.clone())));
             end = Expiry::of(&token);
             current = token;
         }

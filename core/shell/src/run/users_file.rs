@@ -5,8 +5,8 @@ use crate::config::endpoints::read_users_file;
 use crate::driver::mail::Post;
 use crate::log;
 use crate::sys::reload::{Change, Reloaded};
-use pico_core::agent::Letter;
 use pico_core::endpoints::Users;
+use pico_core::internal::agent::Message;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// only once.
 pub(super) fn watch(
     known: &BTreeMap<PathBuf, Users>,
-    post: Post<Letter>,
+    post: Post<Message>,
 ) -> io::Result<Option<Watcher>> {
     let files = known.iter().filter(|(file, _)| file.is_file());
     let watched = files.map(|(file, users)| {
@@ -42,8 +42,7 @@ pub(super) fn watch(
             }
             if found != *users {
                 let old = std::mem::replace(users, found.clone());
-                let both = Box::leak(Box::new([old, found]));
-                post.send_to_workers(Letter::Users(both));
+                post.send_to_workers(Message::Users(old, found));
             }
         }
         POLL_INTERVAL

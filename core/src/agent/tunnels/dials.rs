@@ -9,9 +9,7 @@
 //! credentials before other attempts start. While the proxy rejects them, the agent makes only an
 //! occasional attempt, however many endpoints it has.
 
-use super::registration::{Counts, Registration, Stage};
-use super::{Agent, Alarm};
-use crate::host::Fault;
+use super::Slot;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 use core::time::Duration;
@@ -22,12 +20,11 @@ pub(super) struct Dials {
     /// The state of proxy authentication, or `None` if no proxy is configured.
     access: Option<Access>,
     under_way: usize,
-    /// The indexes of the registrations that are waiting to dial. A registration is queued at most
-    /// once, either here or in `spare`.
-    waiting: VecDeque<usize>,
+    /// The registrations that are waiting to dial. Each is queued once, here or in `spare`.
+    waiting: VecDeque<Slot>,
     /// Waiting registrations whose endpoints are already online through another node. They have
     /// lower priority.
-    spare: VecDeque<usize>,
+    spare: VecDeque<Slot>,
 }
 
 /// Whether the proxy accepts the agent's credentials.
@@ -53,13 +50,13 @@ impl Dials {
     }
 
     /// Adds a registration to the back of the queue.
-    fn queue(&mut self, at: usize, is_spare: bool) {
+    pub(super) fn queue(&mut self, at: Slot, is_spare: bool) {
         if is_spare { &mut self.spare } else { &mut self.waiting }.push_back(at);
     }
 
     /// Dequeues the next registration, if fewer than `limit` attempts are in progress and proxy
     /// authentication allows another.
-    fn next(&mut self, now: Instant, limit: usize) -> Option<usize> {
+    pub(super) fn next(&mut self, now: Instant, limit: usize) -> Option<Slot> {
         let limit = if !self.refused_for(now).is_zero() {
             0
         } else if self.is_trial() {
@@ -73,13 +70,13 @@ impl Dials {
 
     /// Returns `true` if the proxy has not accepted the credentials, so attempts must run one at a
     /// time.
-    fn is_trial(&self) -> bool {
+    pub(super) fn is_trial(&self) -> bool {
         self.access.is_some_and(|access| access != Access::Granted)
     }
 
     /// Records that a connection reached the server, which proves that any proxy accepts the
     /// credentials. Returns `true` if attempts were limited to one at a time until now.
-    fn granted(&mut self) -> bool {
+    pub(super) fn granted(&mut self) -> bool {
         let news = self.is_trial();
         self.access = self.access.map(|_| Access::Granted);
         news
@@ -97,7 +94,7 @@ impl Dials {
     ///
     /// The delay starts at `least` and quadruples with each rejection. That keeps the agent below
     /// five attempts in 15 minutes, the lockout threshold of many directory services.
-    fn refused(&mut self, now: Instant, least: Duration) -> Instant {
+    pub(super) fn refused(&mut self, now: Instant, least: Duration) -> Instant {
         let times = match self.access {
             // This attempt started before the previous rejection, so do not extend the delay.
             Some(Access::Refused { until, .. }) if now < until => return until,
@@ -128,49 +125,10 @@ impl Dials {
         self.under_way = self.under_way.saturating_sub(1);
     }
 
-    /// Removes all waiting registrations from the queue.
-    pub(super) fn clear(&mut self) {
-        self.waiting.clear();
-        self.spare.clear();
-    }
-}
-
-impl Agent {
-    /// Queues a registration to dial the server.
-    pub(super) fn queue(&mut self, at: usize) {
-        self.stage(at, Stage::Queued);
-        let is_spare = self.others(at).any(Registration::is_online);
-        self.dials.queue(at, is_spare);
-        self.start_queued_dials();
-    }
-
-    /// Starts queued attempts, up to the concurrency limit.
-    pub(super) fn start_queued_dials(&mut self) {
-        let now = self.clock.now();
-        while let Some(at) = self.dials.next(now, self.limits.dials) {
-            if self.is_surplus(at) {
-                self.deactivate(at);
-                continue;
-            }
-            let trial = self.dials.is_trial();
-            let until = now + if trial { self.limits.dial_timeout } else { self.limits.slow_dial };
-            self.agenda.want(Alarm::Registration(at), Some(until));
-            self.dial_next(at, 0, Counts::Until(until), Fault::NoSuchHost.into());
-        }
-    }
-
-    /// Handles a connection that reached the server. If other attempts were waiting for it to
-    /// confirm the proxy credentials, starts them.
-    pub(super) fn on_server_reached(&mut self) {
-        if self.dials.granted() {
-            self.start_queued_dials();
-        }
-    }
-
-    /// Suspends dialing after the proxy rejected the agent's credentials.
-    pub(super) fn back_off_from_proxy(&mut self) {
-        let until = self.dials.refused(self.clock.now(), self.limits.backoff_max);
-        self.agenda.want(Alarm::Dials, Some(until));
+    /// Removes the waiting registrations that do not satisfy `keep`.
+    pub(super) fn retain(&mut self, keep: impl Fn(&Slot) -> bool) {
+        self.waiting.retain(&keep);
+        self.spare.retain(keep);
     }
 }
 

@@ -1,19 +1,14 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
-use super::Agent;
-use super::call::CallId;
-use super::service::stop_sending;
 use crate::call::text;
-use crate::endpoints::{Access, EndpointRule, Refused, Users, basic_challenge, basic_credentials};
-use crate::head::{Fields, RequestHead};
+use crate::endpoints::{Access, EndpointRule, Refused, basic_challenge, basic_credentials};
+use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::rules;
 use crate::reason::Reason;
-use crate::rpc::Word;
 use crate::server::{address, answer};
-use crate::varint::wide;
 use alloc::vec::Vec;
+use bytes::BytesMut;
 use core::net::IpAddr;
-use http::Method;
 
 /// Checks a request from a node against the listener's access rule. If the request is allowed,
 /// strips the Basic credentials that the rule consumed.
@@ -45,49 +40,22 @@ fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
     })
 }
 
-impl Agent {
-    /// Replaces the list of HTTP Basic authentication users `old` with the list `new`, in every
-    /// access rule that uses it.
-    pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
-        for rule in self.listeners.iter_mut().filter_map(|listener| listener.rule.as_mut()) {
-            if let Access::Basic(users) = &mut rule.access
-                && users.is(old)
-            {
-                users.clone_from(new);
-            }
-        }
+/// Creates the error response to a denied request.
+pub(super) fn refusal(
+    request: Option<&RequestHead>,
+    (reason, hint): Refused,
+) -> (ResponseHead, BytesMut) {
+    let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
+    let request_id = request_id.unwrap_or_default();
+    let (mut head, bytes) = if reason == Reason::Unauthenticated {
+        answer::error_with_message(reason, &answer::PASSWORD_REQUIRED, &request_id)
+    } else {
+        answer::error_response(reason, &request_id)
+    };
+    if let Some((name, value)) = hint {
+        head.fields.set(name.as_bytes(), value.as_bytes());
     }
-
-    /// Responds to a denied call with an error, without contacting the service.
-    pub(super) fn deny(&mut self, id: CallId, (reason, hint): Refused) {
-        let Some(call) = self.calls.get_mut(id) else { return };
-        let request = call.replay.as_ref().map(|replay| &replay.head);
-        let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
-        let request_id = request_id.unwrap_or_default();
-        let (mut head, bytes) = if reason == Reason::Unauthenticated {
-            answer::error_with_message(reason, &answer::PASSWORD_REQUIRED, &request_id)
-        } else {
-            answer::error_response(reason, &request_id)
-        };
-        if let Some((name, value)) = hint {
-            head.fields.set(name.as_bytes(), value.as_bytes());
-        }
-        let end = request.is_some_and(|head| head.method == Method::HEAD);
-        if let Some(record) = &mut call.record {
-            record.status = head.status.as_u16();
-            record.bytes_out = if end { 0 } else { wide(bytes.len()) };
-            record.refused_by = Some("access".into());
-        }
-        let request_complete = call.request_complete;
-        self.send_to_server(id, Word::Response { head, end });
-        if !end {
-            self.send_to_server(id, Word::Data { bytes, end: true });
-        }
-        if !request_complete {
-            self.send_to_server(id, stop_sending());
-        }
-        self.finish(id, Some(reason));
-    }
+    (head, bytes)
 }
 
 const AUTHORIZATION: &str = "authorization";
@@ -96,7 +64,7 @@ const AUTHORIZATION: &str = "authorization";
 mod tests {
     use super::*;
     use crate::auth::EndpointPattern;
-    use crate::reason::Reason;
+    use http::Method;
 
     #[test]
     fn a_client_is_where_the_first_node_says_or_may_be_anybody_on_the_way() {

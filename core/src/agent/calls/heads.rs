@@ -1,7 +1,7 @@
 //! Changes that the agent makes to HTTP headers between the node and the service.
 
 use super::host_rewrite::HostRewrite;
-use super::listener::Listener;
+use crate::agent::listeners::Listener;
 use crate::head::RequestHead;
 use crate::host::Wire;
 use crate::http1::rules;

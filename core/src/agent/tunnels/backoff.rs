@@ -1,6 +1,5 @@
 //! Exponential backoff with jitter for reconnecting to the server.
 
-use super::redundancy::REDUNDANT_BACKOFF_MAX;
 use super::registration::Registration;
 use crate::limits::Limits;
 use crate::seed::Dice;
@@ -66,6 +65,11 @@ const RETRY_AFTER_FACTOR_MAX: u32 = 4;
 /// The maximum reconnect delay while the listener's only tunnel is to a draining node. With the
 /// default `drain-delay` of five seconds, it allows at least three more attempts.
 const MOVING_BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// The maximum reconnect delay while another of the listener's tunnels is online. It is long
+/// because retries may be futile: a load balancer may always pick the same node. The agent is
+/// notified anyway when a node joins.
+const REDUNDANT_BACKOFF_MAX: Duration = Duration::from_mins(2);
 
 /// The period over which agents that are still online spread their connection attempts after a node
 /// fails or joins.

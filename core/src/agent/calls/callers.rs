@@ -1,0 +1,296 @@
+//! The start and end of calls, and the forwarding of responses to the server.
+
+use super::{Call, CallId, Calls, Request, access, heads};
+use crate::agent::io::Io;
+use crate::agent::listeners::{ListenerKey, Listeners};
+use crate::agent::services::Route;
+use crate::agent::uplinks::Uplinks;
+use crate::call::{self, Record, Response};
+use crate::endpoints::Refused;
+use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::host::Fault;
+use crate::http1::{Cause, Defect, framing, rules};
+use crate::id::{ConnId, StreamId};
+use crate::note::Note;
+use crate::reason::Reason;
+use crate::rpc::{self, Reset, Word};
+use crate::tunnel;
+use crate::varint::{narrow, wide};
+use alloc::boxed::Box;
+use bytes::BytesMut;
+use http::{Method, StatusCode};
+
+/// The interface through which service connections answer calls. It hides the tunnels.
+///
+/// The methods ignore a call that has finished, because a service can keep sending after that.
+pub(crate) struct Callers<'a> {
+    pub(crate) io: &'a mut Io,
+    pub(crate) calls: &'a mut Calls,
+    uplinks: &'a mut Uplinks,
+    listeners: &'a mut Listeners,
+}
+
+impl<'a> Callers<'a> {
+    pub(crate) const fn new(
+        io: &'a mut Io,
+        calls: &'a mut Calls,
+        uplinks: &'a mut Uplinks,
+        listeners: &'a mut Listeners,
+    ) -> Self {
+        Self { io, calls, uplinks, listeners }
+    }
+
+    /// Handles a new call from the server. Returns it if it needs a connection to the service, and
+    /// `None` if it has been refused.
+    pub(crate) fn begin(
+        &mut self,
+        tunnel: ConnId,
+        key: ListenerKey,
+        stream: StreamId,
+        mut head: RequestHead,
+        end: bool,
+    ) -> Option<CallId> {
+        let listener = self.listeners.get(key);
+        // The body of an upgrade request must be buffered, so ignore the upgrade if the body
+        // exceeds `replay_bytes`. Real clients do not send such requests.
+        let offers = !end && head.fields.get("upgrade").is_some();
+        let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
+        let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
+        let client = heads::connection(&head);
+        let allowed = listener.rule.as_ref().map_or(Ok(()), |rule| access::check(rule, &mut head));
+        let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
+        let rewrite = heads::prepare(&mut head, upgrade.is_some(), listener);
+        let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        let id = self.calls.insert(Box::new(Call {
+            route,
+            request: Request::new(head, end, upgrade, client),
+            tunnel,
+            stream,
+            moved: 0,
+            response: Response::None,
+            continued: false,
+            rewrite,
+            record,
+        }));
+        self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
+        match allowed {
+            _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
+            Err(refused) => self.deny(id, refused),
+            Ok(()) => return Some(id),
+        }
+        None
+    }
+
+    /// Creates the access log record for a request.
+    fn record(&self, head: &RequestHead, http2: bool) -> Record {
+        let id = head.fields.get("x-request-id").map(call::text).unwrap_or_default();
+        let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
+        record.http2 = http2;
+        record.path =
+            if self.calls.log_queries { call::text(head.target()) } else { call::path(head) };
+        record
+    }
+
+    /// Responds to a denied call with an error, without contacting the service.
+    fn deny(&mut self, id: CallId, (reason, hint): Refused) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let request = call.request.head();
+        let (head, bytes) = access::refusal(request, (reason, hint));
+        let end = request.is_some_and(|head| head.method == Method::HEAD);
+        if let Some(record) = &mut call.record {
+            record.status = head.status.as_u16();
+            record.bytes_out = if end { 0 } else { wide(bytes.len()) };
+            record.refused_by = Some("access".into());
+        }
+        let request_complete = call.request.is_complete();
+        self.send(id, Word::Response { head, end });
+        if !end {
+            self.send(id, Word::Data { bytes, end: true });
+        }
+        if !request_complete {
+            self.send(id, STOP_SENDING);
+        }
+        self.finish(id, Some(reason));
+    }
+
+    /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
+    /// call.
+    pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
+        let interim =
+            head.status.is_informational() && head.status != StatusCode::SWITCHING_PROTOCOLS;
+        let Some(call) = self.calls.get_mut(id) else { return true };
+        call.response = if interim { Response::Interim } else { Response::Begun };
+        call.request.forbid_retry();
+        let full =
+            interim && self.uplinks.tunnel(call.tunnel).is_some_and(tunnel::Machine::is_full);
+        if interim && !call::should_forward_interim(head.status, &mut call.continued, full) {
+            return false;
+        }
+        if let Some(rewrite) = &call.rewrite {
+            rewrite.response(&mut head);
+        }
+        rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+        self.send_headers(id, Word::Response { head, end });
+        end && self.end_response(id)
+    }
+
+    /// Forwards a chunk of the response body. Returns `true` if that finishes the call.
+    pub(crate) fn data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
+        let Some(call) = self.calls.all.get_mut(id.0) else { return true };
+        if let Some(record) = &mut call.record {
+            record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
+        }
+        self.calls.busy.extend(call.count_body(bytes.len()));
+        self.send(id, Word::Data { bytes, end });
+        end && self.end_response(id)
+    }
+
+    /// Forwards the response trailers. Returns `true` if that finishes the call.
+    pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
+        self.send_headers(id, Word::Trailers(fields));
+        self.end_response(id)
+    }
+
+    fn end_response(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return true };
+        call.response = Response::Ended;
+        let over = call.is_over();
+        if over {
+            self.finish(id, None);
+        }
+        over
+    }
+
+    /// Sends response headers or trailers to the server, and reports an error if they exceed the
+    /// node's size limit. The tunnel also resets the call in that case, but the call may be removed
+    /// before that reset is polled, so the error is reported here.
+    fn send_headers(&mut self, id: CallId, word: Word) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (conn, stream) = (call.tunnel, call.stream);
+        let aborted = |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.aborted_oversized(stream));
+        if aborted(self.uplinks) != Some(false) {
+            return;
+        }
+        let status = if let Word::Response { head, .. } = &word { Some(head.status) } else { None };
+        self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
+        if aborted(self.uplinks) == Some(true) {
+            if let Some(record) = &mut call.record {
+                record.reason = Some(Reason::BadResponse);
+            }
+            self.report_defect(id, Defect::for_response(Cause::TooLargeForNode));
+        } else if let Some((record, status)) = call.record.as_mut().zip(status) {
+            record.status = status.as_u16();
+        }
+    }
+
+    /// Returns credit to the caller for request bytes that were written to the service.
+    pub(crate) fn taken(&mut self, id: CallId, count: usize) {
+        let credit = self.calls.get_mut(id).map_or(0, |call| call.request.count_taken(count));
+        if credit > 0 {
+            self.send(id, Word::Credit(credit));
+        }
+    }
+
+    /// Reports that the service sent an invalid response.
+    pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
+        if let Some(call) = self.calls.get_mut(id) {
+            self.listeners.get(call.route.listener).report_defect(self.io, defect);
+        }
+    }
+
+    /// Records that a connection to a listener's service was established.
+    pub(crate) fn set_reachable(&mut self, listener: ListenerKey) {
+        self.listeners.set_reachable(listener);
+    }
+
+    /// Fails a call because no connection to its service could be established.
+    pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        self.listeners.set_unreachable(self.io, call.route.listener, fault);
+        let started = call.request.is_started();
+        self.reset(id, Reason::ServiceUnreachable, started);
+    }
+
+    /// Handles a connection failure during a call. Returns `true` if the call must be retried on
+    /// another connection, and otherwise finishes it.
+    pub(crate) fn fail(&mut self, id: CallId, reason: Reason, may_retry: bool, sent: bool) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        call.route.disconnect();
+        if call.request.retry(may_retry && call.response == Response::None, sent) {
+            return true;
+        }
+        let started = call.request.is_started();
+        if call.response < Response::Begun && reason == Reason::WriteTimeout {
+            // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
+            // failure of the tunnel rather than of the service.
+            self.send(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.finish(id, Some(reason));
+        } else if call.response < Response::Begun {
+            // Report `BadResponse`, unless the request's own framing caused the failure.
+            let is_request_error = reason == Reason::BadFraming;
+            self.reset(id, if is_request_error { reason } else { Reason::BadResponse }, started);
+        } else if call.response == Response::Ended {
+            // The service responded in full and closed without reading the rest of the request.
+            self.stop_request(id);
+        } else {
+            self.reset(id, reason, true);
+        }
+        false
+    }
+
+    /// Finishes a call whose response is complete, without waiting for the rest of the request.
+    pub(crate) fn stop_request(&mut self, id: CallId) {
+        if self.calls.get_mut(id).is_some_and(|call| call.response == Response::Ended) {
+            self.send(id, STOP_SENDING);
+            self.finish(id, None);
+        }
+    }
+
+    /// Handles the server's reset of a call. `detach` must stop the call's use of the service. It
+    /// runs after the call has been removed, and before the call is logged.
+    pub(crate) fn cancel(
+        &mut self,
+        id: CallId,
+        reason: Reason,
+        detach: impl FnOnce(&mut Self, Route, Reason),
+    ) {
+        let Some(call) = self.calls.remove(id) else { return };
+        let is_open = self.uplinks.tunnel(call.tunnel).is_some_and(tunnel::Machine::is_open);
+        let is_waiting = call.request.is_complete() && call.response < Response::Ended;
+        let abandoned = reason == Reason::Closed && is_open && is_waiting;
+        let reason = if abandoned { Reason::Canceled } else { reason };
+        detach(self, call.route, reason);
+        self.log(call.record, call.route.listener, Some(reason));
+    }
+
+    /// Removes a finished call and emits its access log event.
+    pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
+        if let Some(call) = self.calls.remove(id) {
+            self.log(call.record, call.route.listener, reason);
+        }
+    }
+
+    fn log(&mut self, record: Option<Box<Record>>, listener: ListenerKey, reason: Option<Reason>) {
+        let Some(mut record) = record else { return };
+        record.endpoint = self.listeners.get(listener).endpoint.as_str().into();
+        record.reason = record.reason.or(reason);
+        self.io.note(Note::Request(record.note(self.io.now())));
+    }
+
+    /// Aborts a call and sends a reset to the server.
+    fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
+        self.send(id, Word::Reset(Reset { reason, started }));
+        self.finish(id, Some(reason));
+    }
+
+    /// Sends a stream event for a call to the server.
+    fn send(&mut self, id: CallId, word: Word) {
+        if let Some(call) = self.calls.get_mut(id) {
+            self.uplinks.send(self.io, call.tunnel, rpc::Input::Say { stream: call.stream, word });
+        }
+    }
+}
+
+/// The reset that asks the server to stop sending the request body, because the response is
+/// complete.
+const STOP_SENDING: Word = Word::Reset(Reset { reason: Reason::Closed, started: true });

@@ -1,0 +1,155 @@
+//! The calls that an agent serves.
+//!
+//! Calls are stored in their own table, because a call can outlive the connections that are tried
+//! for it.
+
+mod access;
+mod callers;
+mod heads;
+mod host_rewrite;
+mod request;
+
+pub(super) use callers::Callers;
+pub(super) use request::Request;
+
+use super::listeners::ListenerKey;
+use super::options::Options;
+use super::services::Route;
+use crate::call::{BUSY_BYTES, Record, Response};
+use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
+use crate::varint::wide;
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use host_rewrite::HostRewrite;
+
+/// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
+/// call's stream events.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct CallId(ConnId);
+
+/// The table of calls in flight. It uses the same slot map type as the connection table, so a
+/// lookup is an index operation.
+#[derive(Debug)]
+pub(super) struct Calls {
+    ids: ConnIds,
+    all: ConnMap<Box<Call>>,
+    /// The calls that were just opened on the tunnel being polled. Stream events that the tunnel
+    /// had already queued for them lack the call ID, so they are matched by stream ID here.
+    untagged: Vec<(StreamId, CallId)>,
+    /// Tunnels on which a call has just transferred another `BUSY_BYTES`.
+    busy: VecDeque<ConnId>,
+    log_requests: bool,
+    log_queries: bool,
+}
+
+/// The state of one request that the agent is forwarding to a service.
+#[derive(Debug)]
+pub(super) struct Call {
+    /// The state of the call's connection to the service.
+    pub(super) route: Route,
+    pub(super) request: Request,
+    /// The tunnel on which the call arrived.
+    tunnel: ConnId,
+    /// The call's stream on that tunnel.
+    stream: StreamId,
+    /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
+    /// restarts and the call's tunnel is reported as busy with a large body.
+    moved: u64,
+    /// How much of the response has been forwarded.
+    response: Response,
+    /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
+    continued: bool,
+    /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
+    /// headers can be translated back.
+    rewrite: Option<Box<HostRewrite>>,
+    /// The access log record, if request logging is enabled.
+    record: Option<Box<Record>>,
+}
+
+impl Calls {
+    pub(super) const fn new(options: &Options) -> Self {
+        Self {
+            ids: ConnIds::new(Side::Dialed),
+            all: ConnMap::new(),
+            untagged: Vec::new(),
+            busy: VecDeque::new(),
+            log_requests: options.log_requests,
+            log_queries: options.log_queries,
+        }
+    }
+
+    /// Returns the number of calls in flight.
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    /// Returns `true` if a listener has calls in flight.
+    pub(super) fn any_of(&self, listener: ListenerKey) -> bool {
+        self.all.iter().any(|(_, call)| call.route.listener == listener)
+    }
+
+    /// Returns the call, if it is still in flight.
+    pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Call> {
+        self.all.get_mut(id.0).map(|call| &mut **call)
+    }
+
+    /// Returns the call that was just opened as `stream` on the tunnel being polled.
+    pub(super) fn find_untagged(&self, stream: StreamId) -> Option<CallId> {
+        self.untagged.iter().rfind(|(other, _)| *other == stream).map(|(_, call)| *call)
+    }
+
+    /// Ends the polling of a tunnel, whose later stream events all have call IDs.
+    pub(super) fn clear_untagged(&mut self) {
+        self.untagged.clear();
+    }
+
+    /// Returns the next tunnel that has been found to be busy with a large body.
+    pub(super) fn next_busy_tunnel(&mut self) -> Option<ConnId> {
+        self.busy.pop_front()
+    }
+
+    /// Counts request body bytes, and returns the call if it expects any.
+    pub(super) fn receive(&mut self, id: CallId, count: usize) -> Option<&mut Call> {
+        let call = self.all.get_mut(id.0).filter(|call| !call.request.is_complete())?;
+        self.busy.extend(call.count_body(count));
+        if let Some(record) = &mut call.record {
+            record.bytes_in = record.bytes_in.saturating_add(wide(count));
+        }
+        Some(call)
+    }
+
+    fn insert(&mut self, call: Box<Call>) -> CallId {
+        let id = CallId(self.ids.issue());
+        self.untagged.push((call.stream, id));
+        self.all.insert(id.0, call);
+        id
+    }
+
+    fn remove(&mut self, id: CallId) -> Option<Box<Call>> {
+        let call = self.all.remove(id.0)?;
+        self.ids.release(id.0);
+        Some(call)
+    }
+}
+
+impl Call {
+    /// Returns how much of the response has been forwarded.
+    pub(super) const fn response(&self) -> Response {
+        self.response
+    }
+
+    /// Returns `true` if the request and the response are both complete.
+    pub(super) fn is_over(&self) -> bool {
+        self.response == Response::Ended && self.request.is_complete()
+    }
+
+    /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.
+    fn count_body(&mut self, count: usize) -> Option<ConnId> {
+        self.moved = self.moved.saturating_add(wide(count));
+        (self.moved >= BUSY_BYTES).then(|| {
+            self.moved = 0;
+            self.tunnel
+        })
+    }
+}

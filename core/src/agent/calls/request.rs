@@ -1,0 +1,287 @@
+//! The request of a call: what to pass to the service when, and whether a retry is safe.
+
+use crate::head::{Fields, RequestHead};
+use crate::http1::rules;
+use crate::rpc::Word;
+use bytes::{Buf as _, BytesMut};
+
+/// The state of a call's request, across all attempts to send it.
+#[derive(Debug)]
+pub(crate) struct Request {
+    kind: Kind,
+    /// The ID of the client's connection, if it uses connection-bound authentication such as NTLM.
+    client: Option<u64>,
+    /// The number of times that the request has been retried.
+    retries: u8,
+    /// The request received so far, kept until it is sent and for as long as a retry is possible.
+    replay: Option<Replay>,
+    /// The response credit that the caller has granted, in bytes. Each new attempt starts with this
+    /// credit.
+    credit: usize,
+    /// Whether an earlier attempt may have reached the service.
+    started: bool,
+    /// The number of request body bytes for which the agent has returned flow-control credit to the
+    /// server.
+    taken: usize,
+    /// During a retry, the number of request body bytes for which no credit must be returned,
+    /// because an earlier attempt already returned it.
+    skip: usize,
+    /// Whether the whole request has been received.
+    complete: bool,
+    /// The length of an upgrade request's body. Data after the body is held until the 101 response.
+    upgrade_body: usize,
+    /// The number of those bytes that have not been sent to the service yet.
+    upgrade_body_left: usize,
+}
+
+/// The class of a request, which determines whether it can be retried and how its data is
+/// forwarded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    /// A non-idempotent request, which must reach the service at most once.
+    NonIdempotent,
+    /// An idempotent request, which can be retried (RFC 9110, section 9.2.2).
+    Idempotent,
+    /// An upgrade request that the service has not yet accepted or declined. It must reach the
+    /// service at most once.
+    Upgrade,
+    /// An upgraded connection, which carries raw bytes in both directions.
+    Upgraded,
+}
+
+/// A buffered copy of a request, as far as it has been received.
+#[derive(Clone, Debug)]
+struct Replay {
+    head: RequestHead,
+    /// Whether the request has no body.
+    end: bool,
+    body: BytesMut,
+    tail: Tail,
+}
+
+/// How a buffered request body ends.
+#[derive(Clone, Debug)]
+enum Tail {
+    /// The body is not complete yet.
+    Open,
+    /// The body is complete and has no trailers.
+    End,
+    /// The body is complete and ends with these trailers.
+    Trailers(Fields),
+}
+
+impl Request {
+    /// Creates a request. `upgrade` is the length of its body if it is an upgrade request.
+    pub(super) fn new(
+        head: RequestHead,
+        end: bool,
+        upgrade: Option<usize>,
+        client: Option<u64>,
+    ) -> Self {
+        let kind = match upgrade {
+            Some(_) => Kind::Upgrade,
+            None if head.method.is_idempotent() => Kind::Idempotent,
+            None => Kind::NonIdempotent,
+        };
+        Self {
+            kind,
+            client,
+            retries: 0,
+            replay: Some(Replay { head, end, body: BytesMut::new(), tail: Tail::Open }),
+            credit: 0,
+            started: false,
+            taken: 0,
+            skip: 0,
+            complete: end,
+            upgrade_body: upgrade.unwrap_or_default(),
+            upgrade_body_left: upgrade.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the request's head, until it has been sent and a retry is no longer possible.
+    pub(crate) fn head(&self) -> Option<&RequestHead> {
+        self.replay.as_ref().map(|replay| &replay.head)
+    }
+
+    pub(crate) const fn client(&self) -> Option<u64> {
+        self.client
+    }
+
+    pub(crate) const fn retries(&self) -> u8 {
+        self.retries
+    }
+
+    pub(crate) fn is_idempotent(&self) -> bool {
+        self.kind == Kind::Idempotent
+    }
+
+    /// Returns `true` for an upgrade request that the service has not yet accepted or declined.
+    pub(crate) fn is_upgrade(&self) -> bool {
+        self.kind == Kind::Upgrade
+    }
+
+    /// Returns `false` for upgrades, which cannot carry trailers.
+    pub(crate) fn allows_trailers(&self) -> bool {
+        matches!(self.kind, Kind::Idempotent | Kind::NonIdempotent)
+    }
+
+    /// Returns `true` if a request that has not been sent yet has a body.
+    pub(crate) fn has_body(&self) -> bool {
+        let follows = self.replay.as_ref().is_some_and(|replay| !replay.end);
+        if self.is_upgrade() { self.upgrade_body > 0 } else { follows }
+    }
+
+    /// Returns `true` if no attempt may have reached the service and at most `limit` body bytes are
+    /// buffered.
+    pub(crate) fn is_unseen_within(&self, limit: usize) -> bool {
+        !self.started && self.replay.as_ref().is_some_and(|replay| replay.body.len() <= limit)
+    }
+
+    pub(super) const fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    pub(super) const fn is_started(&self) -> bool {
+        self.started
+    }
+
+    /// Starts an attempt, by passing the request so far to `send`. If `keep` is set, keeps a copy
+    /// for a retry.
+    pub(crate) fn start(&mut self, keep: bool, mut send: impl FnMut(Word)) {
+        let Some(mut replay) = self.replay.take() else {
+            return debug_assert!(false, "a request without a copy cannot be sent again");
+        };
+        if keep || self.is_upgrade() {
+            self.replay = Some(replay.clone());
+        }
+        send(Word::Request { head: replay.head, end: replay.end });
+        if self.credit > 0 {
+            send(Word::Credit(self.credit));
+        }
+        if !self.is_upgrade() {
+            send_body(replay.body, replay.tail, send);
+        } else if self.upgrade_body > 0 {
+            replay.body.truncate(self.upgrade_body);
+            self.upgrade_body_left = self.upgrade_body - replay.body.len();
+            send(Word::Data { bytes: replay.body, end: self.upgrade_body_left == 0 });
+        }
+    }
+
+    /// Splits off the start of `bytes` that belongs to the body of an upgrade request, and returns
+    /// it to be passed to the service.
+    pub(crate) fn split_upgrade_body(&mut self, bytes: &mut BytesMut) -> Option<Word> {
+        if !self.is_upgrade() || self.upgrade_body_left == 0 {
+            return None;
+        }
+        let piece = bytes.split_to(bytes.len().min(self.upgrade_body_left));
+        self.upgrade_body_left -= piece.len();
+        self.buffer(&piece, false);
+        Some(Word::Data { bytes: piece, end: self.upgrade_body_left == 0 })
+    }
+
+    /// Handles a body chunk, and returns `true` if it can be passed to the service now. `sent` is
+    /// `None` without an open connection, and otherwise whether the service may have read any of
+    /// the request. The copy for a retry is dropped if it would exceed `limit` bytes.
+    pub(crate) fn data(
+        &mut self,
+        bytes: &[u8],
+        end: bool,
+        sent: Option<bool>,
+        limit: usize,
+    ) -> bool {
+        self.complete = end;
+        let passes = sent.is_some() && !self.is_upgrade();
+        let is_final = sent == Some(true) && !self.is_idempotent();
+        let is_long = |replay: &Replay| replay.body.len().saturating_add(bytes.len()) > limit;
+        self.replay.take_if(|replay| passes && (is_final || is_long(replay)));
+        self.buffer(bytes, end);
+        passes
+    }
+
+    /// Handles trailers, and returns `false` if they must be ignored.
+    pub(crate) fn trailers(&mut self, fields: &mut Fields) -> bool {
+        if core::mem::replace(&mut self.complete, true) {
+            return false;
+        }
+        rules::strip_trailers(fields);
+        if let Some(replay) = &mut self.replay {
+            replay.tail = Tail::Trailers(fields.clone());
+        }
+        true
+    }
+
+    pub(crate) const fn add_credit(&mut self, count: usize) {
+        self.credit = self.credit.saturating_add(count);
+    }
+
+    /// Handles a 101 response, by passing the data that was held until then to `send`.
+    pub(crate) fn accept_upgrade(&mut self, send: impl FnMut(Word)) {
+        self.kind = Kind::Upgraded;
+        if let Some(mut replay) = self.replay.take() {
+            // Skip the request body, which was already sent and is not part of the upgraded
+            // protocol.
+            replay.body.advance(self.upgrade_body.min(replay.body.len()));
+            send_body(replay.body, replay.tail, send);
+        }
+    }
+
+    /// Handles any other final response to an upgrade request. No raw data follows, so the request
+    /// is complete once its whole body has been sent.
+    pub(crate) fn decline_upgrade(&mut self) {
+        if self.is_upgrade() {
+            self.complete |= self.upgrade_body_left == 0;
+            self.kind = Kind::NonIdempotent;
+        }
+    }
+
+    /// Drops the copy for a retry. An upgrade request keeps it, because it holds the early data.
+    pub(super) fn forbid_retry(&mut self) {
+        if !self.is_upgrade() {
+            self.replay = None;
+        }
+    }
+
+    /// Handles a failed attempt, which may have reached the service if `sent` is set. Returns
+    /// `true` if a retry is `wanted` and safe.
+    pub(super) fn retry(&mut self, wanted: bool, sent: bool) -> bool {
+        self.started |= sent;
+        let again = wanted && self.replay.is_some() && (!sent || self.is_idempotent());
+        if again {
+            self.skip = self.taken;
+            self.retries += 1;
+        }
+        again
+    }
+
+    /// Counts body bytes that were written to the service, and returns the credit due for them.
+    pub(super) fn count_taken(&mut self, count: usize) -> usize {
+        let known = self.skip.min(count);
+        self.skip -= known;
+        self.taken = self.taken.saturating_add(count - known);
+        count - known
+    }
+
+    /// Appends a body chunk. The chunk is copied so that a short slice does not keep a large read
+    /// buffer alive.
+    ///
+    /// The buffer is bounded by the initial flow-control window while no credit has been returned,
+    /// and by `replay_bytes` after that.
+    fn buffer(&mut self, bytes: &[u8], end: bool) {
+        if let Some(replay) = &mut self.replay {
+            replay.body.extend_from_slice(bytes);
+            if end {
+                replay.tail = Tail::End;
+            }
+        }
+    }
+}
+
+fn send_body(body: BytesMut, tail: Tail, mut send: impl FnMut(Word)) {
+    let end = matches!(tail, Tail::End);
+    if end || !body.is_empty() {
+        send(Word::Data { bytes: body, end });
+    }
+    if let Tail::Trailers(fields) = tail {
+        send(Word::Trailers(fields));
+    }
+}

@@ -1,0 +1,279 @@
+//! The I/O context that the parts of an agent share: time, randomness, sockets, DNS and actions.
+
+use super::listeners::ListenerKey;
+use super::message::Message;
+use super::names::{NameId, Names, Waiter};
+use super::tunnels::Slot;
+use crate::event::Events;
+use crate::host::{self, Action, Event, Fault, Interest, Wire};
+use crate::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::limits::Limits;
+use crate::machine::next_action;
+use crate::note::Note;
+use crate::outbox::Outbox;
+use crate::seed::Dice;
+use crate::time::{Instant, Monotonic};
+use crate::timers::Agenda;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+/// The agent's side of its interface to the driver. It has no protocol state.
+#[derive(Debug)]
+pub(super) struct Io {
+    pub(super) clock: Monotonic,
+    pub(super) limits: Arc<Limits>,
+    pub(super) dice: Dice,
+    pub(super) names: Names,
+    pub(super) timers: Agenda<Timer>,
+    pub(super) events: Events,
+    ids: ConnIds,
+    sockets: ConnMap<Socket>,
+    /// Connections whose state machines may have pending actions.
+    dirty: VecDeque<ConnId>,
+    actions: VecDeque<Action<Message>>,
+}
+
+/// The key of a timer in the agent's timer queue. Timers with equal deadlines fire in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Timer {
+    Conn(ConnId),
+    Registration(Slot),
+    Name(NameId),
+    /// Queued registrations can dial again after a proxy authentication backoff.
+    Dials,
+    Shortcuts,
+    /// The grace period of a removed listener, or of the whole agent.
+    Grace(Option<ListenerKey>),
+}
+
+/// The role of a connection, which determines the part of the agent that owns its protocol state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    Uplink,
+    Http1,
+    Http2,
+}
+
+/// Something that happened to a connection, other than the transfer of bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Change {
+    /// The connection has been established, including any TLS or proxy handshake.
+    Connected,
+    /// The dial or the connection failed, and the driver has closed the socket.
+    Lost(Fault),
+    /// The encryption keys are near their usage limit, so the connection must get no new calls.
+    Expiring,
+    /// The deadline that the agent has set for the connection has expired.
+    Timeout,
+}
+
+/// The scheduling and I/O state of a connection.
+#[derive(Debug)]
+struct Socket {
+    role: Role,
+    /// Tracks whether the driver was last asked to read from and write to the socket.
+    interest: Interest,
+    /// Whether the connection is in the agent's queue of connections to poll.
+    queued: bool,
+    /// The earliest deadline scheduled for the connection in the agent's timer queue.
+    wanted: Option<Instant>,
+    /// The I/O error, if the connection failed. The driver has then already closed the socket.
+    lost: Option<Fault>,
+    /// Whether the connection is plain TCP, and so is ready without a TLS or proxy handshake.
+    plain: bool,
+}
+
+/// The protocol state of a connection, as far as scheduling and I/O need it.
+pub(super) trait Connection {
+    /// Passes a socket event to the state machine.
+    fn feed(&mut self, now: Instant, event: Event);
+
+    /// Fires the state machine's expired timers. Returns `true` if the deadline that the agent has
+    /// set for the connection, such as its connect or idle timeout, has also expired.
+    fn tick(&mut self, now: Instant) -> bool;
+
+    /// Returns the earlier of the agent's deadline and the state machine's deadline.
+    fn deadline(&self) -> Option<Instant>;
+
+    /// Returns the bytes waiting to be written.
+    fn outbox(&self) -> Option<&Outbox>;
+
+    /// Returns how many bytes the connection can accept from its socket now.
+    fn room(&self) -> usize;
+
+    /// Returns `true` if the connection is not established yet.
+    fn is_dialing(&self) -> bool;
+
+    /// Returns `true` if the connection was closed with output still unsent.
+    fn was_cut(&self) -> bool;
+}
+
+/// Combines the agent's deadline for a connection with that of its state machine, which is the
+/// maximum instant if its timeout is disabled.
+pub(super) fn earliest(due: Option<Instant>, machine: Option<Instant>) -> Option<Instant> {
+    machine.filter(|at| *at < Instant::from_nanos(u64::MAX)).into_iter().chain(due).min()
+}
+
+impl Io {
+    pub(super) fn new(now: Instant, mut dice: Dice, limits: Arc<Limits>) -> Self {
+        let mut clock = Monotonic::default();
+        clock.advance(now);
+        Self {
+            clock,
+            limits,
+            names: Names::new(dice.long()),
+            dice,
+            timers: Agenda::new(),
+            events: Events::default(),
+            ids: ConnIds::new(Side::Dialed),
+            sockets: ConnMap::new(),
+            dirty: VecDeque::new(),
+            actions: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    pub(super) fn note(&mut self, note: Note) {
+        self.actions.push_back(Action::Note(note));
+    }
+
+    pub(super) fn push(&mut self, action: Action<Message>) {
+        self.actions.push_back(action);
+    }
+
+    /// Returns `true` if actions are queued, after dropping FINs for connections that `was_cut`.
+    pub(super) fn has_actions(&mut self, was_cut: impl Fn(ConnId) -> bool) -> bool {
+        host::retract_finish(&mut self.actions, was_cut);
+        !self.actions.is_empty()
+    }
+
+    pub(super) fn next_action(&mut self) -> Option<Action<Message>> {
+        next_action(&mut self.actions, false)
+    }
+
+    /// Returns `true` if the addresses of `name` are cached. Otherwise `waiter` is resumed when a
+    /// DNS lookup completes.
+    pub(super) fn resolve(&mut self, name: NameId, waiter: Waiter) -> bool {
+        if self.names.is_cached(self.now(), name) {
+            return true;
+        }
+        let deadline = self.now() + self.limits.dial_timeout;
+        if let Some(lookup) = self.names.wait(name, waiter, deadline) {
+            self.actions.push_back(lookup);
+            self.timers.want(Timer::Name(name), Some(deadline));
+        }
+        false
+    }
+
+    /// Allocates the ID for a connection, which must then be passed to [`dial`](Self::dial).
+    pub(super) fn issue(&mut self) -> ConnId {
+        self.ids.issue()
+    }
+
+    /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
+    pub(super) fn dial(&mut self, conn: ConnId, role: Role, to: SocketAddr, wire: Wire) -> Instant {
+        let (interest, plain) = (Interest::default(), wire == Wire::Plain);
+        let socket = Socket { role, interest, queued: false, wanted: None, lost: None, plain };
+        self.sockets.insert(conn, socket);
+        self.actions.push_back(Action::Dial { conn, to, wire });
+        self.mark(conn);
+        self.now() + self.limits.dial_timeout
+    }
+
+    /// Forgets a connection, and asks the driver to close its socket unless the socket has already
+    /// failed, in which case the error is returned. An `idle` connection is closed with a FIN,
+    /// because a service would treat a reset as an error.
+    pub(super) fn close(&mut self, conn: ConnId, idle: bool, cut: bool) -> Option<Fault> {
+        let socket = self.sockets.remove(conn);
+        debug_assert!(socket.is_some(), "{conn:?} is closed twice");
+        let lost = socket?.lost;
+        self.timers.forget(Timer::Conn(conn));
+        self.ids.release(conn);
+        if lost.is_none() {
+            self.actions.extend(idle.then_some(Action::Finish(conn)));
+            host::close(conn, cut, &mut self.actions);
+        }
+        lost
+    }
+
+    /// Records that the driver has closed a socket after an I/O error.
+    pub(super) fn set_lost(&mut self, conn: ConnId, fault: Fault) {
+        if let Some(socket) = self.sockets.get_mut(conn) {
+            socket.lost = Some(fault);
+        }
+    }
+
+    pub(super) fn conns(&self) -> Vec<ConnId> {
+        self.sockets.ids().collect()
+    }
+
+    pub(super) fn role(&self, conn: ConnId) -> Option<Role> {
+        self.sockets.get(conn).map(|socket| socket.role)
+    }
+
+    /// Returns `true` if the connection is plain TCP, without a TLS or proxy handshake.
+    pub(super) fn is_plain(&self, conn: ConnId) -> bool {
+        self.sockets.get(conn).is_some_and(|socket| socket.plain)
+    }
+
+    /// Queues `conn` so that its state machine is polled before the end of the current step.
+    pub(super) fn mark(&mut self, conn: ConnId) {
+        if let Some(socket) = self.sockets.get_mut(conn)
+            && !core::mem::replace(&mut socket.queued, true)
+        {
+            self.dirty.push_back(conn);
+        }
+    }
+
+    /// Returns `true` if enough connections are queued to poll them without waiting for the driver.
+    pub(super) fn has_full_batch(&self) -> bool {
+        host::should_process_early(self.dirty.len(), self.actions.len())
+    }
+
+    /// Dequeues the next open connection that may have pending actions.
+    pub(super) fn next_dirty(&mut self) -> Option<(ConnId, Role)> {
+        loop {
+            let conn = self.dirty.pop_front()?;
+            if let Some(socket) = self.sockets.get_mut(conn) {
+                socket.queued = false;
+                return Some((conn, socket.role));
+            }
+        }
+    }
+
+    /// Passes a socket event to a connection. The driver's interest is updated immediately, because
+    /// the driver may check the read capacity before it polls for actions.
+    pub(super) fn feed(&mut self, conn: ConnId, state: &mut dyn Connection, event: Event) {
+        state.feed(self.now(), event);
+        if let Some(socket) = self.sockets.get_mut(conn) {
+            socket.interest.tell(conn, state.outbox(), state.room(), &mut self.actions);
+        }
+        self.mark(conn);
+    }
+
+    /// Handles a connection's timer, and returns the result of [`Connection::tick`].
+    pub(super) fn tick(&mut self, conn: ConnId, state: &mut dyn Connection) -> bool {
+        if let Some(socket) = self.sockets.get_mut(conn) {
+            socket.wanted = None;
+        }
+        self.mark(conn);
+        state.tick(self.now())
+    }
+
+    /// Asks the driver to start writing to or resume reading from `conn` as needed, and schedules
+    /// the connection's next deadline. Does nothing if the connection has been closed.
+    pub(super) fn settle(&mut self, conn: ConnId, state: Option<&impl Connection>) {
+        let Some((socket, state)) = self.sockets.get_mut(conn).zip(state) else { return };
+        socket.interest.tell(conn, state.outbox(), state.room(), &mut self.actions);
+        let deadline = state.deadline();
+        if deadline.is_some_and(|at| socket.wanted.is_none_or(|wanted| at < wanted)) {
+            socket.wanted = deadline;
+            self.timers.want(Timer::Conn(conn), deadline);
+        }
+    }
+}

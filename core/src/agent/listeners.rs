@@ -1,0 +1,195 @@
+//! The listeners of an agent, each of which maps an endpoint to a local service.
+
+use super::io::Io;
+use super::message::ListenerId;
+use super::names::NameId;
+use super::options::ListenerOptions;
+use super::settings::{self, HostHeader, Protocol};
+use crate::endpoints::{Access, EndpointRule, Users};
+use crate::head::Fields;
+use crate::host::{Fault, Wire};
+use crate::http1::{Defect, rules};
+use crate::http2;
+use crate::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::note::Note;
+use crate::routing::EndpointId;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+
+/// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct ListenerKey(ConnId);
+
+/// The state that one part of the agent keeps for each listener. A lookup is an index operation.
+///
+/// A listener's entries are removed only after its last connection and call, so a key that is
+/// stored with either is always present.
+#[derive(Debug)]
+pub(super) struct PerListener<T>(ConnMap<T>);
+
+impl<T> PerListener<T> {
+    pub(super) const fn new() -> Self {
+        Self(ConnMap::new())
+    }
+
+    pub(super) fn insert(&mut self, key: ListenerKey, value: T) {
+        self.0.insert(key.0, value);
+    }
+
+    pub(super) fn remove(&mut self, key: ListenerKey) -> T {
+        self.0.remove(key.0).expect("a listener is removed once")
+    }
+
+    /// Looks up a key whose listener may have been removed.
+    pub(super) fn find(&self, key: ListenerKey) -> Option<&T> {
+        self.0.get(key.0)
+    }
+
+    pub(super) fn at(&self, key: ListenerKey) -> &T {
+        self.find(key).expect("a listener outlives its connections and calls")
+    }
+
+    pub(super) fn at_mut(&mut self, key: ListenerKey) -> &mut T {
+        self.0.get_mut(key.0).expect("a listener outlives its connections and calls")
+    }
+
+    pub(super) fn keys(&self) -> Vec<ListenerKey> {
+        self.0.ids().map(ListenerKey).collect()
+    }
+}
+
+/// The table of listeners.
+#[derive(Debug)]
+pub(super) struct Listeners {
+    keys: ConnIds,
+    /// The listeners that have not been asked to stop.
+    ids: BTreeMap<ListenerId, ListenerKey>,
+    all: PerListener<Listener>,
+}
+
+/// An endpoint, and how its requests are passed to its service.
+#[derive(Debug)]
+pub(super) struct Listener {
+    pub(super) endpoint: EndpointId,
+    /// The service's entry in the DNS cache.
+    pub(super) service: NameId,
+    /// The transport for HTTP/1 connections to the service.
+    pub(super) wire: Wire,
+    /// The HTTP version to use with the service.
+    protocol: Protocol,
+    /// The value that replaces the `Host` header, or `None` to keep the client's.
+    pub(super) host: Option<String>,
+    /// The service's host and port, used for requests without a `Host` header.
+    pub(super) authority: String,
+    /// The service's display name.
+    pub(super) name: String,
+    /// The access rule that the agent enforces for the service, if any.
+    pub(super) rule: Option<Box<EndpointRule>>,
+    /// Whether the last attempt to connect to the service failed.
+    unreachable: bool,
+}
+
+impl Listeners {
+    pub(super) const fn new() -> Self {
+        Self { keys: ConnIds::new(Side::Dialed), ids: BTreeMap::new(), all: PerListener::new() }
+    }
+
+    /// Adds a listener. Returns `None` if `id` is in use.
+    pub(super) fn add(
+        &mut self,
+        io: &mut Io,
+        id: ListenerId,
+        options: ListenerOptions,
+    ) -> Option<ListenerKey> {
+        if self.ids.contains_key(&id) {
+            return None;
+        }
+        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule } = options;
+        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
+        let authority = settings::authority(&service.host, service.port, wire);
+        let host = match host_header {
+            HostHeader::Keep => None,
+            HostHeader::Rewrite => Some(authority.clone()),
+            HostHeader::Value(value) => Some(value),
+        };
+        let listener = Listener {
+            endpoint,
+            service: io.names.add(&service.host, service.port),
+            wire,
+            protocol: protocol.unwrap_or(usual),
+            host,
+            authority,
+            name: settings::service_name(&service, wire),
+            rule: rule.map(Box::new),
+            unreachable: false,
+        };
+        let key = ListenerKey(self.keys.issue());
+        self.all.insert(key, listener);
+        self.ids.insert(id, key);
+        Some(key)
+    }
+
+    /// Makes `id` available again, and returns the key of the listener that had it.
+    pub(super) fn release_id(&mut self, id: ListenerId) -> Option<ListenerKey> {
+        self.ids.remove(&id)
+    }
+
+    pub(super) fn remove(&mut self, key: ListenerKey) -> Listener {
+        self.keys.release(key.0);
+        self.all.remove(key)
+    }
+
+    pub(super) fn get(&self, key: ListenerKey) -> &Listener {
+        self.all.at(key)
+    }
+
+    /// Replaces the list of HTTP Basic authentication users `old` with the list `new`, in every
+    /// access rule that uses it.
+    pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
+        for key in self.all.keys() {
+            if let Some(rule) = &mut self.all.at_mut(key).rule
+                && let Access::Basic(users) = &mut rule.access
+                && users.is(old)
+            {
+                users.clone_from(new);
+            }
+        }
+    }
+
+    /// Records that a connection to a listener's service was established.
+    pub(super) fn set_reachable(&mut self, key: ListenerKey) {
+        self.all.at_mut(key).unreachable = false;
+    }
+
+    /// Reports that a listener's service is unreachable, unless the previous attempt also failed.
+    pub(super) fn set_unreachable(&mut self, io: &mut Io, key: ListenerKey, fault: Fault) {
+        let listener = self.all.at_mut(key);
+        if !core::mem::replace(&mut listener.unreachable, true) {
+            let (endpoint, service) = (listener.endpoint.to_string(), listener.name.clone());
+            io.note(Note::ServiceUnreachable { endpoint, service, fault });
+        }
+    }
+}
+
+impl Listener {
+    /// Returns the transport to use if a request with these headers goes to the service over
+    /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
+    /// because they need a dedicated connection.
+    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Wire> {
+        let alone = upgrade || fields.get(rules::CONNECTION).is_some();
+        let wire = match self.protocol {
+            Protocol::Http2(wire) => Some(wire),
+            Protocol::Auto(wire) => Some(wire).filter(|_| http2::is_grpc(fields)),
+            Protocol::Http1 => None,
+        };
+        wire.filter(|_| !alone)
+    }
+
+    /// Reports that the service sent an invalid response.
+    pub(super) fn report_defect(&self, io: &mut Io, defect: Defect) {
+        let (endpoint, service) = (self.endpoint.to_string(), self.authority.clone());
+        io.note(Note::BadResponse { endpoint, service, defect });
+    }
+}

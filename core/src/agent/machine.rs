@@ -1,0 +1,421 @@
+//! The agent's state machine, which routes inputs to its parts and manages its lifecycle.
+//!
+//! Each part owns its state and uses only the parts below it:
+//!
+//! | Part | Responsibility | Uses |
+//! | --- | --- | --- |
+//! | `Shortcuts` | direct tunnels to entry nodes | `Tunnels` |
+//! | `Tunnels` | keeping each listener online | `Uplinks` |
+//! | `Services` | connections to services, and which call uses which | `Callers` |
+//! | `Calls`, through `Callers` | requests in flight, and their responses | `Uplinks`, `Listeners` |
+//! | `Uplinks` | connections to the server | |
+//! | `Listeners` | each listener's configuration | |
+//! | `Io` | time, sockets, DNS and actions, for all parts | |
+
+use super::calls::{Callers, Calls};
+use super::io::{Change, Connection, Io, Role, Timer};
+use super::listeners::{ListenerKey, Listeners};
+use super::message::{ListenerId, Message};
+use super::names::{Answer, Waiter};
+use super::options::{ListenerOptions, Options};
+use super::services::Services;
+use super::settings::SettingsError;
+use super::shortcuts::Shortcuts;
+use super::tunnels::{Slot, Tunnels};
+use super::uplinks::{UplinkEvent, Uplinks};
+use crate::host::{Action, Event, Host, Input};
+use crate::id::ConnId;
+use crate::limits::Limits;
+use crate::machine::Machine;
+use crate::note::Note;
+use crate::outbox::Outbox;
+use crate::reason::Reason;
+use crate::rpc;
+use crate::seed::Seed;
+use crate::time::Instant;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The state machine of an agent, or of one worker's share of an agent's listeners.
+///
+/// The agent starts resolving and connecting on the first [`poll`](Machine::poll). It finishes,
+/// with [`Action::Done`] as its last action, after a graceful shutdown. Unless
+/// [`Options::keep_running`] is set, it also finishes when it has no listener left to serve.
+#[derive(Debug)]
+pub struct Agent {
+    io: Io,
+    listeners: Listeners,
+    tunnels: Tunnels,
+    shortcuts: Shortcuts,
+    calls: Calls,
+    services: Services,
+    phase: Phase,
+    /// Removed listeners whose tunnels are still draining.
+    removed: Vec<ListenerKey>,
+    grace: Duration,
+    keep_running: bool,
+}
+
+/// The lifecycle state of an agent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    /// The agent has not been polled yet.
+    Fresh,
+    Running,
+    /// The agent is shutting down gracefully, and has aborted this many calls.
+    Draining(usize),
+    Done,
+}
+
+impl Agent {
+    /// Creates an agent, or returns an error if the options are invalid.
+    pub fn new(
+        now: Instant,
+        options: Options,
+        seed: Seed,
+        limits: Arc<Limits>,
+    ) -> Result<Self, SettingsError> {
+        options.check()?;
+        let mut io = Io::new(now, seed.fork("agent").roll(), limits);
+        let mut agent = Self {
+            listeners: Listeners::new(),
+            tunnels: Tunnels::new(&mut io, &options, Uplinks::new(&options, seed)),
+            shortcuts: Shortcuts::default(),
+            calls: Calls::new(&options),
+            services: Services::new(&io.limits),
+            io,
+            phase: Phase::Fresh,
+            removed: Vec::new(),
+            grace: options.grace,
+            keep_running: options.keep_running,
+        };
+        for (id, listener) in (0..).zip(options.listeners) {
+            agent.add_listener(ListenerId(id), listener);
+        }
+        Ok(agent)
+    }
+
+    /// Returns `true` if the agent has listeners and the server permanently rejected all of them.
+    pub fn failed(&self) -> bool {
+        self.tunnels.all_rejected()
+    }
+
+    /// Returns the number of calls in flight.
+    pub fn calls(&self) -> usize {
+        self.calls.len()
+    }
+
+    fn on_message(&mut self, message: Message) {
+        let io = &mut self.io;
+        match message {
+            Message::Drain => self.drain(),
+            Message::Pause(paused) => self.tunnels.uplinks.pause(io, paused),
+            Message::Token(token) => self.tunnels.replace_token(io, token),
+            Message::Users(old, new) => self.listeners.replace_users(&old, &new),
+            Message::AddListener(id, options) => self.add_listener(id, *options),
+            Message::RemoveListener(id) => self.remove_listener(id),
+        }
+    }
+
+    fn add_listener(&mut self, id: ListenerId, options: ListenerOptions) {
+        if !matches!(self.phase, Phase::Draining(_))
+            && let Some(key) = self.listeners.add(&mut self.io, id, options)
+        {
+            self.services.add(key);
+            self.tunnels.add(self.io.now(), key, self.listeners.get(key));
+            if self.phase == Phase::Running {
+                self.tunnels.start(&mut self.io, key);
+            }
+        }
+    }
+
+    fn remove_listener(&mut self, id: ListenerId) {
+        if let Some(key) = self.listeners.release_id(id) {
+            self.tunnels.stop(&mut self.io, &[key]);
+            self.io.timers.want(Timer::Grace(Some(key)), Some(self.io.now() + self.grace));
+            self.removed.push(key);
+        }
+    }
+
+    /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if
+    /// there is none.
+    fn free_removed(&mut self) -> bool {
+        let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
+        let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
+        debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
+        let io = &mut self.io;
+        io.timers.forget(Timer::Grace(Some(key)));
+        self.tunnels.remove(io, key);
+        self.services.remove(io, key);
+        let service = self.listeners.remove(key).service;
+        if io.names.release(service) {
+            io.timers.forget(Timer::Name(service));
+            self.services.remove_pool(service);
+        }
+        true
+    }
+
+    /// Starts a graceful shutdown: stops dialing and asks the server to send no new calls.
+    fn drain(&mut self) {
+        if matches!(self.phase, Phase::Fresh | Phase::Running) {
+            self.phase = Phase::Draining(0);
+            self.io.timers.want(Timer::Grace(None), Some(self.io.now() + self.grace));
+            self.io.note(Note::Draining { calls: self.calls.len() });
+            self.tunnels.stop(&mut self.io, &self.tunnels.listeners());
+        }
+    }
+
+    /// Closes any remaining connections and emits `Action::Done`.
+    fn end(&mut self) {
+        for conn in self.io.conns() {
+            self.services.close(&mut self.io, conn);
+        }
+        if let Phase::Draining(cut) = self.phase {
+            self.io.note(Note::Drained { cut });
+        }
+        self.io.push(Action::Done);
+        self.phase = Phase::Done;
+    }
+
+    /// Polls the queued connections until none has pending actions.
+    fn run(&mut self) {
+        if self.phase == Phase::Fresh {
+            self.phase = Phase::Running;
+            for key in self.tunnels.listeners() {
+                self.tunnels.start(&mut self.io, key);
+            }
+        }
+        loop {
+            self.shortcuts.update(&mut self.io, &mut self.tunnels);
+            match self.io.next_dirty() {
+                Some((conn, Role::Uplink)) => {
+                    self.poll_uplink(conn);
+                    self.io.settle(conn, self.tunnels.uplinks.get(conn));
+                }
+                Some((conn, role)) => self.serve(|services, cx| services.poll(cx, conn, role)),
+                None if !self.removed.is_empty() && self.free_removed() => {}
+                None => break,
+            }
+        }
+        if self.tunnels.is_finished() && !(self.keep_running && self.phase == Phase::Running) {
+            self.end();
+        }
+    }
+
+    /// Runs an operation that can affect calls, and then tells `Tunnels` about large bodies.
+    fn serve(&mut self, operation: impl FnOnce(&mut Services, &mut Callers<'_>)) {
+        let Self { io, calls, tunnels, listeners, services, .. } = self;
+        operation(services, &mut Callers::new(io, calls, &mut tunnels.uplinks, listeners));
+        while let Some(tunnel) = calls.next_busy_tunnel() {
+            tunnels.mark_busy(io, tunnel);
+        }
+    }
+
+    /// Handles all pending events of a connection to the server.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`dispatch` handles all other events")]
+    fn poll_uplink(&mut self, conn: ConnId) {
+        let Some(at) = self.tunnels.uplinks.registration(conn) else { return };
+        while let Some(event) = self.tunnels.uplinks.poll(&mut self.io, conn) {
+            match event {
+                UplinkEvent::Rpc(rpc::Action::Opened { stream, head, end }) => {
+                    self.serve(|services, cx| {
+                        if let Some(call) = cx.begin(conn, at.listener, stream, head, end) {
+                            services.connect(cx, call);
+                        }
+                    });
+                }
+                UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word }) => {
+                    if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
+                        self.serve(|services, cx| services.forward(cx, call, word));
+                    }
+                }
+                event => self.dispatch(conn, at, event),
+            }
+        }
+        self.calls.clear_untagged();
+    }
+
+    /// Passes a change of a connection to the server to the part that dialed the connection.
+    fn dispatch(&mut self, conn: ConnId, at: Slot, event: UplinkEvent) {
+        let Self { io, tunnels, shortcuts, .. } = self;
+        if !shortcuts.handle(io, tunnels, conn, &event) {
+            tunnels.handle(io, conn, at, event);
+        }
+    }
+
+    fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        match self.tunnels.uplinks.get(conn) {
+            Some(uplink) => Some(uplink),
+            None => self.services.connection(conn),
+        }
+    }
+
+    fn connection_mut(&mut self, conn: ConnId) -> Option<(&mut Io, &mut dyn Connection)> {
+        match self.tunnels.uplinks.get_mut(conn) {
+            Some(uplink) => Some((&mut self.io, uplink)),
+            None => Some((&mut self.io, self.services.connection_mut(conn)?)),
+        }
+    }
+
+    fn feed(&mut self, conn: ConnId, event: Event) {
+        if let Some((io, state)) = self.connection_mut(conn) {
+            io.feed(conn, state, event);
+        }
+    }
+
+    fn on_change(&mut self, conn: ConnId, change: Change) {
+        let is_dialing = self.connection(conn).is_some_and(Connection::is_dialing);
+        let Some(at) = self.tunnels.uplinks.registration(conn) else {
+            if is_dialing || change != Change::Connected {
+                self.serve(|services, cx| services.on_change(cx, conn, change));
+            }
+            return;
+        };
+        let event = match change {
+            Change::Connected if is_dialing => {
+                return self.tunnels.on_connected(
+                    &mut self.io,
+                    conn,
+                    at,
+                    self.shortcuts.headers(conn),
+                );
+            }
+            Change::Connected => None,
+            Change::Lost(fault) => {
+                self.poll_uplink(conn);
+                self.tunnels.uplinks.on_lost(&mut self.io, conn, fault)
+            }
+            Change::Expiring => Some(UplinkEvent::Replace),
+            Change::Timeout => self.tunnels.uplinks.on_timeout(&mut self.io, conn),
+        };
+        if let Some(event) = event {
+            self.dispatch(conn, at, event);
+        }
+    }
+
+    /// Resumes all operations that waited for a DNS lookup.
+    fn on_resolved(&mut self, Answer { waiters, result }: Answer) {
+        for waiter in waiters {
+            match waiter {
+                Waiter::Registration(at) => self.tunnels.on_resolved(&mut self.io, at, result),
+                Waiter::Call(id) => self.serve(|services, cx| services.on_resolved(cx, id, result)),
+                Waiter::Shortcuts => self.shortcuts.on_resolved(),
+            }
+        }
+    }
+
+    fn on_timer(&mut self, timer: Timer) {
+        let io = &mut self.io;
+        match timer {
+            Timer::Registration(at) => self.tunnels.on_timer(io, at),
+            Timer::Name(name) => match io.names.tick(io.now(), name) {
+                Some(answer) => self.on_resolved(answer),
+                None => io.timers.want(timer, io.names.deadline(name)),
+            },
+            Timer::Dials => self.tunnels.start_queued_dials(io),
+            Timer::Shortcuts => self.shortcuts.on_timer(),
+            Timer::Grace(listener) => {
+                if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
+                    *cut = self.calls.len();
+                }
+                self.tunnels.uplinks.close_all(io, listener, Reason::Draining);
+            }
+            Timer::Conn(conn) => {
+                if self.connection_mut(conn).is_some_and(|(io, state)| io.tick(conn, state)) {
+                    self.on_change(conn, Change::Timeout);
+                }
+            }
+        }
+    }
+}
+
+impl Machine for Agent {
+    type Input = Input<Message>;
+    type Action = Action<Message>;
+
+    fn handle(&mut self, now: Instant, input: Self::Input) {
+        let now = self.io.clock.advance(now);
+        if self.phase == Phase::Done {
+            return;
+        }
+        match input {
+            // An agent has no listening or UDP sockets, and does not use wall-clock time.
+            Input::Accepted { .. }
+            | Input::Unlistened(_)
+            | Input::Datagram { .. }
+            | Input::Wall(_) => {}
+            // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.
+            Input::Connected { conn, .. } if !self.io.is_plain(conn) => {}
+            Input::Connected { conn, .. } | Input::Negotiated { conn, .. } => {
+                self.on_change(conn, Change::Connected);
+            }
+            Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
+                self.on_change(conn, Change::Lost(fault));
+            }
+            Input::Received { conn, bytes } => self.feed(conn, Event::Received(bytes)),
+            Input::Eof { conn } => self.feed(conn, Event::Eof),
+            Input::Truncated { conn } => self.feed(conn, Event::Truncated),
+            Input::Sent { conn, count } => self.feed(conn, Event::Sent(count)),
+            Input::Expiring { conn } => self.on_change(conn, Change::Expiring),
+            Input::Resolved { ask, result } => {
+                if let Some(answer) = self.io.names.answered(now, ask, result) {
+                    self.on_resolved(answer);
+                }
+            }
+            Input::Letter(message) => self.on_message(message),
+        }
+        if self.io.has_full_batch() {
+            self.run();
+        }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let now = self.io.clock.advance(now);
+        if matches!(self.phase, Phase::Fresh | Phase::Done) {
+            return;
+        }
+        while let Some(timer) = self.io.timers.pop(now) {
+            self.on_timer(timer);
+        }
+    }
+
+    fn poll(&mut self) -> Option<Self::Action> {
+        let was_cut = |conn| self.services.connection(conn).is_some_and(Connection::was_cut);
+        if !self.io.has_actions(was_cut) && self.phase != Phase::Done {
+            self.run();
+        }
+        self.io.next_action()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Fresh | Phase::Done => None,
+            Phase::Running | Phase::Draining(_) => self.io.timers.deadline(),
+        }
+    }
+}
+
+impl Host for Agent {
+    type Letter = Message;
+
+    fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
+        self.connection(conn)?.outbox()
+    }
+
+    fn room(&self, conn: ConnId) -> usize {
+        self.connection(conn).map_or(0, Connection::room)
+    }
+
+    fn awaits_rest(&self, conn: ConnId) -> bool {
+        self.services.awaits_response(conn)
+    }
+
+    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
+        self.tunnels.uplinks.get(conn)?.min_rtt()
+    }
+
+    fn poll_event(&mut self) -> Option<crate::event::Event> {
+        self.io.events.poll()
+    }
+}

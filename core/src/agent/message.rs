@@ -1,0 +1,65 @@
+//! Control messages from the rest of the process to an agent.
+
+use super::options::ListenerOptions;
+use super::settings::SettingsError;
+use crate::endpoints::Users;
+use crate::head::valid_target;
+use alloc::boxed::Box;
+use alloc::string::String;
+
+/// A control message for an agent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Message {
+    /// Shut down gracefully. The agent asks the server to send no new calls, lets calls in flight
+    /// finish, and aborts any that remain after the grace period. It then emits
+    /// [`Action::Done`](crate::host::Action::Done).
+    Drain,
+    /// Refuse new calls (`true`) or accept them again (`false`). Tunnels and calls in flight are
+    /// unaffected.
+    Pause(bool),
+    /// Replace the agent's token. Registrations whose previous token was rejected retry
+    /// immediately.
+    Token(Token),
+    /// Replace a list of HTTP Basic authentication users (the first field) with a new list (the
+    /// second), in every listener's rule that uses it.
+    Users(Users, Users),
+    /// Add a listener, which starts connecting immediately. The message is ignored during a
+    /// graceful shutdown, or if the ID is in use. Create it with [`Message::add_listener`].
+    #[non_exhaustive]
+    AddListener(ListenerId, Box<ListenerOptions>),
+    /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID
+    /// can be reused immediately. The message is ignored if no listener has this ID.
+    RemoveListener(ListenerId),
+}
+
+impl Message {
+    /// Creates a [`Message::AddListener`], or returns an error if the options are invalid.
+    pub fn add_listener(id: ListenerId, options: ListenerOptions) -> Result<Self, SettingsError> {
+        options.check()?;
+        Ok(Self::AddListener(id, Box::new(options)))
+    }
+}
+
+/// Identifies a listener in messages. The sender chooses the ID when it adds the listener, because
+/// several listeners can have the same endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct ListenerId(pub u64);
+
+/// A bearer token with which an agent authenticates. Its `Debug` output omits the value, which is a
+/// secret.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Token(pub String);
+
+impl Token {
+    /// Returns `true` if the token can be sent in an HTTP header.
+    pub(super) fn is_well_formed(&self) -> bool {
+        !self.0.is_empty() && valid_target(self.0.as_bytes())
+    }
+}
+
+impl core::fmt::Debug for Token {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Token")
+    }
+}

@@ -1,0 +1,132 @@
+//! The configuration of an agent and its listeners.
+
+use super::message::Token;
+use super::settings::{
+    HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
+};
+use crate::endpoints::EndpointRule;
+use crate::head::{valid_target, valid_value};
+use crate::host::Wire;
+use crate::routing::EndpointId;
+use crate::rpc::Identity;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The configuration of one agent.
+///
+/// A process can split its listeners across several agents, one per worker, with otherwise
+/// identical options.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct Options {
+    /// The server to connect to.
+    pub server: Server,
+    /// The transport to the server.
+    pub wire: Wire,
+    /// The HTTP proxy through which to connect, if any.
+    pub proxy: Option<Proxy>,
+    /// The bearer token to present, if the server requires one.
+    pub token: Option<Token>,
+    /// Whether the token can be replaced at runtime. If so, the agent keeps retrying when a token
+    /// is rejected.
+    pub fresh_tokens: bool,
+    /// The human-readable identity that the agent sends to the server.
+    pub identity: Identity,
+    /// The initial listeners. The [`ListenerId`](super::message::ListenerId) of each is its index.
+    pub listeners: Vec<ListenerOptions>,
+    /// Whether the agent keeps running without listeners, until it is drained. Otherwise it
+    /// finishes once every listener has been removed or permanently rejected, and immediately if
+    /// it starts with none.
+    pub keep_running: bool,
+    /// The number of tunnels per listener, from 1 to [`TUNNELS_MAX`]. Each goes to a different
+    /// node, if the cluster has enough nodes.
+    pub tunnels: usize,
+    /// How long a graceful shutdown, or the removal of a listener, waits for calls in flight before
+    /// aborting them.
+    pub grace: Duration,
+    /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
+    pub log_requests: bool,
+    /// Whether logged paths include the query string, which can contain secrets.
+    pub log_queries: bool,
+}
+
+impl Options {
+    /// Creates options with the defaults: no token, two tunnels per listener, a grace period of one
+    /// minute, and no request logging.
+    pub fn new(server: Server, identity: Identity, listeners: Vec<ListenerOptions>) -> Self {
+        Self {
+            server,
+            wire: Wire::Plain,
+            proxy: None,
+            token: None,
+            fresh_tokens: false,
+            identity,
+            listeners,
+            keep_running: false,
+            tunnels: 2,
+            grace: Duration::from_mins(1),
+            log_requests: false,
+            log_queries: false,
+        }
+    }
+
+    /// Rejects options that cannot work or that would produce malformed HTTP requests.
+    pub fn check(&self) -> Result<(), SettingsError> {
+        check_address(&self.server.host, self.server.port)?;
+        if let Some(proxy) = &self.proxy {
+            check_address(&proxy.host, proxy.port)?;
+        }
+        let prefix = self.server.prefix.as_bytes();
+        let rooted = prefix.first() == Some(&b'/') && valid_target(prefix);
+        if !prefix.is_empty() && (!rooted || prefix.iter().any(|b| b"?#".contains(b))) {
+            return Err(SettingsError::Prefix(self.server.prefix.clone()));
+        }
+        if self.token.as_ref().is_some_and(|token| !token.is_well_formed()) {
+            return Err(SettingsError::Token);
+        }
+        if !(1..=TUNNELS_MAX).contains(&self.tunnels) {
+            return Err(SettingsError::Tunnels(self.tunnels));
+        }
+        self.listeners.iter().try_for_each(ListenerOptions::check)
+    }
+}
+
+/// The configuration of a listener: an endpoint and the local service that handles its requests.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ListenerOptions {
+    /// The endpoint ID that clients use to reach the service.
+    pub endpoint: EndpointId,
+    /// The service to which requests are forwarded.
+    pub service: Service,
+    /// The `Host` header that the service receives.
+    pub host_header: HostHeader,
+    /// The transport for HTTP/1 connections to the service.
+    pub wire: Wire,
+    /// The HTTP version to use with the service. The default is [`Protocol::Auto`] on a plain
+    /// transport, and otherwise [`Protocol::Http1`].
+    pub protocol: Option<Protocol>,
+    /// An access rule, which can only restrict what the node allows.
+    pub rule: Option<EndpointRule>,
+}
+
+impl ListenerOptions {
+    /// Creates options with the defaults: plain TCP, the client's `Host` header and no access rule.
+    pub fn new(endpoint: EndpointId, service: Service) -> Self {
+        let host_header = HostHeader::Keep;
+        Self { endpoint, service, host_header, wire: Wire::Plain, protocol: None, rule: None }
+    }
+
+    /// Rejects options that cannot work or that would produce malformed HTTP requests.
+    pub fn check(&self) -> Result<(), SettingsError> {
+        check_address(&self.service.host, self.service.port)?;
+        if let HostHeader::Value(value) = &self.host_header
+            && (value.is_empty() || !valid_value(value.as_bytes()))
+        {
+            return Err(SettingsError::HostHeader(self.endpoint.to_string()));
+        }
+        Ok(())
+    }
+}

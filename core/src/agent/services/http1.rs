@@ -1,0 +1,452 @@
+//! HTTP/1 connections to local services, each of which carries one call at a time.
+
+use super::persistence::Persistence;
+use super::pool::{Idle, Pool, keep_alive};
+use super::route::{Next, Path, Route};
+use crate::agent::calls::{Call, CallId, Callers};
+use crate::agent::io::{Connection, Io, Role};
+use crate::agent::listeners::{ListenerKey, PerListener};
+use crate::agent::names::NameId;
+use crate::call::Response;
+use crate::head::ResponseHead;
+use crate::host::{Action, Fault};
+use crate::http1::{client, rules};
+use crate::id::{ConnId, ConnMap};
+use crate::limits::Limits;
+use crate::machine::Machine as _;
+use crate::reason::Reason;
+use crate::rpc::Word;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The HTTP/1 connections to all services, and the pools of the idle ones.
+#[derive(Debug)]
+pub(super) struct Http1 {
+    conns: ConnMap<Box<Conn>>,
+    /// The connection pool of each service that has been dialed.
+    pools: BTreeMap<NameId, Pool>,
+    persistence: PerListener<Persistence>,
+    limits: Arc<Limits>,
+}
+
+/// An HTTP/1 connection to a local service.
+#[derive(Debug)]
+struct Conn {
+    /// The service whose pool the connection belongs to.
+    service: NameId,
+    /// The listener whose calls the connection carries.
+    listener: ListenerKey,
+    /// The call that is currently using the connection.
+    call: Option<CallId>,
+    /// The HTTP/1 client state machine, or `None` while connecting.
+    http: Option<client::Machine>,
+    /// The deadline of the connect timeout or the idle timeout.
+    due: Option<Instant>,
+    /// When the connection was taken from the pool for the current call, or `None` if this is its
+    /// first call.
+    reused: Option<Instant>,
+    /// Whether connection-bound authentication was used, after which the service may attribute
+    /// every request on the connection to that client.
+    auth_bound: bool,
+    /// The ID of the only client connection that may use this connection, after connection-bound
+    /// authentication such as NTLM.
+    client: Option<u64>,
+    /// Whether the encryption keys are near their usage limit, so that the connection must not be
+    /// reused.
+    expires: bool,
+    /// When the connection last became idle.
+    idle_since: Instant,
+    /// How long the connection may stay idle in the pool. Sending a request with a body sets this
+    /// to zero, which prevents reuse, until the response shows that the service read the body.
+    keep: Duration,
+}
+
+impl Http1 {
+    pub(super) const fn new(limits: Arc<Limits>) -> Self {
+        Self {
+            conns: ConnMap::new(),
+            pools: BTreeMap::new(),
+            persistence: PerListener::new(),
+            limits,
+        }
+    }
+
+    pub(super) fn add(&mut self, listener: ListenerKey) {
+        self.persistence.insert(listener, Persistence::default());
+    }
+
+    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
+        let own = self.conns.iter().filter(|(_, local)| local.listener == listener);
+        for conn in own.map(|(conn, _)| conn).collect::<Vec<_>>() {
+            self.close(io, conn);
+        }
+        self.persistence.remove(listener);
+    }
+
+    pub(super) fn remove_pool(&mut self, service: NameId) {
+        self.pools.remove(&service);
+    }
+
+    pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        Some(&**self.conns.get(conn)?)
+    }
+
+    pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
+        Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    pub(super) fn awaits_response(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(|local| local.is(client::Machine::awaits_response))
+    }
+
+    /// Returns `true` if any byte of the current request on `conn` may have reached the service.
+    pub(super) fn has_sent(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(|local| local.is(client::Machine::has_sent))
+    }
+
+    /// Prevents the reuse of a connection.
+    pub(super) fn retire(&mut self, conn: ConnId) {
+        if let Some(local) = self.conns.get_mut(conn) {
+            local.expires = true;
+        }
+    }
+
+    /// Records that the call on `conn` has finished.
+    pub(super) fn detach(&mut self, conn: ConnId) {
+        if let Some(local) = self.conns.get_mut(conn) {
+            local.call = None;
+        }
+    }
+
+    /// Passes a stream event from the caller to a connection.
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
+        let Some(local) = self.conns.get_mut(conn) else {
+            return debug_assert!(false, "a call is detached when its connection closes");
+        };
+        local.send(io.now(), word, false);
+        io.mark(conn);
+    }
+
+    /// Sends a call on an idle connection, or opens a new one. A retry always gets a new one.
+    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        if call.request.retries() > 0 || !self.reuse(cx.io, id, call) {
+            let (next, route) = (call.route.resolve(cx.io, id), call.route);
+            self.dial(cx, id, route, next);
+        }
+    }
+
+    /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
+    fn reuse(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
+        let Route { service, listener, .. } = call.route;
+        let Some(pool) = self.pools.get_mut(&service) else { return false };
+        let seen = self.persistence.at_mut(listener);
+        while let Some(conn) = pool.take(io.now(), listener, &call.request, seen) {
+            if let Some(local) = self.conns.get_mut(conn)
+                && local.is(client::Machine::is_idle)
+            {
+                (local.call, local.due, local.reused) = (Some(id), None, Some(io.now()));
+                local.start(io, conn, call);
+                self.evict_idle(io, service);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Takes the next step toward a new connection for a call.
+    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+        match next {
+            Next::Wait => {}
+            Next::Fail(fault) => cx.unreachable(id, fault),
+            Next::Dial(conn, to) => {
+                // If the service does not respond in time, an idle connection is evicted to unblock
+                // the new one.
+                self.pools.entry(route.service).or_default().backlog.dialled(cx.io.now(), conn);
+                self.evict_idle(cx.io, route.service);
+                let due = cx.io.dial(conn, Role::Http1, to, route.wire);
+                self.conns.insert(conn, Box::new(Conn::new(route, id, due)));
+            }
+        }
+    }
+
+    /// Sends the waiting call's request on a newly established connection.
+    pub(super) fn on_connected(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
+        local.due = None;
+        cx.set_reachable(local.listener);
+        match local.call.and_then(|id| cx.calls.get_mut(id)) {
+            Some(call) => local.start(cx.io, conn, call),
+            None => debug_assert!(false, "a dial ends with its call"),
+        }
+    }
+
+    /// Handles a failed attempt to connect, by trying the next address.
+    fn on_dial_failed(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+        let id = self.close(cx.io, conn);
+        if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
+            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            self.dial(cx, id, route, next);
+        }
+    }
+
+    /// Handles a failed dial or an I/O error.
+    pub(super) fn on_lost(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+        let Some(http) = self.conns.get_mut(conn).and_then(|local| local.http.as_mut()) else {
+            cx.io.set_lost(conn, fault);
+            return self.on_dial_failed(cx, conn, fault);
+        };
+        http.emit_held_end();
+        // Treat a TCP reset as coming from the service only on a plaintext connection. TLS does not
+        // authenticate resets, so an attacker could forge one.
+        if fault == Fault::Reset && cx.io.is_plain(conn) {
+            http.end_rejection_on_reset();
+        }
+        self.handle_actions(cx, conn);
+        self.record_service_close(cx, conn);
+        cx.io.set_lost(conn, fault);
+        let reused = self.conns.get(conn).is_some_and(|local| local.reused.is_some());
+        let sent = self.has_sent(conn);
+        if let Some(id) = self.close(cx.io, conn)
+            && cx.fail(id, Reason::ConnectionLost, reused, sent)
+        {
+            self.connect(cx, id);
+        }
+    }
+
+    /// Handles the connect timeout, or the timer of an idle connection: closes the connection if
+    /// its idle timeout has expired, and otherwise checks for evictions.
+    pub(super) fn on_timeout(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        let (service, until) = (local.service, local.idle_since + local.keep);
+        if local.is_dialing() {
+            self.on_dial_failed(cx, conn, Fault::TimedOut);
+        } else if until <= cx.io.now() {
+            self.close(cx.io, conn);
+        } else {
+            local.due = Some(until);
+            self.evict_idle(cx.io, service);
+        }
+    }
+
+    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        self.handle_actions(cx, conn);
+        cx.io.settle(conn, self.conns.get(conn).map(|local| &**local));
+    }
+
+    fn handle_actions(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        while let Some(local) = self.conns.get_mut(conn)
+            && let Some(http) = &mut local.http
+            && let Some(action) = http.poll()
+        {
+            match (action, local.call) {
+                (client::Action::Idle, _) => self.finish_exchange(cx, conn),
+                (client::Action::Finish, _) => cx.io.push(Action::Finish(conn)),
+                (client::Action::Failed { reason, started }, call) => {
+                    if let Some((defect, id)) = http.defect().cloned().zip(call) {
+                        cx.report_defect(id, defect);
+                    }
+                    if !started {
+                        self.record_service_close(cx, conn);
+                    }
+                    self.fail(cx, conn, reason);
+                }
+                (client::Action::Closed(reason), call) => {
+                    if call.is_none() {
+                        self.record_service_close(cx, conn);
+                    }
+                    self.fail(cx, conn, reason);
+                    self.close(cx.io, conn);
+                }
+                // The call has been canceled.
+                (_, None) => {}
+                (client::Action::Response { head, end }, Some(id)) => {
+                    let seen = self.persistence.at_mut(local.listener);
+                    seen.reuses_connections |= local.reused.is_some();
+                    if let Some(pool) = self.pools.get_mut(&local.service) {
+                        match local.reused {
+                            Some(since) => pool.backlog.record_latency(cx.io.now().since(since)),
+                            None => pool.backlog.answered(cx.io.now(), conn),
+                        }
+                    }
+                    if let Some(call) = cx.calls.get_mut(id) {
+                        local.on_response(cx.io, conn, call, &head);
+                    }
+                    local.call = (!cx.response(id, head, end)).then_some(id);
+                }
+                (client::Action::Data { bytes, end }, Some(id)) => {
+                    local.call = (!cx.data(id, bytes, end)).then_some(id);
+                }
+                (client::Action::Trailers(fields), Some(id)) => {
+                    local.call = (!cx.trailers(id, fields)).then_some(id);
+                }
+                (client::Action::Taken(count), Some(id)) => cx.taken(id, count),
+            }
+        }
+    }
+
+    /// Retries or resets the call on a connection that has failed.
+    fn fail(&mut self, cx: &mut Callers<'_>, conn: ConnId, reason: Reason) {
+        if let Some(local) = self.conns.get_mut(conn)
+            && let Some(id) = local.call.take()
+            && cx.fail(id, reason, local.reused.is_some(), local.is(client::Machine::has_sent))
+        {
+            self.connect(cx, id);
+        }
+    }
+
+    /// Records how long a connection had been idle when the service closed it without responding.
+    fn record_service_close(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get(conn) else { return };
+        let now = cx.io.now();
+        let end = match local.call.and_then(|id| cx.calls.get_mut(id)) {
+            // Count the idle time only up to when the request was sent, because a service may stop
+            // reading long before it closes the connection.
+            Some(call) => local.reused.filter(|_| call.response() == Response::None),
+            // Record the close only if the connection has an idle timer. Otherwise it was never
+            // pooled, because the agent chose not to reuse it or the service announced the close.
+            None => local.due.and(Some(now)),
+        };
+        if let Some(end) = end.filter(|end| local.idle_since <= *end) {
+            let seen = self.persistence.at_mut(local.listener);
+            seen.ended(now, end.since(local.idle_since), local.call.is_some());
+        }
+    }
+
+    /// Finishes an exchange and returns the connection to the pool, or closes it if it cannot be
+    /// reused.
+    fn finish_exchange(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        if let Some(id) = local.call.take() {
+            cx.finish(id, None);
+        }
+        let now = cx.io.now();
+        local.idle_since = now;
+        let lasts = !local.keep.is_zero() && !local.expires;
+        if local.client.is_some() {
+            // Keep a connection with connection-bound authentication longer, because authenticating
+            // again would cost the client two more requests.
+            local.keep = self.limits.idle_timeout;
+        }
+        local.due = Some(now + local.keep);
+        let Conn { service, listener, client, auth_bound, .. } = **local;
+        if !lasts || auth_bound && client.is_none() {
+            self.close(cx.io, conn);
+            return;
+        }
+        let idle = Idle { conn, listener, client, since: now };
+        if let Some(old) = self.pools.entry(service).or_default().put(idle, self.limits.pool_idle) {
+            self.close(cx.io, old);
+        }
+        self.evict_idle(cx.io, service);
+    }
+
+    /// Evicts idle connections that are blocking new ones, and schedules the next eviction check.
+    fn evict_idle(&mut self, io: &mut Io, service: NameId) {
+        let now = io.now();
+        while let Some(pool) = self.pools.get_mut(&service)
+            && let Some((Idle { conn, listener, since, .. }, due)) = pool.eviction_candidate(now)
+        {
+            if due > now {
+                if let Some(local) = self.conns.get_mut(conn) {
+                    local.due = local.due.min(Some(due));
+                }
+                return io.mark(conn);
+            }
+            pool.remove_idle(now, conn);
+            self.persistence.at_mut(listener).survived(now.since(since));
+            self.close(io, conn);
+        }
+    }
+
+    /// Closes a connection and removes it from its pool. Returns the call that was using it.
+    pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
+        let local = self.conns.remove(conn)?;
+        io.close(conn, local.is(client::Machine::is_idle), local.was_cut());
+        if let Some(pool) = self.pools.get_mut(&local.service) {
+            pool.backlog.forget(conn);
+            if local.call.is_none() && pool.remove_idle(io.now(), conn) {
+                self.evict_idle(io, local.service);
+            }
+        }
+        local.call
+    }
+}
+
+impl Conn {
+    fn new(Route { service, listener, .. }: Route, call: CallId, due: Instant) -> Self {
+        Self {
+            service,
+            listener,
+            call: Some(call),
+            http: None,
+            due: Some(due),
+            reused: None,
+            auth_bound: false,
+            client: None,
+            expires: false,
+            idle_since: due,
+            keep: Duration::ZERO,
+        }
+    }
+
+    /// Returns `true` if the connection is established and its state machine satisfies `test`.
+    fn is(&self, test: impl FnOnce(&client::Machine) -> bool) -> bool {
+        self.http.as_ref().is_some_and(test)
+    }
+
+    /// Sends a call's request. On a reused connection, keeps a copy for a retry, because the
+    /// service can close an idle connection at any moment.
+    fn start(&mut self, io: &mut Io, conn: ConnId, Call { route, request, .. }: &mut Call) {
+        route.path = Path::Open { conn, stream: 0 };
+        self.auth_bound |=
+            request.head().is_some_and(|head| rules::uses_connection_auth(&head.fields));
+        self.client = request.client();
+        self.keep = if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
+        let upgrade = request.is_upgrade();
+        request.start(self.reused.is_some(), |word| self.send(io.now(), word, upgrade));
+        io.mark(conn);
+    }
+
+    /// Passes a stream event to the state machine. `upgrade` applies only to a request head.
+    #[inline]
+    fn send(&mut self, now: Instant, word: Word, upgrade: bool) {
+        let input = match word {
+            Word::Request { head, end } => client::Input::Request { head, end, upgrade },
+            Word::Data { bytes, end } => client::Input::Data { bytes, end },
+            Word::Trailers(fields) => client::Input::Trailers(fields),
+            Word::Credit(more) => client::Input::Credit(more),
+            Word::Reset(_) => client::Input::Abort,
+            Word::Response { .. } => {
+                return debug_assert!(false, "a service receives no responses");
+            }
+        };
+        if let Some(http) = &mut self.http {
+            http.handle(now, input);
+        }
+    }
+
+    /// Updates the keep-alive and upgrade state from response headers.
+    fn on_response(&mut self, io: &mut Io, conn: ConnId, call: &mut Call, head: &ResponseHead) {
+        if head.status == http::StatusCode::SWITCHING_PROTOCOLS {
+            call.request.accept_upgrade(|word| self.send(io.now(), word, false));
+            io.mark(conn);
+        } else if !head.status.is_informational() {
+            // Some services do not read the body of a request that they reject, and then parse it
+            // as the next request. Reusing the connection for another client would allow request
+            // smuggling.
+            let unread = self.keep.is_zero() && !head.status.is_success() && self.client.is_none();
+            if !unread {
+                self.keep = keep_alive(&head.fields, &io.limits);
+            }
+            call.request.decline_upgrade();
+        }
+    }
+}
+
+impl_connection!(Conn, client::Machine);

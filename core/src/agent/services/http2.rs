@@ -1,0 +1,352 @@
+//! HTTP/2 connections to local services, each shared by many calls.
+//!
+//! A call uses the first connection that has a stream available. If none has, the call waits for a
+//! new connection, which is dialed on behalf of one of the waiting calls. Only one connection is
+//! dialed at a time, however many calls start at once.
+//!
+//! A service that stops responding may be down or just busy, and the agent cannot distinguish the
+//! two. Calls in flight therefore stay on their connection, and new calls wait until the service
+//! sends data on that connection or on a new one.
+
+use super::route::{Next, Path, Route};
+use crate::agent::calls::{CallId, Callers};
+use crate::agent::io::{Connection, Io, Role};
+use crate::agent::listeners::{ListenerKey, PerListener};
+use crate::host::{Action, Event, Fault};
+use crate::http1::{Cause, Defect};
+use crate::http2::StreamId;
+use crate::http2::client::{self, Input, Machine};
+use crate::id::{ConnId, ConnMap};
+use crate::limits::Limits;
+use crate::machine::Machine as _;
+use crate::reason::Reason;
+use crate::rpc::Word;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The HTTP/2 connections to all services.
+#[derive(Debug)]
+pub(super) struct Http2 {
+    conns: ConnMap<Box<Conn>>,
+    sharing: PerListener<Sharing>,
+    limits: Arc<Limits>,
+}
+
+/// The HTTP/2 connections to a service, and the calls that are waiting for one.
+#[derive(Default, Debug)]
+struct Sharing {
+    /// The established connections.
+    conns: Vec<ConnId>,
+    /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
+    dialer: Option<CallId>,
+    /// Calls that are waiting for a connection with an available stream.
+    waiting: VecDeque<CallId>,
+    /// The number of consecutive connections that closed without carrying any of the waiting calls.
+    unused_closes: u8,
+}
+
+/// The number of consecutive HTTP/2 connections that may close without carrying a call. At this
+/// count, all waiting calls fail with `ServiceUnreachable`.
+const UNUSED_CLOSES_MAX: u8 = 2;
+/// The maximum number of retries of a request that the service refused unprocessed. Some services
+/// accept only a few requests per connection.
+const REFUSALS_MAX: u8 = 8;
+
+/// An HTTP/2 connection to a local service.
+#[derive(Debug)]
+struct Conn {
+    /// The listener whose service this connection leads to.
+    listener: ListenerKey,
+    /// The HTTP/2 client state machine, or `None` while connecting.
+    http: Option<Machine>,
+    /// The calls in flight, keyed by stream.
+    calls: BTreeMap<StreamId, CallId>,
+    /// Whether the connection has ever carried a call.
+    used: bool,
+    /// The deadline of the connect timeout or the idle timeout.
+    due: Option<Instant>,
+}
+
+impl Http2 {
+    pub(super) const fn new(limits: Arc<Limits>) -> Self {
+        Self { conns: ConnMap::new(), sharing: PerListener::new(), limits }
+    }
+
+    pub(super) fn add(&mut self, listener: ListenerKey) {
+        self.sharing.insert(listener, Sharing::default());
+    }
+
+    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
+        for conn in self.sharing.at(listener).conns.clone() {
+            self.close(io, conn);
+        }
+        let sharing = self.sharing.remove(listener);
+        debug_assert_eq!(sharing.dialer, None, "a dial ends with its call");
+    }
+
+    pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        Some(&**self.conns.get(conn)?)
+    }
+
+    pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
+        Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    /// Drains a connection: it accepts no new calls and closes after its last one.
+    pub(super) fn retire(&mut self, io: &mut Io, conn: ConnId) {
+        if let Some(http) = self.conns.get_mut(conn).and_then(|shared| shared.http.as_mut()) {
+            http.handle(io.now(), Input::Drain);
+        }
+        io.mark(conn);
+    }
+
+    /// Passes a stream event from the caller to a stream of a connection.
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, stream: StreamId, word: Word) {
+        let Some(shared) = self.conns.get_mut(conn) else {
+            return debug_assert!(false, "a call is detached when its connection closes");
+        };
+        shared.send(io.now(), stream, word);
+        io.mark(conn);
+    }
+
+    /// Assigns a call to a connection, or queues it until one is available.
+    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, listener: ListenerKey, id: CallId) {
+        self.sharing.at_mut(listener).waiting.push_back(id);
+        self.serve_waiting(cx, listener);
+    }
+
+    /// Assigns waiting calls to connections with available streams, and dials a new connection if
+    /// there are none.
+    fn serve_waiting(&mut self, cx: &mut Callers<'_>, listener: ListenerKey) {
+        while let sharing = self.sharing.at_mut(listener)
+            && let Some(id) = sharing.waiting.front().copied()
+        {
+            let Some(call) = cx.calls.get_mut(id) else {
+                sharing.waiting.pop_front();
+                continue;
+            };
+            let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
+            let open = || sharing.conns.iter().filter_map(machine);
+            let silent = open().any(|(_, http)| http.is_silent());
+            // If the service has stopped responding, use a new connection only after its HTTP/2
+            // preface arrives. The kernel accepts connections even if the service is too busy to
+            // read them.
+            let greets = |http: &Machine| silent && !http.is_silent() && !http.is_greeted();
+            let room = open().find_map(|(conn, http)| {
+                let stream = http.next_stream()?;
+                (!http.is_silent() && !greets(http)).then_some((conn, stream))
+            });
+            let greeting = open().any(|(_, http)| greets(http) && !http.is_leaving());
+            if let Some((conn, stream)) = room
+                && let Some(shared) = self.conns.get_mut(conn)
+            {
+                sharing.waiting.pop_front();
+                sharing.unused_closes = 0;
+                call.route.path = Path::Open { conn, stream };
+                shared.calls.insert(stream, id);
+                (shared.used, shared.due) = (true, None);
+                // Keep a copy for a retry, because the service can refuse the stream or shut down
+                // before processing it.
+                let keep = call.request.retries() < REFUSALS_MAX
+                    && call.request.is_unseen_within(self.limits.replay_bytes);
+                call.request.start(keep, |word| shared.send(cx.io.now(), stream, word));
+                cx.io.mark(conn);
+            } else if sharing.dialer.is_none() && !greeting {
+                sharing.waiting.pop_front();
+                sharing.dialer = Some(id);
+                let next = if sharing.unused_closes < UNUSED_CLOSES_MAX {
+                    call.route.resolve(cx.io, id)
+                } else {
+                    // Connections keep closing unused, so the service is probably down behind
+                    // something that still accepts them, such as a port forwarder.
+                    sharing.unused_closes = 0;
+                    Next::Fail(Fault::Reset)
+                };
+                let route = call.route;
+                self.dial(cx, id, route, next);
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// Takes the next step toward a new connection, which is dialed for the call `id`.
+    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+        let listener = route.listener;
+        match next {
+            Next::Wait => {}
+            Next::Dial(conn, to) => {
+                let due = Some(cx.io.dial(conn, Role::Http2, to, route.wire));
+                let shared =
+                    Conn { listener, http: None, calls: BTreeMap::new(), used: false, due };
+                self.conns.insert(conn, Box::new(shared));
+            }
+            Next::Fail(fault) => {
+                // Fail only the calls for which no existing connection has a free stream. This
+                // cannot start another dial, because `dialer` still marks one as in progress.
+                self.sharing.at_mut(listener).waiting.push_front(id);
+                self.serve_waiting(cx, listener);
+                let sharing = self.sharing.at_mut(listener);
+                sharing.dialer = None;
+                for id in core::mem::take(&mut sharing.waiting) {
+                    cx.unreachable(id, fault);
+                }
+            }
+        }
+    }
+
+    /// Handles a call that no longer needs an HTTP/2 connection. If a connection was being dialed
+    /// for that call, the next waiting call takes over the dial.
+    pub(super) fn stop_dialing(&mut self, cx: &mut Callers<'_>, listener: ListenerKey, id: CallId) {
+        if self.sharing.at_mut(listener).dialer.take_if(|dialer| *dialer == id).is_some() {
+            self.serve_waiting(cx, listener);
+        }
+    }
+
+    /// Starts HTTP/2 on a newly established connection and assigns waiting calls to it.
+    pub(super) fn on_connected(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(shared) = self.conns.get_mut(conn) else { return };
+        let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
+        shared.http = Some(Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme));
+        shared.due = None;
+        let listener = shared.listener;
+        cx.set_reachable(listener);
+        let sharing = self.sharing.at_mut(listener);
+        sharing.conns.push(conn);
+        // Any call can use the new connection, so the call that dialed it now waits for a stream
+        // like the others.
+        if let Some(id) = sharing.dialer.take()
+            && let Some(call) = cx.calls.get_mut(id)
+        {
+            sharing.waiting.push_front(id);
+            call.route.disconnect();
+        }
+        cx.io.mark(conn);
+        self.serve_waiting(cx, listener);
+    }
+
+    /// Handles a failed dial or an I/O error.
+    pub(super) fn on_lost(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+        cx.io.set_lost(conn, fault);
+        match self.conns.get_mut(conn).filter(|shared| !shared.is_dialing()) {
+            Some(shared) => {
+                shared.feed(cx.io.now(), Event::Lost(fault));
+                self.handle_actions(cx, conn);
+            }
+            None => self.abandon(cx, conn, fault),
+        }
+    }
+
+    /// Closes a connection without calls. If it was still being dialed, tries the next address.
+    pub(super) fn abandon(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+        let dialing = self.conns.get(conn).filter(|shared| shared.is_dialing());
+        let dialer = dialing.and_then(|shared| self.sharing.at(shared.listener).dialer);
+        self.close(cx.io, conn);
+        if let Some((id, call)) = dialer.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
+            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            self.dial(cx, id, route, next);
+        }
+    }
+
+    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        self.handle_actions(cx, conn);
+        cx.io.settle(conn, self.conns.get(conn).map(|shared| &**shared));
+    }
+
+    fn handle_actions(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(listener) = self.conns.get(conn).map(|shared| shared.listener) else { return };
+        while let Some(shared) = self.conns.get_mut(conn)
+            && let Some(http) = &mut shared.http
+        {
+            let call = |stream| shared.calls.get(&stream).copied();
+            match http.poll() {
+                Some(client::Action::Response { stream, head, end }) => {
+                    call(stream).map(|id| cx.response(id, head, end));
+                }
+                Some(client::Action::Data { stream, bytes, end }) => {
+                    call(stream).map(|id| cx.data(id, bytes, end));
+                }
+                Some(client::Action::Trailers(stream, fields)) => {
+                    call(stream).map(|id| cx.trailers(id, fields));
+                }
+                Some(client::Action::Taken(stream, count)) => {
+                    if let Some(id) = call(stream) {
+                        cx.taken(id, count);
+                    }
+                }
+                Some(client::Action::Finished(stream)) => {
+                    shared.calls.remove(&stream).into_iter().for_each(|id| cx.stop_request(id));
+                }
+                Some(client::Action::Failed { stream, reason, started }) => {
+                    let Some(id) = shared.calls.remove(&stream) else { continue };
+                    // A service that refuses a stream below its concurrency limit is shedding load,
+                    // so retry at most once.
+                    let retried =
+                        cx.calls.get_mut(id).is_some_and(|call| call.request.retries() > 0);
+                    let may_retry = !retried || http.next_stream().is_none();
+                    if reason == Reason::BadResponse {
+                        let cause =
+                            if http.is_greeted() { Cause::BadHttp2 } else { Cause::NoHttp2 };
+                        cx.report_defect(id, Defect::for_response(cause));
+                    }
+                    if cx.fail(id, reason, may_retry, started) {
+                        self.connect(cx, listener, id);
+                    }
+                }
+                Some(client::Action::Finish) => cx.io.push(Action::Finish(conn)),
+                Some(client::Action::Closed(reason)) => {
+                    // Do not count a timeout as a connection that closed unused: the service may
+                    // just be slow to send its HTTP/2 preface.
+                    let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
+                    let sharing = self.sharing.at_mut(listener);
+                    if !shared.used && !is_late && !sharing.waiting.is_empty() {
+                        sharing.unused_closes += 1;
+                    }
+                    self.close(cx.io, conn);
+                }
+                None => {
+                    // Reusing an idle HTTP/2 connection is safe: if the service closes it, `GOAWAY`
+                    // identifies the requests that can be retried.
+                    if shared.due.is_none() && http.is_idle() {
+                        shared.due = Some(cx.io.now() + self.limits.idle_timeout);
+                    }
+                    break;
+                }
+            }
+        }
+        self.serve_waiting(cx, listener);
+    }
+
+    pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {
+        let Some(shared) = self.conns.remove(conn) else { return };
+        let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_leaving());
+        io.close(conn, idle, shared.was_cut());
+        self.sharing.at_mut(shared.listener).conns.retain(|other| *other != conn);
+    }
+}
+
+impl Conn {
+    fn send(&mut self, now: Instant, stream: StreamId, word: Word) {
+        let input = match word {
+            Word::Request { head, end } => Input::Request { stream, head, end },
+            Word::Data { bytes, end } => Input::Data { stream, bytes, end },
+            Word::Trailers(fields) => Input::Trailers(stream, fields),
+            Word::Credit(more) => Input::Credit(stream, more),
+            Word::Reset(_) => {
+                self.calls.remove(&stream);
+                Input::Abort(stream)
+            }
+            Word::Response { .. } => {
+                return debug_assert!(false, "a service receives no responses");
+            }
+        };
+        if let Some(http) = &mut self.http {
+            http.handle(now, input);
+        }
+    }
+}
+
+impl_connection!(Conn, Machine);

@@ -1,0 +1,229 @@
+//! Connections to the local services, and the forwarding of requests to them.
+
+/// Implements `Connection` for a struct with the fields `due` and `http`, an optional `$machine`.
+macro_rules! impl_connection {
+    ($conn:ty, $machine:ty) => {
+        impl Connection for $conn {
+            fn feed(&mut self, now: Instant, event: crate::host::Event) {
+                if let Some(http) = &mut self.http {
+                    http.handle(now, event.into());
+                }
+            }
+
+            fn tick(&mut self, now: Instant) -> bool {
+                self.http.iter_mut().for_each(|http| http.tick(now));
+                self.due.is_some_and(|due| due <= now)
+            }
+
+            fn deadline(&self) -> Option<Instant> {
+                crate::agent::io::earliest(
+                    self.due,
+                    self.http.as_ref().and_then(<$machine>::deadline),
+                )
+            }
+
+            fn outbox(&self) -> Option<&crate::Outbox> {
+                self.http.as_ref().map(<$machine>::outbox)
+            }
+
+            fn room(&self) -> usize {
+                self.http.as_ref().map_or(0, <$machine>::room)
+            }
+
+            fn is_dialing(&self) -> bool {
+                self.http.is_none()
+            }
+
+            fn was_cut(&self) -> bool {
+                self.http.as_ref().is_some_and(<$machine>::was_cut)
+            }
+        }
+    };
+}
+
+mod backlog;
+mod http1;
+mod http2;
+mod persistence;
+mod pool;
+mod route;
+
+pub(super) use route::Route;
+
+use super::calls::{CallId, Callers};
+use super::io::{Change, Connection, Io, Role};
+use super::listeners::ListenerKey;
+use super::names::{NameId, Resolved, Waiter};
+use crate::host::Fault;
+use crate::id::ConnId;
+use crate::limits::Limits;
+use crate::reason::Reason;
+use crate::rpc::{Reset, Word};
+use alloc::sync::Arc;
+use bytes::BytesMut;
+use core::time::Duration;
+use http1::Http1;
+use http2::Http2;
+use route::Path;
+
+/// The connections to all services, by protocol. A call keeps its protocol across retries.
+#[derive(Debug)]
+pub(super) struct Services {
+    http1: Http1,
+    http2: Http2,
+}
+
+impl Services {
+    pub(super) fn new(limits: &Limits) -> Self {
+        // The server enforces the response timeout, by resetting the call.
+        let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
+        Self { http1: Http1::new(Arc::clone(&limits)), http2: Http2::new(limits) }
+    }
+
+    pub(super) fn add(&mut self, listener: ListenerKey) {
+        self.http1.add(listener);
+        self.http2.add(listener);
+    }
+
+    /// Closes the connections of a listener that has no calls, and forgets the listener.
+    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
+        self.http1.remove(io, listener);
+        self.http2.remove(io, listener);
+    }
+
+    /// Forgets a service that no listener uses any more.
+    pub(super) fn remove_pool(&mut self, service: NameId) {
+        self.http1.remove_pool(service);
+    }
+
+    /// Returns `true` if `conn` is an HTTP/1 connection that is waiting for the rest of a response.
+    pub(super) fn awaits_response(&self, conn: ConnId) -> bool {
+        self.http1.awaits_response(conn)
+    }
+
+    pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
+        let Some(role) = cx.io.role(conn) else { return };
+        match (change, role == Role::Http2) {
+            (Change::Connected, false) => self.http1.on_connected(cx, conn),
+            (Change::Connected, true) => self.http2.on_connected(cx, conn),
+            (Change::Lost(fault), false) => self.http1.on_lost(cx, conn, fault),
+            (Change::Lost(fault), true) => self.http2.on_lost(cx, conn, fault),
+            (Change::Expiring, false) => self.http1.retire(conn),
+            (Change::Expiring, true) => self.http2.retire(cx.io, conn),
+            (Change::Timeout, false) => self.http1.on_timeout(cx, conn),
+            (Change::Timeout, true) => self.http2.abandon(cx, conn, Fault::TimedOut),
+        }
+    }
+
+    /// Closes a connection without regard to its calls.
+    pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {
+        self.http1.close(io, conn);
+        self.http2.close(io, conn);
+    }
+
+    pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        self.http1.connection(conn).or_else(|| self.http2.connection(conn))
+    }
+
+    pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
+        self.http1.connection_mut(conn).or_else(|| self.http2.connection_mut(conn))
+    }
+
+    /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
+    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId, role: Role) {
+        if role == Role::Http2 { self.http2.poll(cx, conn) } else { self.http1.poll(cx, conn) }
+    }
+
+    /// Assigns a new call to an existing connection, or opens a new one.
+    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+        match cx.calls.get_mut(id).map(|call| call.route) {
+            Some(route) if route.http2 => self.http2.connect(cx, route.listener, id),
+            Some(_) => self.http1.connect(cx, id),
+            None => debug_assert!(false, "a new call is in flight"),
+        }
+    }
+
+    /// Continues a call with the result of its service's DNS lookup.
+    pub(super) fn on_resolved(&mut self, cx: &mut Callers<'_>, id: CallId, result: Resolved) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        let (next, route) = (call.route.on_resolved(cx.io, id, result), call.route);
+        if route.http2 {
+            self.http2.dial(cx, id, route, next);
+        } else {
+            self.http1.dial(cx, id, route, next);
+        }
+    }
+
+    /// Handles a stream event that the server sent for a call, which may have finished.
+    pub(super) fn forward(&mut self, cx: &mut Callers<'_>, id: CallId, mut word: Word) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        let route = call.route;
+        let passes = match &mut word {
+            Word::Request { .. } | Word::Response { .. } => false,
+            Word::Data { bytes, end } => self.receive(cx, id, bytes, *end),
+            Word::Trailers(fields) if call.request.allows_trailers() => {
+                call.request.trailers(fields)
+            }
+            // Treat trailers on an upgraded connection as the end of the stream.
+            Word::Trailers(_) => {
+                return self.forward(cx, id, Word::Data { bytes: BytesMut::new(), end: true });
+            }
+            Word::Credit(count) => {
+                call.request.add_credit(*count);
+                return self.send(cx.io, route, word);
+            }
+            Word::Reset(reset) => {
+                return cx
+                    .cancel(id, reset.reason, |cx, route, why| self.detach(cx, id, route, why));
+            }
+        };
+        if passes {
+            self.send(cx.io, route, word);
+            if cx.calls.get_mut(id).is_some_and(|call| call.is_over()) {
+                cx.finish(id, None);
+                route.conn().into_iter().for_each(|conn| self.http1.detach(conn));
+            }
+        }
+    }
+
+    /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
+    fn receive(
+        &mut self,
+        cx: &mut Callers<'_>,
+        id: CallId,
+        bytes: &mut BytesMut,
+        end: bool,
+    ) -> bool {
+        let Some(call) = cx.calls.receive(id, bytes.len()) else { return false };
+        let conn = call.route.conn();
+        if let Some(body) = conn.and_then(|_| call.request.split_upgrade_body(bytes)) {
+            self.send(cx.io, call.route, body);
+        }
+        let sent = conn.map(|conn| self.http1.has_sent(conn));
+        call.request.data(bytes, end, sent, cx.io.limits.replay_bytes)
+    }
+
+    /// Passes a stream event to the service, if the call has an open connection.
+    fn send(&mut self, io: &mut Io, route: Route, word: Word) {
+        match route.path {
+            Path::Open { conn, stream } if route.http2 => self.http2.send(io, conn, stream, word),
+            Path::Open { conn, .. } => self.http1.send(io, conn, word),
+            Path::Resolving { .. } | Path::Dialing { .. } => {}
+        }
+    }
+
+    /// Stops the lookup, dial or exchange of a call that the server has reset.
+    fn detach(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, reason: Reason) {
+        match route.path {
+            Path::Resolving { .. } => cx.io.names.leave(route.service, Waiter::Call(id)),
+            Path::Dialing { conn, .. } => self.close(cx.io, conn),
+            Path::Open { conn, .. } => {
+                self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));
+                self.http1.detach(conn);
+            }
+        }
+        if route.http2 {
+            self.http2.stop_dialing(cx, route.listener, id);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds an address at which a call's service accepts a connection.
+
+use crate::agent::calls::CallId;
+use crate::agent::io::Io;
+use crate::agent::listeners::{Listener, ListenerKey};
+use crate::agent::names::{NameId, Resolved, Waiter};
+use crate::host::{Fault, Wire};
+use crate::http2;
+use crate::id::ConnId;
+use core::net::SocketAddr;
+
+/// Where a call goes, and how far it has got.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Route {
+    pub(crate) listener: ListenerKey,
+    pub(crate) http2: bool,
+    pub(super) service: NameId,
+    pub(super) wire: Wire,
+    pub(super) path: Path,
+}
+
+/// The state of a call's connection to its service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Path {
+    /// The call is waiting for a DNS lookup or for an HTTP/2 connection. If the lookup was started
+    /// because all cached addresses failed, `stale` holds the last connection error.
+    Resolving { stale: Option<Fault> },
+    /// The call is connecting to an address of its service. `tried` is the number of addresses that
+    /// have already failed, and `cached` is set if the addresses came from the DNS cache.
+    Dialing { conn: ConnId, tried: usize, cached: bool },
+    /// The call is on an open connection. `stream` is used only for HTTP/2.
+    Open { conn: ConnId, stream: http2::StreamId },
+}
+
+/// The next step toward a new connection for a call.
+#[derive(Clone, Copy)]
+pub(super) enum Next {
+    /// Wait for a DNS lookup.
+    Wait,
+    /// Dial this address, with this connection ID.
+    Dial(ConnId, SocketAddr),
+    /// Give up, because the service is unreachable.
+    Fail(Fault),
+}
+
+impl Route {
+    /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
+    pub(crate) fn new(key: ListenerKey, listener: &Listener, http2: Option<Wire>) -> Self {
+        let (wire, path) = (http2.unwrap_or(listener.wire), Path::Resolving { stale: None });
+        Self { listener: key, http2: http2.is_some(), service: listener.service, wire, path }
+    }
+
+    /// Returns the call's connection, if it is open.
+    pub(super) const fn conn(&self) -> Option<ConnId> {
+        if let Path::Open { conn, .. } = self.path { Some(conn) } else { None }
+    }
+
+    /// Records that the call needs a connection again.
+    pub(crate) const fn disconnect(&mut self) {
+        self.path = Path::Resolving { stale: None };
+    }
+
+    /// Resolves the service's name, and starts with its first address if the addresses are cached.
+    pub(super) fn resolve(&mut self, io: &mut Io, id: CallId) -> Next {
+        let cached = io.resolve(self.service, Waiter::Call(id));
+        if cached { self.try_address(io, id, 0, true, Fault::NoSuchHost) } else { Next::Wait }
+    }
+
+    /// Continues with the result of the service's DNS lookup.
+    pub(super) fn on_resolved(&mut self, io: &mut Io, id: CallId, result: Resolved) -> Next {
+        let Path::Resolving { stale } = self.path else {
+            debug_assert!(false, "a call that waits for DNS has no connection");
+            return Next::Wait;
+        };
+        match (result, stale) {
+            (Err(fault), _) | (Ok(false), Some(fault)) => Next::Fail(fault),
+            (Ok(_), _) => self.try_address(io, id, 0, false, Fault::NoSuchHost),
+        }
+    }
+
+    /// Continues with the next address after a failed dial.
+    pub(super) fn on_dial_failed(&mut self, io: &mut Io, id: CallId, fault: Fault) -> Next {
+        let Path::Dialing { tried, cached, .. } = self.path else {
+            debug_assert!(false, "a connection is dialed only for a call that is dialing");
+            return Next::Wait;
+        };
+        self.try_address(io, id, tried + 1, cached, fault)
+    }
+
+    /// Selects the next address after `tried` have failed, the last with `fault`. If none is left
+    /// and the addresses came from the cache, resolves the name again before giving up.
+    fn try_address(
+        &mut self,
+        io: &mut Io,
+        id: CallId,
+        tried: usize,
+        cached: bool,
+        fault: Fault,
+    ) -> Next {
+        if let Some(to) = io.names.address(self.service, 0, tried) {
+            let conn = io.issue();
+            self.path = Path::Dialing { conn, tried, cached };
+            return Next::Dial(conn, to);
+        }
+        io.names.invalidate(self.service);
+        self.path = Path::Resolving { stale: Some(fault) };
+        if cached && !io.resolve(self.service, Waiter::Call(id)) {
+            Next::Wait
+        } else {
+            Next::Fail(fault)
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Opens an extra tunnel to the same node while large bodies keep the existing tunnels busy.
+//!
+//! A tunnel runs over TCP and so suffers from head-of-line blocking: new data waits behind
+//! everything in the socket buffer and behind every lost packet. On a low-latency link the delay is
+//! negligible, but on a high-latency link a small response can arrive several round trips late. An
+//! extra tunnel gives new calls their own connection for as long as that helps.
+
+use super::registration::{Registration, Stage};
+use super::{Slot, Tunnels};
+use crate::agent::io::{Io, Timer};
+use crate::call::BUSY;
+use crate::id::ConnId;
+use crate::rpc;
+use crate::time::Instant;
+use core::time::Duration;
+
+impl Tunnels {
+    /// Marks a tunnel as busy with a large body. Opens an extra tunnel if the link has high latency
+    /// and all of the listener's tunnels are busy.
+    pub(crate) fn mark_busy(&mut self, io: &mut Io, tunnel: ConnId) {
+        let now = io.now();
+        let Some(at) = self.uplinks.registration(tunnel) else { return };
+        let far = self.uplinks.get_mut(tunnel).is_some_and(|uplink| {
+            uplink.busy = Some(now + BUSY);
+            uplink.min_rtt().is_some_and(|rtt| rtt >= rpc::HIGH_LATENCY_RTT)
+        });
+        let group = self.group(at);
+        let is_busy = |one: &Registration| self.busy(one).is_some_and(|until| until > now);
+        if !far || !group.is_online() || !group.all().filter(|one| one.is_online()).all(is_busy) {
+            return;
+        }
+        // Try only one extra tunnel at a time, and none for a while after a failure.
+        let tried = |one: &Registration| {
+            one.no_extra_before > now || one.extra && !one.is_online() && !one.is_inactive()
+        };
+        // Use an inactive registration for the extra tunnel, or one that is backing off because it
+        // could not reach another node.
+        let free = |one: &Registration| {
+            matches!(one.stage, Stage::Inactive | Stage::Waiting(_)) && one.old.is_empty()
+        };
+        if !group.all().any(tried)
+            && let Some(&at) = group.select(free).first()
+        {
+            self.get_mut(at).extra = true;
+            self.wait(io, at, Duration::ZERO);
+        }
+    }
+
+    /// Closes an extra tunnel that is no longer needed, or schedules another check. The tunnel must
+    /// have been open for `MIN_LIFETIME` and have no calls in flight, and none of the listener's
+    /// tunnels may be busy with a large body.
+    pub(super) fn review_extra(&mut self, io: &mut Io, at: Slot) {
+        let Stage::Online { since, conn } = self.get(at).stage else {
+            return debug_assert!(false, "only an online tunnel is reviewed");
+        };
+        let busy = self.group(at).all().filter_map(|one| self.busy(one));
+        let until = busy.fold(since + MIN_LIFETIME, Instant::max);
+        if until > io.now() {
+            io.timers.want(Timer::Registration(at), Some(until));
+        } else if self.uplinks.tunnel(conn).is_some_and(|tunnel| tunnel.calls() > 0) {
+            io.timers.want(Timer::Registration(at), Some(io.now() + MIN_LIFETIME));
+        } else {
+            self.drain_extra(io, at);
+        }
+    }
+
+    /// Drains an extra tunnel (a second tunnel to the same node). If it is the listener's only
+    /// tunnel or is still connecting, it is kept as a regular tunnel instead. A regular tunnel that
+    /// is connecting must reach a node to which the listener has no tunnel yet.
+    pub(super) fn drain_extra(&mut self, io: &mut Io, at: Slot) {
+        self.get_mut(at).extra = false;
+        if let Some(conn) = self.get(at).conn()
+            && self.uplinks.tunnel(conn).is_some()
+            && self.group(at).others(at).any(Registration::is_online)
+        {
+            self.get_mut(at).old.push(conn);
+            self.set_stage(io, at, Stage::Inactive);
+            self.uplinks.send(io, conn, rpc::Input::Drain);
+            self.restart_waiting(io, at.listener);
+        }
+    }
+
+    /// Handles a failed or lost extra tunnel. The tunnel is only an optimization, so the agent
+    /// reports nothing and postpones the next one.
+    pub(super) fn on_extra_failed(&mut self, io: &mut Io, at: Slot, retry_after: Duration) {
+        self.get_mut(at).no_extra_before = io.now() + retry_after.max(MIN_LIFETIME);
+        self.set_stage(io, at, Stage::Inactive);
+        self.restart_waiting(io, at.listener);
+    }
+
+    /// Returns the time until which a registration's tunnel counts as busy with a large body.
+    fn busy(&self, registration: &Registration) -> Option<Instant> {
+        self.uplinks.get(registration.conn()?)?.busy
+    }
+}
+
+/// The minimum lifetime of an extra tunnel, and the delay before another is tried after a failure.
+const MIN_LIFETIME: Duration = Duration::from_mins(1);

@@ -1,0 +1,434 @@
+//! Keeps each listener online: opens its tunnels, and replaces those that fail or drain.
+
+mod attempts;
+mod backoff;
+mod dials;
+mod extra_tunnel;
+mod redundancy;
+mod registration;
+
+use super::io::{Io, Timer};
+use super::listeners::{Listener, ListenerKey, PerListener};
+use super::message::Token;
+use super::names::{NameId, Waiter};
+use super::options::Options;
+use super::settings::authority;
+use super::uplinks::{UplinkEvent, Uplinks};
+use crate::head::Fields;
+use crate::host::Wire;
+use crate::id::ConnId;
+use crate::note::{Note, Why};
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::rpc;
+use crate::time::Instant;
+use crate::tunnel::Refusal;
+use alloc::string::String;
+use alloc::vec::Vec;
+use attempts::Failure;
+use backoff::{SPREAD, Served, jitter};
+use core::time::Duration;
+use dials::Dials;
+use redundancy::{Group, State};
+use registration::{Registration, Stage};
+
+/// Identifies one of a listener's registrations. The first slots of all listeners sort first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Slot {
+    nth: usize,
+    pub(super) listener: ListenerKey,
+}
+
+/// The registrations of all listeners with the server.
+#[derive(Debug)]
+pub(super) struct Tunnels {
+    pub(super) uplinks: Uplinks,
+    groups: PerListener<Group>,
+    dials: Dials,
+    /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
+    /// configured.
+    server: NameId,
+    /// The proxy's host and port, if a proxy is configured.
+    proxy: Option<String>,
+    per_listener: usize,
+    /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
+    fresh_tokens: bool,
+    /// The number of listeners that have not been stopped or rejected.
+    active: usize,
+    /// Whether any listener has ever been online.
+    ever_online: bool,
+    /// Whether a registration's stage was set since [`take_changed`](Self::take_changed).
+    changed: bool,
+}
+
+impl Tunnels {
+    pub(super) fn new(io: &mut Io, options: &Options, uplinks: Uplinks) -> Self {
+        let Options { server, proxy, .. } = options;
+        Self {
+            uplinks,
+            groups: PerListener::new(),
+            dials: Dials::new(proxy.is_some()),
+            server: match proxy {
+                Some(proxy) => io.names.add(&proxy.host, proxy.port),
+                None => io.names.add(&server.host, server.port),
+            },
+            proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Wire::Plain)),
+            per_listener: options.tunnels,
+            fresh_tokens: options.fresh_tokens,
+            active: 0,
+            ever_online: false,
+            changed: false,
+        }
+    }
+
+    pub(super) fn listeners(&self) -> Vec<ListenerKey> {
+        self.groups.keys()
+    }
+
+    /// Returns `true` if no connection to the server is open, and none will be opened.
+    pub(super) fn is_finished(&self) -> bool {
+        self.active == 0 && self.uplinks.is_empty()
+    }
+
+    /// Returns `true` if there are listeners and the server permanently rejected all of them.
+    pub(super) fn all_rejected(&self) -> bool {
+        let keys = self.listeners();
+        !keys.is_empty() && keys.iter().all(|key| self.groups.at(*key).state == State::Rejected)
+    }
+
+    /// Returns the DNS cache entry of the host that tunnels dial.
+    pub(super) const fn server(&self) -> NameId {
+        self.server
+    }
+
+    pub(super) fn endpoint(&self, at: Slot) -> EndpointId {
+        self.group(at).endpoint.clone()
+    }
+
+    pub(super) const fn uses_proxy(&self) -> bool {
+        self.proxy.is_some()
+    }
+
+    /// Returns `true` if a listener may have more than one tunnel.
+    pub(super) const fn allows_several(&self) -> bool {
+        self.per_listener > 1
+    }
+
+    /// If `conn` is the current tunnel of its registration, returns the registration and the
+    /// cluster size that the node reported.
+    pub(super) fn current(&self, conn: ConnId) -> Option<(Slot, usize)> {
+        let at = self.uplinks.registration(conn)?;
+        let registration = self.get(at);
+        (registration.conn() == Some(conn)).then_some((at, registration.nodes))
+    }
+
+    /// Returns `true` if the result of [`current`](Self::current) may have changed since the last
+    /// call.
+    pub(super) fn take_changed(&mut self) -> bool {
+        core::mem::take(&mut self.changed)
+    }
+
+    /// Adds a listener, which connects after [`start`](Self::start).
+    pub(super) fn add(&mut self, now: Instant, key: ListenerKey, listener: &Listener) {
+        self.groups.insert(key, Group::new(now, key, listener, self.per_listener));
+        self.active += 1;
+    }
+
+    pub(super) fn start(&mut self, io: &mut Io, listener: ListenerKey) {
+        self.on_timer(io, Slot { nth: 0, listener });
+    }
+
+    /// Stops dialing for these listeners, and asks the server to send no new calls to them.
+    pub(super) fn stop(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
+        for listener in listeners {
+            self.deactivate_listener(*listener, State::Stopped);
+        }
+        self.dials.retain(|at| self.groups.at(at.listener).state == State::Active);
+        for nth in 0..self.per_listener {
+            for &listener in listeners {
+                let at = Slot { nth, listener };
+                let conn = self.get(at).conn();
+                self.set_stage(io, at, Stage::Ended);
+                match conn {
+                    Some(conn) if self.uplinks.tunnel(conn).is_some() => {
+                        self.get_mut(at).old.push(conn);
+                    }
+                    Some(conn) => _ = self.uplinks.remove(io, conn),
+                    None => {}
+                }
+                for conn in self.get(at).old.clone() {
+                    self.uplinks.send(io, conn, rpc::Input::Drain);
+                }
+            }
+        }
+    }
+
+    /// Forgets a stopped listener whose connections have all closed.
+    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
+        for at in self.groups.remove(listener).select(|_| true) {
+            io.timers.forget(Timer::Registration(at));
+            io.names.leave(self.server, Waiter::Registration(at));
+        }
+    }
+
+    /// Replaces the agent's token and sends the new one on all open tunnels. Registrations that are
+    /// backing off after a rejected token retry immediately.
+    pub(super) fn replace_token(&mut self, io: &mut Io, token: Token) {
+        if self.uplinks.replace_token(io, token) {
+            for listener in self.listeners() {
+                for at in self.groups.at(listener).select(Registration::waits_for_token) {
+                    self.wait(io, at, Duration::ZERO);
+                }
+            }
+        }
+    }
+
+    /// Starts the handshake, with the additional headers `more`, on a connection that reached the
+    /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
+    pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, more: Fields) {
+        self.uplinks.start_handshake(io, conn, self.groups.at(at.listener).endpoint.as_str(), more);
+        if self.dials.granted() {
+            self.start_queued_dials(io);
+        }
+    }
+
+    /// Handles a change of a connection that was dialed for the registration `at`.
+    pub(super) fn handle(&mut self, io: &mut Io, conn: ConnId, at: Slot, event: UplinkEvent) {
+        match event {
+            UplinkEvent::Accepted(_) => self.on_accepted(io, at, conn),
+            UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)) => self.on_round_trip(io, at, conn, rtt),
+            UplinkEvent::Rpc(rpc::Action::Nodes(nodes)) => self.on_cluster_size(io, at, nodes),
+            UplinkEvent::Rpc(rpc::Action::Urls(urls)) => self.group_mut(at).set_urls(io, urls),
+            UplinkEvent::Replace => self.replace(io, at, conn),
+            UplinkEvent::Timeout if !self.get(at).old.contains(&conn) => {
+                self.uplinks.close(io, conn, Reason::HeartbeatTimeout);
+            }
+            // Drain a replaced tunnel only while the listener has another online tunnel.
+            UplinkEvent::Timeout if self.group(at).is_online() => {
+                self.uplinks.send(io, conn, rpc::Input::Drain);
+            }
+            UplinkEvent::Rpc(_) | UplinkEvent::Timeout => {}
+            UplinkEvent::Unreachable(fault) => self.on_dial_failed(io, at, conn, fault.into()),
+            UplinkEvent::Refused(refusal, token) => self.on_refused(io, at, conn, &refusal, token),
+            UplinkEvent::Closed(why) => self.on_closed(io, at, conn, why),
+        }
+    }
+
+    /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
+    /// if the listener already has a tunnel to this node.
+    fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+        let boot = self.uplinks.get(conn).and_then(|uplink| uplink.boot);
+        let taken = self.group(at).has_tunnel_to(&self.uplinks, at, boot);
+        if taken && !self.get(at).extra {
+            self.uplinks.remove(io, conn);
+            let failure = Failure { wrong_node: true, ..Why::Reason(Reason::Closed).into() };
+            return self.on_dial_failed(io, at, conn, failure);
+        }
+        if boot.is_some() && !taken {
+            // If a second tunnel meant for the same node reached a new node instead, keep it as a
+            // regular tunnel.
+            self.get_mut(at).extra = false;
+        }
+        self.uplinks.open(io, conn);
+    }
+
+    /// Handles an HTTP error response to a handshake in which the agent presented the token of
+    /// generation `token`.
+    fn on_refused(&mut self, io: &mut Io, at: Slot, conn: ConnId, refusal: &Refusal, token: usize) {
+        let (status, code) = (refusal.status, refusal.code());
+        // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
+        // the node may be transient.
+        let lasts = Refusal::lasts(status) && is_from_node(&code, &refusal.body);
+        // If the agent has been online before, `bad_request` is not permanent: this one node may
+        // have switched to TLS.
+        let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.told().code);
+        // If the token can be replaced, a later token may be accepted or grant more endpoints.
+        let by_token = self.fresh_tokens && matches!(status, 401 | 403);
+        if by_token {
+            self.get_mut(at).refused = Some(token);
+        }
+        if by_token || !lasts {
+            let failure =
+                Failure { retry_after: refusal.retry_after, ..Why::Status(status).into() };
+            return self.on_dial_failed(io, at, conn, failure);
+        }
+        if self.get(at).conn() != Some(conn) {
+            return;
+        }
+        if self.group(at).others(at).any(Registration::is_online) {
+            // The listener is online through another node, so this node is probably at fault.
+            return self.on_failure(io, at, Why::Status(status).into());
+        }
+        self.set_stage(io, at, Stage::Ended);
+        if self.group(at).others(at).all(Registration::is_inactive) {
+            self.deactivate_listener(at.listener, State::Rejected);
+            let (endpoint, service) = self.group(at).names();
+            io.note(Note::Rejected { endpoint, service, status, code });
+        }
+    }
+
+    /// Brings a registration online after the first ping round trip on its connection, reports
+    /// that, and updates the listener's other registrations.
+    fn on_round_trip(&mut self, io: &mut Io, at: Slot, conn: ConnId, rtt: Duration) {
+        if self.get(at).conn() != Some(conn) || self.get(at).is_online() {
+            return;
+        }
+        self.set_stage(io, at, Stage::Online { conn, since: io.now() });
+        self.uplinks.set_due(conn, None);
+        let other_online = self.group(at).others(at).any(Registration::is_online);
+        if self.get(at).extra && other_online {
+            // Do not report an extra tunnel to the user, because the listener already has a tunnel
+            // to this node.
+            return self.review_extra(io, at);
+        }
+        let ((endpoint, service), node) = (self.group(at).names(), self.uplinks.node(conn));
+        let registration = self.get_mut(at);
+        (registration.node, registration.extra) = (node.clone(), false);
+        self.ever_online = true;
+        io.note(if other_online {
+            Note::TunnelUp { endpoint, service, node, rtt }
+        } else {
+            Note::Online { endpoint, service, node, rtt }
+        });
+        self.group_mut(at).report_urls(io);
+        for at in self.group(at).select(|_| true) {
+            self.schedule_drain(io, at);
+        }
+        self.restart_waiting(io, at.listener);
+    }
+
+    /// Handles the cluster size reported by a registration's node, and adds tunnels if the cluster
+    /// has grown.
+    fn on_cluster_size(&mut self, io: &mut Io, at: Slot, nodes: usize) {
+        let before = self.group(at).nodes();
+        if nodes > core::mem::replace(&mut self.get_mut(at).nodes, nodes) {
+            // A tunnel to a new node is more valuable than an extra tunnel to the same node.
+            let more = self.group(at).nodes() > before;
+            for at in self.group(at).select(|_| more) {
+                if self.get(at).extra {
+                    self.drain_extra(io, at);
+                }
+            }
+            self.restart_waiting(io, at.listener);
+        }
+    }
+
+    /// Restarts an online listener's attempts to open more tunnels, without waiting for their
+    /// backoff, because another node may have become available.
+    fn restart_waiting(&mut self, io: &mut Io, listener: ListenerKey) {
+        if !self.groups.at(listener).is_online() {
+            return;
+        }
+        // Also retry a registration that a node rejected while another was still connecting.
+        let restarts = |one: &Registration| matches!(one.stage, Stage::Ended | Stage::Waiting(_));
+        for at in self.groups.at(listener).select(restarts) {
+            self.set_stage(io, at, Stage::Inactive);
+        }
+        for at in self.groups.at(listener).missing() {
+            let registration = self.get_mut(at);
+            (registration.failures, registration.extra) = (0, false);
+            let wait = jitter(&mut io.dice, SPREAD);
+            self.wait(io, at, wait);
+        }
+    }
+
+    /// Reconnects a registration. The old tunnel `conn` keeps serving calls meanwhile.
+    fn replace(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+        self.uplinks.set_due(conn, None);
+        io.names.invalidate(self.server);
+        if self.get(at).conn() != Some(conn) {
+            return;
+        }
+        let other_online = self.group(at).others(at).any(Registration::is_online);
+        if !other_online {
+            self.make_sole_dialer(io, at);
+        }
+        let registration = self.get_mut(at);
+        registration.extra = false;
+        registration.first = registration.first.wrapping_add(1);
+        registration.old.push(conn);
+        registration.node = String::new();
+        let surplus = registration.old.len() > DRAINING_MAX;
+        let surplus = surplus.then(|| registration.old.first().copied()).flatten();
+        let wait = if registration.is_stable(io) {
+            registration.failures = 0;
+            jitter(&mut io.dice, io.limits.backoff_min)
+        } else {
+            let served = if other_online { Served::ByOther } else { Served::ByDraining };
+            registration.backoff(&mut io.dice, &io.limits, Duration::ZERO, served)
+        };
+        let (endpoint, service) = self.group(at).names();
+        io.note(Note::Moving { endpoint, service, node: self.uplinks.node(conn) });
+        self.wait(io, at, wait);
+        if let Some(oldest) = surplus {
+            self.uplinks.close(io, oldest, Reason::Closed);
+        }
+        if other_online {
+            self.schedule_drain(io, at);
+        }
+    }
+
+    /// Schedules a registration's replaced tunnels to drain after `leave_delay`, now that the
+    /// listener is online again.
+    fn schedule_drain(&mut self, io: &mut Io, at: Slot) {
+        for conn in self.get(at).old.clone() {
+            self.uplinks.set_due(conn, Some(io.now() + io.limits.leave_delay));
+            io.mark(conn);
+        }
+    }
+
+    /// Handles the close of an established connection to the server.
+    fn on_closed(&mut self, io: &mut Io, at: Slot, conn: ConnId, why: Why) {
+        self.dials.require_trial();
+        let registration = self.get_mut(at);
+        let was_draining = registration.old.contains(&conn);
+        registration.old.retain(|old| *old != conn);
+        if registration.conn() == Some(conn) {
+            registration.first = registration.first.wrapping_add(1);
+            let retry_after = registration.retry_after();
+            self.on_failure(io, at, Failure { retry_after, ..why.into() });
+        } else if was_draining && let Some(retry) = self.group(at).offline_for(io.now()) {
+            // The agent has dialed other addresses since the closed tunnel was opened, so the last
+            // dialed address would be misleading. Report the server's name instead.
+            self.get_mut(at).dialed = None;
+            self.report_offline(io, at, why, retry);
+        }
+    }
+
+    fn deactivate_listener(&mut self, listener: ListenerKey, state: State) {
+        let group = self.groups.at_mut(listener);
+        if group.state == State::Active {
+            group.state = state;
+            self.active -= 1;
+        }
+    }
+
+    fn group(&self, at: Slot) -> &Group {
+        self.groups.at(at.listener)
+    }
+
+    fn group_mut(&mut self, at: Slot) -> &mut Group {
+        self.groups.at_mut(at.listener)
+    }
+
+    fn get(&self, at: Slot) -> &Registration {
+        self.group(at).get(at)
+    }
+
+    fn get_mut(&mut self, at: Slot) -> &mut Registration {
+        self.group_mut(at).get_mut(at)
+    }
+}
+
+/// Returns `true` if an error response came from a Pico node. The error code alone does not settle
+/// that: API gateways also send codes, and a newer node can send unknown ones.
+fn is_from_node(code: &str, body: &[u8]) -> bool {
+    let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
+    let has = |key: &[u8]| memchr::memmem::find(body, key).is_some();
+    let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
+    !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
+}
+
+/// The maximum number of draining tunnels per registration. If nodes keep asking the agent to
+/// reconnect faster than its old tunnels drain, the oldest is closed.
+const DRAINING_MAX: usize = 4;

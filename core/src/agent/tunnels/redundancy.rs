@@ -1,0 +1,168 @@
+//! Redundant tunnels: a listener connects to several nodes so that it stays online when one fails.
+//! For additional tunnels to the same node, see `extra_tunnel.rs`.
+//!
+//! A listener has a fixed number of registrations. While it is offline, only one of them tries to
+//! connect, unless that attempt is slow. The others start once a node reports that the cluster has
+//! more nodes than the listener has tunnels, and become inactive when there are no nodes left for
+//! them.
+
+use super::Slot;
+use super::backoff::Served;
+use super::registration::{Registration, Stage};
+use crate::agent::io::Io;
+use crate::agent::listeners::{Listener, ListenerKey};
+use crate::agent::uplinks::Uplinks;
+use crate::id::Boot;
+use crate::note::Note;
+use crate::routing::EndpointId;
+use crate::time::Instant;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The registrations of one listener.
+#[derive(Debug)]
+pub(super) struct Group {
+    listener: ListenerKey,
+    pub(super) endpoint: EndpointId,
+    /// The service's display name.
+    service: String,
+    pub(super) state: State,
+    registrations: Vec<Registration>,
+    /// The endpoint's public URLs as sent by a node.
+    urls: Vec<String>,
+    /// Whether `urls` has changed since it was last reported.
+    urls_changed: bool,
+}
+
+/// Whether a listener still needs tunnels.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum State {
+    Active,
+    /// The server has permanently rejected the listener.
+    Rejected,
+    /// The listener is being removed, or the agent is shutting down.
+    Stopped,
+}
+
+impl Group {
+    /// Creates `count` registrations, of which the first dials at `now`.
+    pub(super) fn new(now: Instant, key: ListenerKey, listener: &Listener, count: usize) -> Self {
+        let registration = |nth| Registration::new(nth, (nth == 0).then_some(now));
+        Self {
+            listener: key,
+            endpoint: listener.endpoint.clone(),
+            service: listener.name.clone(),
+            state: State::Active,
+            registrations: (0..count).map(registration).collect(),
+            urls: Vec::new(),
+            urls_changed: false,
+        }
+    }
+
+    /// Returns the endpoint ID and the service's display name, for use in events.
+    pub(super) fn names(&self) -> (String, String) {
+        (self.endpoint.as_str().into(), self.service.clone())
+    }
+
+    pub(super) fn get(&self, at: Slot) -> &Registration {
+        self.registrations.get(at.nth).expect("the number of registrations is fixed")
+    }
+
+    pub(super) fn get_mut(&mut self, at: Slot) -> &mut Registration {
+        self.registrations.get_mut(at.nth).expect("the number of registrations is fixed")
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Registration> {
+        self.registrations.iter()
+    }
+
+    /// Iterates over all registrations except `at`.
+    pub(super) fn others(&self, at: Slot) -> impl Iterator<Item = &Registration> {
+        self.all().enumerate().filter_map(move |(nth, one)| (nth != at.nth).then_some(one))
+    }
+
+    /// Returns the IDs of the registrations that satisfy `wanted`.
+    pub(super) fn select(&self, wanted: impl Fn(&Registration) -> bool) -> Vec<Slot> {
+        let selected = self.all().enumerate().filter(|(_, one)| wanted(one));
+        selected.map(|(nth, _)| Slot { nth, listener: self.listener }).collect()
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        self.all().any(Registration::is_online)
+    }
+
+    /// Returns the delay until the next attempt, if the listener is reconnecting and has no online
+    /// or draining tunnel.
+    pub(super) fn offline_for(&self, now: Instant) -> Option<Duration> {
+        let retry = self.all().filter_map(|one| one.retry(now)).min();
+        retry.filter(|_| !self.all().any(Registration::serves))
+    }
+
+    /// Returns whether the listener has an online tunnel, only a draining one, or none, ignoring
+    /// the current connection of `at`.
+    pub(super) fn served_by_others(&self, at: Slot) -> Served {
+        if self.others(at).any(Registration::is_online) {
+            Served::ByOther
+        } else if self.all().any(|one| !one.old.is_empty()) {
+            Served::ByDraining
+        } else {
+            Served::No
+        }
+    }
+
+    /// Returns the inactive registrations that must connect so that the listener has one tunnel per
+    /// node, up to its tunnel limit.
+    pub(super) fn missing(&self) -> Vec<Slot> {
+        let mut inactive = self.select(|one| one.stage == Stage::Inactive);
+        inactive.truncate(self.nodes().saturating_sub(self.active_count()));
+        inactive
+    }
+
+    /// Returns `true` if an offline registration does not need to connect. That is the case if its
+    /// listener is online and more of the listener's tunnels are online or connecting than the
+    /// cluster has nodes.
+    pub(super) fn is_surplus(&self, at: Slot) -> bool {
+        !self.get(at).extra
+            && self.others(at).any(Registration::is_online)
+            && self.active_count() > self.nodes()
+    }
+
+    /// Returns `true` if another registration of the same listener has a tunnel to this node
+    /// instance. Nodes that send no instance ID count as a single node, unless they report a
+    /// cluster of several.
+    pub(super) fn has_tunnel_to(&self, uplinks: &Uplinks, at: Slot, node: Option<Boot>) -> bool {
+        let alone = self.others(at).all(|other| other.nodes < 2);
+        self.others(at).filter_map(Registration::conn).any(|conn| {
+            uplinks.get(conn).is_some_and(|uplink| uplink.boot == node)
+                && (node.is_some() || alone && uplinks.tunnel(conn).is_some())
+        })
+    }
+
+    /// Returns the largest cluster size reported on the online tunnels.
+    pub(super) fn nodes(&self) -> usize {
+        self.all().filter(|one| one.is_online()).map(|one| one.nodes).max().unwrap_or_default()
+    }
+
+    /// Returns the number of registrations that are online or trying to connect, excluding extra
+    /// tunnels.
+    fn active_count(&self) -> usize {
+        self.all().filter(|one| !one.is_inactive() && !one.extra).count()
+    }
+
+    /// Stores the public URLs that a node sent, and reports them if they changed.
+    pub(super) fn set_urls(&mut self, io: &mut Io, urls: Vec<String>) {
+        if self.urls != urls {
+            (self.urls, self.urls_changed) = (urls, true);
+            self.report_urls(io);
+        }
+    }
+
+    /// Reports the public URLs if they have changed and the listener is online.
+    pub(super) fn report_urls(&mut self, io: &mut Io) {
+        if self.is_online() && core::mem::take(&mut self.urls_changed) {
+            let (endpoint, service) = self.names();
+            io.note(Note::PublicUrls { endpoint, service, urls: self.urls.clone() });
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The state of one of a listener's tunnel slots.
+
+use crate::agent::io::Io;
+use crate::id::ConnId;
+use crate::time::Instant;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+/// A listener's slot for one tunnel. It holds the connection and backoff state, which persists
+/// across reconnections.
+#[derive(Debug)]
+pub(super) struct Registration {
+    /// The number of nodes available to connect to, as reported by the connected node.
+    pub(super) nodes: usize,
+    pub(super) stage: Stage,
+    /// Whether this is an extra tunnel: a second tunnel to the same node, opened because large
+    /// bodies keep the first one busy.
+    pub(super) extra: bool,
+    /// The earliest time at which the agent may try again to open an extra tunnel (a second tunnel
+    /// to the same node).
+    pub(super) no_extra_before: Instant,
+    /// Whether this connection attempt was started in parallel with a slow one (Happy Eyeballs).
+    /// Such an attempt never starts a parallel one itself, or the two would alternate forever
+    /// without backoff.
+    pub(super) races: bool,
+    /// Previous tunnels that the node or the agent is draining. Their calls in flight can still
+    /// finish.
+    pub(super) old: Vec<ConnId>,
+    /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
+    /// has stayed up for `backoff_reset`.
+    pub(super) failures: u32,
+    /// If the last attempt failed because the server rejected the token, that token's generation (a
+    /// counter that increases each time the token is replaced).
+    pub(super) refused: Option<usize>,
+    /// The index of the server address at which the next attempt starts.
+    pub(super) first: usize,
+    /// The name of the tunnel's node, or empty if no tunnel has been up since the last reported
+    /// failure.
+    pub(super) node: String,
+    /// The address that was dialed last, or `None` if a DNS lookup has failed since.
+    pub(super) dialed: Option<SocketAddr>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    /// No tunnel is needed: the listener's other tunnels are online or connecting, and no further
+    /// node is available.
+    Inactive,
+    /// Backing off until the next attempt.
+    Waiting(Instant),
+    /// Waiting for the DNS lookup of the server.
+    Resolving,
+    /// Waiting in the queue that limits concurrent connection attempts.
+    Queued,
+    /// Connecting, from the dial to the first ping round trip. `tried` is the number of server
+    /// addresses that have failed in this attempt, and `retry_after` is the longest `Retry-After`
+    /// delay that any of them sent.
+    Trying { conn: ConnId, tried: usize, counts: Counts, retry_after: Duration },
+    /// The tunnel has completed a ping round trip.
+    Online { conn: ConnId, since: Instant },
+    /// Permanently rejected by the server, or shut down.
+    Ended,
+}
+
+/// Whether a connection attempt counts toward the limit on concurrent attempts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Counts {
+    /// The attempt counts until this time at the latest.
+    Until(Instant),
+    /// The attempt is slow and no longer counts, so that it does not block other attempts.
+    No,
+}
+
+impl Stage {
+    /// Returns `true` for an attempt that counts toward the limit on concurrent attempts.
+    pub(super) const fn is_counted(self) -> bool {
+        matches!(self, Self::Trying { counts: Counts::Until(_), .. })
+    }
+}
+
+impl Registration {
+    /// Creates a registration that dials at `now`, or that is inactive if `now` is `None`. `first`
+    /// is the index of the first server address to try.
+    pub(super) fn new(first: usize, now: Option<Instant>) -> Self {
+        Self {
+            nodes: 1,
+            stage: now.map_or(Stage::Inactive, Stage::Waiting),
+            extra: false,
+            no_extra_before: Instant::ZERO,
+            races: false,
+            old: Vec::new(),
+            failures: 0,
+            refused: None,
+            first,
+            node: String::new(),
+            dialed: None,
+        }
+    }
+
+    /// Sets the stage, and returns the previous one.
+    pub(super) fn set_stage(&mut self, stage: Stage) -> Stage {
+        self.races &= matches!(stage, Stage::Resolving | Stage::Queued | Stage::Trying { .. });
+        if !matches!(stage, Stage::Trying { .. } | Stage::Waiting(_)) {
+            self.refused = None;
+        }
+        core::mem::replace(&mut self.stage, stage)
+    }
+
+    /// Returns `true` if the registration is backing off after a rejected token.
+    pub(super) fn waits_for_token(&self) -> bool {
+        matches!(self.stage, Stage::Waiting(_)) && self.refused.is_some()
+    }
+
+    /// Returns `true` if the tunnel has been online for long enough to reset the backoff.
+    pub(super) fn is_stable(&self, io: &Io) -> bool {
+        let enough = io.limits.backoff_reset;
+        matches!(self.stage, Stage::Online { since, .. } if io.now().since(since) >= enough)
+    }
+
+    /// Returns `true` if the current tunnel has completed a ping round trip.
+    pub(super) fn is_online(&self) -> bool {
+        matches!(self.stage, Stage::Online { .. })
+    }
+
+    /// Returns `true` if the registration has an online or draining tunnel.
+    pub(super) fn serves(&self) -> bool {
+        !self.old.is_empty() || self.is_online()
+    }
+
+    /// Returns `true` if the registration is neither online nor trying to connect.
+    pub(super) fn is_inactive(&self) -> bool {
+        matches!(self.stage, Stage::Inactive | Stage::Ended)
+    }
+
+    /// Returns the delay until the registration dials again, or `None` if it is not reconnecting.
+    pub(super) fn retry(&self, now: Instant) -> Option<Duration> {
+        match self.stage {
+            Stage::Waiting(until) => Some(until.since(now)),
+            Stage::Resolving | Stage::Queued | Stage::Trying { .. } => Some(Duration::ZERO),
+            Stage::Inactive | Stage::Online { .. } | Stage::Ended => None,
+        }
+    }
+
+    /// Returns the longest `Retry-After` delay that a server address has sent during the current
+    /// attempt.
+    pub(super) fn retry_after(&self) -> Duration {
+        if let Stage::Trying { retry_after, .. } = self.stage {
+            retry_after
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns the registration's current connection, whether connecting or online.
+    pub(super) fn conn(&self) -> Option<ConnId> {
+        match self.stage {
+            Stage::Trying { conn, .. } | Stage::Online { conn, .. } => Some(conn),
+            Stage::Inactive
+            | Stage::Waiting(_)
+            | Stage::Resolving
+            | Stage::Queued
+            | Stage::Ended => None,
+        }
+    }
+}

@@ -1,0 +1,432 @@
+//! Connections to the server: dialing, the WebSocket handshake, and the resulting tunnel.
+
+use super::calls::CallId;
+use super::io::{Connection, Io, Role, earliest};
+use super::listeners::ListenerKey;
+use super::message::Token;
+use super::options::Options;
+use super::settings::authority;
+use super::tunnels::Slot;
+use crate::head::Fields;
+use crate::host::{Action, Event, Fault, Wire};
+use crate::id::{Boot, ConnId, ConnMap};
+use crate::machine::Machine as _;
+use crate::note::Why;
+use crate::outbox::Outbox;
+use crate::reason::Reason;
+use crate::seed::Seed;
+use crate::time::Instant;
+use crate::tunnel::stage::{Dial, Stage};
+use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
+use crate::{auth, rpc, tunnel};
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+/// The connections to the server. This type runs their protocols, but does not decide when to open
+/// or close one.
+#[derive(Debug)]
+pub(super) struct Uplinks {
+    conns: ConnMap<Uplink>,
+    /// The number of connections of each listener that has any.
+    counts: BTreeMap<ListenerKey, usize>,
+    /// The transport for connections to the server.
+    wire: Wire,
+    prefix: String,
+    authority: String,
+    identity: rpc::Identity,
+    token: Option<Token>,
+    /// The generation of the current token: how many times the token has been replaced.
+    token_generation: usize,
+    /// Whether the user has paused the agent, so that it refuses new calls.
+    paused: bool,
+    seed: Seed,
+    /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
+    opened: u64,
+}
+
+/// A connection to the server that is, or will become, one of a listener's tunnels.
+#[derive(Debug)]
+pub(super) struct Uplink {
+    /// The registration for which the connection was dialed.
+    registration: Slot,
+    /// The deadline for connecting, for the handshake and first ping, or for draining a tunnel that
+    /// has been replaced.
+    due: Option<Instant>,
+    stage: Stage<Dial, CallId>,
+    /// The instance ID of the connected node, if the node sent one.
+    pub(super) boot: Option<Boot>,
+    /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
+    pub(super) busy: Option<Instant>,
+    /// The generation of the token that was presented in the handshake.
+    token: usize,
+    /// The name of the connected node.
+    node: String,
+    /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
+    /// last frames are queued.
+    drained: bool,
+}
+
+/// A change of a connection to the server.
+pub(super) enum UplinkEvent {
+    /// The server accepted the handshake with these headers. The receiver must call
+    /// [`Uplinks::open`] or [`Uplinks::remove`].
+    Accepted(Fields),
+    /// An action of the tunnel's RPC state machine.
+    Rpc(rpc::Action<CallId>),
+    /// The tunnel must be replaced, because its node requested that or its encryption keys are near
+    /// their usage limit.
+    Replace,
+    /// The deadline of an open tunnel has expired.
+    Timeout,
+    /// The connection could not be established, and has been removed.
+    Unreachable(Fault),
+    /// The server refused the handshake, in which the agent presented the token of this generation.
+    /// The connection has been removed.
+    Refused(Box<Refusal>, usize),
+    /// An established connection has closed, and has been removed.
+    Closed(Why),
+}
+
+impl Uplinks {
+    pub(super) fn new(options: &Options, seed: Seed) -> Self {
+        Self {
+            conns: ConnMap::new(),
+            counts: BTreeMap::new(),
+            wire: options.proxy.as_ref().map_or(options.wire, |proxy| proxy.wire),
+            prefix: options.server.prefix.trim_end_matches('/').into(),
+            authority: authority(&options.server.host, options.server.port, options.wire),
+            identity: options.identity.clone(),
+            token: options.token.clone(),
+            token_generation: 0,
+            paused: false,
+            seed,
+            opened: 0,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.conns.is_empty()
+    }
+
+    /// Returns `true` if a listener has any connection to the server.
+    pub(super) fn serves(&self, listener: ListenerKey) -> bool {
+        self.counts.contains_key(&listener)
+    }
+
+    /// Returns the server's host and port.
+    pub(super) fn authority(&self) -> &str {
+        &self.authority
+    }
+
+    pub(super) const fn token_generation(&self) -> usize {
+        self.token_generation
+    }
+
+    pub(super) const fn is_paused(&self) -> bool {
+        self.paused
+    }
+
+    pub(super) fn get(&self, conn: ConnId) -> Option<&Uplink> {
+        self.conns.get(conn)
+    }
+
+    pub(super) fn get_mut(&mut self, conn: ConnId) -> Option<&mut Uplink> {
+        self.conns.get_mut(conn)
+    }
+
+    /// Returns the registration for which `conn` was dialed.
+    pub(super) fn registration(&self, conn: ConnId) -> Option<Slot> {
+        self.get(conn).map(|uplink| uplink.registration)
+    }
+
+    /// Returns the tunnel state machine of `conn`, once the handshake has completed.
+    pub(super) fn tunnel(&self, conn: ConnId) -> Option<&tunnel::Machine<CallId>> {
+        if let Stage::Open(tunnel) = &self.get(conn)?.stage { Some(tunnel) } else { None }
+    }
+
+    /// Returns the name of the node that `conn` leads to, or an empty string if it is not known.
+    pub(super) fn node(&self, conn: ConnId) -> String {
+        self.get(conn).map(|uplink| uplink.node.clone()).unwrap_or_default()
+    }
+
+    /// Sets the deadline of a connection, replacing any previous one.
+    pub(super) fn set_due(&mut self, conn: ConnId, due: Option<Instant>) {
+        if let Some(uplink) = self.get_mut(conn) {
+            uplink.due = due;
+        }
+    }
+
+    pub(super) fn dial(&mut self, io: &mut Io, at: Slot, to: SocketAddr) -> ConnId {
+        let conn = io.issue();
+        let uplink = Uplink {
+            registration: at,
+            due: Some(io.dial(conn, Role::Uplink, to, self.wire)),
+            stage: Stage::Opening(Dial::Connecting(io.now())),
+            boot: None,
+            busy: None,
+            token: 0,
+            node: String::new(),
+            drained: false,
+        };
+        self.conns.insert(conn, uplink);
+        *self.counts.entry(at.listener).or_default() += 1;
+        conn
+    }
+
+    /// Starts the WebSocket handshake for `endpoint` on a newly established connection, with the
+    /// additional headers `more`.
+    pub(super) fn start_handshake(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        endpoint: &str,
+        mut more: Fields,
+    ) {
+        let Some(uplink) = self.conns.get_mut(conn) else { return };
+        let target = format!("{}/pico/v1/listener/{endpoint}", self.prefix);
+        if let Some(Token(token)) = &self.token {
+            more.push_front(b"Authorization", format!("Bearer {token}").as_bytes());
+        }
+        let (now, limits) = (io.now(), Arc::clone(&io.limits));
+        let handshake =
+            ClientHandshake::new(now, &mut io.dice, &self.authority, &target, &more, limits);
+        uplink.due = Some(now + io.limits.handshake_timeout);
+        uplink.token = self.token_generation;
+        uplink.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake)));
+        io.mark(conn);
+    }
+
+    /// Turns a connection whose handshake was accepted into a tunnel.
+    pub(super) fn open(&mut self, io: &Io, conn: ConnId) {
+        let Some(uplink) = self.conns.get_mut(conn) else { return };
+        let Some(Dial::Upgrading(handshake)) = uplink.stage.take_handshake() else {
+            return debug_assert!(false, "{conn:?} has no handshake to complete");
+        };
+        self.opened += 1;
+        let seed = self.seed.fork_at("tunnel", self.opened);
+        let tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, Arc::clone(&io.limits));
+        uplink.stage = Stage::Open(Box::new(tunnel));
+    }
+
+    /// Closes a connection immediately. Returns the I/O error if its socket had already failed.
+    pub(super) fn remove(&mut self, io: &mut Io, conn: ConnId) -> Option<Fault> {
+        let listener = self.conns.remove(conn)?.registration.listener;
+        match self.counts.get_mut(&listener) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = self.counts.remove(&listener),
+        }
+        io.close(conn, false, false)
+    }
+
+    /// Returns the next event of a connection.
+    #[inline]
+    pub(super) fn poll(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
+        loop {
+            let uplink = self.conns.get_mut(conn)?;
+            let Stage::Open(tunnel) = &mut uplink.stage else {
+                return self.poll_handshake(io, conn);
+            };
+            match tunnel.poll() {
+                // Close a drained tunnel only after the last RPC frames have become WebSocket
+                // messages, because closing discards any that have not.
+                None if core::mem::take(&mut uplink.drained) => {
+                    self.close(io, conn, Reason::Closed);
+                }
+                None => return None,
+                Some(tunnel::Action::Rpc(rpc::Action::Ready(peer))) => {
+                    uplink.node = peer.id;
+                    if self.paused {
+                        self.send(io, conn, rpc::Input::Paused(true));
+                    }
+                }
+                Some(tunnel::Action::Rpc(rpc::Action::Drained)) => uplink.drained = true,
+                Some(tunnel::Action::Rpc(rpc::Action::PeerDrains)) => {
+                    return Some(UplinkEvent::Replace);
+                }
+                Some(tunnel::Action::Rpc(action)) => return Some(UplinkEvent::Rpc(action)),
+                Some(tunnel::Action::Finish) => io.push(Action::Finish(conn)),
+                Some(tunnel::Action::Closed(reason)) => {
+                    let why = self.remove(io, conn).map_or(Why::Reason(reason), Why::Fault);
+                    return Some(UplinkEvent::Closed(why));
+                }
+            }
+        }
+    }
+
+    fn poll_handshake(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
+        let uplink = self.conns.get_mut(conn)?;
+        let Stage::Opening(Dial::Upgrading(handshake)) = &mut uplink.stage else { return None };
+        loop {
+            let reason = match handshake.poll(io.now())? {
+                HandshakeEvent::Agreed(head) => {
+                    uplink.boot = node::read_boot(&head.fields);
+                    return Some(UplinkEvent::Accepted(head.fields));
+                }
+                HandshakeEvent::Refused(refusal) => {
+                    let event = UplinkEvent::Refused(Box::new(refusal), uplink.token);
+                    self.remove(io, conn);
+                    return Some(event);
+                }
+                HandshakeEvent::Finish => {
+                    io.push(Action::Finish(conn));
+                    continue;
+                }
+                // The connection closed during the handshake, before a tunnel existed.
+                HandshakeEvent::Failed(Reason::ConnectionLost) => Reason::UpstreamLost,
+                HandshakeEvent::Failed(reason) => reason,
+            };
+            return self.abort(io, conn, Why::Reason(reason));
+        }
+    }
+
+    /// Removes a connection that has not become a tunnel. If part of an HTTP error response has
+    /// arrived, that response is reported instead of `why`, because it is more informative.
+    fn abort(&mut self, io: &mut Io, conn: ConnId, why: Why) -> Option<UplinkEvent> {
+        let uplink = self.conns.get_mut(conn)?;
+        let event = match (&mut uplink.stage, why) {
+            (Stage::Opening(Dial::Connecting(_)), Why::Fault(fault)) => {
+                UplinkEvent::Unreachable(fault)
+            }
+            (Stage::Opening(Dial::Upgrading(handshake)), _) => {
+                if let HandshakeEvent::Refused(refusal) = handshake.give_up(Reason::Closed) {
+                    UplinkEvent::Refused(Box::new(refusal), uplink.token)
+                } else {
+                    UplinkEvent::Closed(why)
+                }
+            }
+            _ => UplinkEvent::Closed(why),
+        };
+        self.remove(io, conn);
+        Some(event)
+    }
+
+    /// Handles a failed dial or an I/O error.
+    pub(super) fn on_lost(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        fault: Fault,
+    ) -> Option<UplinkEvent> {
+        io.set_lost(conn, fault);
+        if self.tunnel(conn).is_none() {
+            return self.abort(io, conn, Why::Fault(fault));
+        }
+        self.input(io, conn, tunnel::Input::Lost);
+        None
+    }
+
+    /// Handles the expiry of a connection's deadline.
+    pub(super) fn on_timeout(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
+        self.set_due(conn, None);
+        if self.tunnel(conn).is_none() {
+            return self.abort(io, conn, Why::Fault(Fault::TimedOut));
+        }
+        Some(UplinkEvent::Timeout)
+    }
+
+    /// Passes an input to `conn`, if it is a tunnel.
+    #[inline]
+    fn input(&mut self, io: &mut Io, conn: ConnId, input: tunnel::Input<CallId>) {
+        if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
+            tunnel.handle(io.now(), input);
+            io.mark(conn);
+        }
+    }
+
+    /// Passes an input to a tunnel's RPC state machine.
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, input: rpc::Input<CallId>) {
+        self.input(io, conn, tunnel::Input::Rpc(input));
+    }
+
+    /// Starts the WebSocket close handshake on a tunnel, which aborts its calls.
+    pub(super) fn close(&mut self, io: &mut Io, conn: ConnId, reason: Reason) {
+        self.input(io, conn, tunnel::Input::Close(reason));
+    }
+
+    /// Closes the tunnels of one listener, or of all listeners.
+    pub(super) fn close_all(&mut self, io: &mut Io, listener: Option<ListenerKey>, reason: Reason) {
+        for conn in self.select(listener) {
+            self.close(io, conn, reason);
+        }
+    }
+
+    /// Returns the connections of one listener, or of all listeners.
+    fn select(&self, listener: Option<ListenerKey>) -> Vec<ConnId> {
+        let is_own =
+            |uplink: &Uplink| listener.is_none_or(|key| uplink.registration.listener == key);
+        self.conns.iter().filter_map(|(conn, uplink)| is_own(uplink).then_some(conn)).collect()
+    }
+
+    /// Pauses or resumes the agent, and notifies the connected nodes of the change.
+    pub(super) fn pause(&mut self, io: &mut Io, paused: bool) {
+        if core::mem::replace(&mut self.paused, paused) != paused {
+            for conn in self.select(None) {
+                self.send(io, conn, rpc::Input::Paused(paused));
+            }
+        }
+    }
+
+    /// Replaces the token and sends the new one on all tunnels. Returns `false` if the token is
+    /// unchanged or invalid.
+    pub(super) fn replace_token(&mut self, io: &mut Io, token: Token) -> bool {
+        let is_valid = token.is_well_formed() && token.0.len() <= auth::TOKEN_MAX;
+        if !is_valid || self.token.as_ref() == Some(&token) {
+            return false;
+        }
+        for conn in self.select(None) {
+            self.send(io, conn, rpc::Input::Token(auth::Token::new(token.0.as_bytes())));
+        }
+        self.token = Some(token);
+        self.token_generation += 1;
+        true
+    }
+}
+
+impl Uplink {
+    pub(super) fn min_rtt(&self) -> Option<Duration> {
+        self.stage.min_rtt()
+    }
+
+    /// Returns the number of calls that the tunnel has received so far.
+    pub(super) fn calls_accepted(&self) -> u64 {
+        self.stage.calls_accepted()
+    }
+}
+
+impl Connection for Uplink {
+    fn feed(&mut self, now: Instant, event: Event) {
+        self.stage.event(now, event);
+    }
+
+    fn tick(&mut self, now: Instant) -> bool {
+        self.stage.tick(now);
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        earliest(self.due, self.stage.deadline())
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        self.stage.outbox()
+    }
+
+    fn room(&self) -> usize {
+        self.stage.room()
+    }
+
+    fn is_dialing(&self) -> bool {
+        matches!(self.stage, Stage::Opening(Dial::Connecting(_)))
+    }
+
+    /// Tunnel frames are self-delimiting, so the peer detects truncation by itself.
+    fn was_cut(&self) -> bool {
+        false
+    }
+}
