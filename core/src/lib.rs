@@ -322,7 +322,6 @@ pub mod routing;
 pub mod rpc;
 pub mod seed;
 pub mod server;
-mod short_bytes;
 mod stream_map;
 pub mod throttle;
 pub mod time;

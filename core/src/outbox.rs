@@ -1,6 +1,5 @@
 //! The write buffer of a state machine, and helpers that avoid retaining large read buffers.
 
-use crate::short_bytes::ExtendShort as _;
 use alloc::collections::VecDeque;
 use bytes::{Buf, BytesMut};
 use core::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +53,7 @@ pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
         return split_front(input, count);
     }
     let mut copy = BytesMut::with_capacity(count);
-    copy.extend_short(input.get(..count).unwrap_or_default());
+    copy.extend_from_slice(input.get(..count).unwrap_or_default());
     input.advance(count);
     copy
 }
@@ -102,7 +101,7 @@ impl Outbox {
 
     /// Appends a copy of `bytes`.
     pub fn put(&mut self, bytes: &[u8]) {
-        self.write(bytes.len(), |tail| tail.extend_short(bytes));
+        self.write(bytes.len(), |tail| tail.extend_from_slice(bytes));
     }
 
     /// Appends copies of several slices, which is faster than calling [`put`](Self::put) for each.
@@ -110,7 +109,7 @@ impl Outbox {
         let count = parts.iter().fold(0, |sum: usize, part| sum.saturating_add(part.len()));
         self.write(count, |tail| {
             for part in parts {
-                tail.extend_short(part);
+                tail.extend_from_slice(part);
             }
         });
     }

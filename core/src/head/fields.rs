@@ -1,7 +1,6 @@
 //! A list of HTTP header or trailer fields.
 
 use super::{KnownName, elements};
-use crate::short_bytes::ExtendShort as _;
 use alloc::borrow::Cow;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -92,7 +91,7 @@ impl Fields {
         let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
         let start = offset(text.len());
         for part in value {
-            text.extend_short(part);
+            text.extend_from_slice(part);
         }
         let line = Line { known, name, value: Span { start, end: offset(text.len()) } };
         self.filter |= line.bit();
@@ -367,7 +366,7 @@ impl Span {
     /// Appends `part` to `text` and returns its location.
     pub(crate) fn append(text: &mut Vec<u8>, part: &[u8]) -> Self {
         let start = offset(text.len());
-        text.extend_short(part);
+        text.extend_from_slice(part);
         Self { start, end: offset(text.len()) }
     }
 

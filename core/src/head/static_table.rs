@@ -5,7 +5,6 @@
 //! use its number instead of its text.
 
 use super::same_name;
-use crate::short_bytes::equal;
 
 /// The result of looking up a field name in the static table. The default means "not found".
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,7 +32,7 @@ impl KnownName {
             index
         };
         match spelling(code) {
-            Some(known) if equal(known, name) => Self { index, code },
+            Some(known) if *known == *name => Self { index, code },
             Some(known) if same_name(known, name) => Self { index, code: 0 },
             Some(_) | None => Self::default(),
         }

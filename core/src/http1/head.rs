@@ -5,7 +5,6 @@ use crate::head::{Fields, Line, RequestHead, ResponseHead, Span};
 use crate::limits::Limits;
 use crate::outbox::{COPY_MAX, Outbox};
 use crate::reason::Reason;
-use crate::short_bytes::ExtendShort as _;
 use crate::varint::narrow;
 use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
@@ -314,12 +313,12 @@ pub(crate) fn put_section(
 ) {
     out.write(size(fields), |text| {
         for part in first {
-            text.extend_short(part);
+            text.extend_from_slice(part);
         }
         for (name, line) in fields.lines().filter(|(name, line)| keep(name, line)) {
-            text.extend_short(name);
+            text.extend_from_slice(name);
             text.extend_from_slice(b": ");
-            text.extend_short(fields.at(line.value));
+            text.extend_from_slice(fields.at(line.value));
             text.extend_from_slice(b"\r\n");
         }
         for line in extra.iter().filter(|line| !line.is_empty()) {

@@ -2,7 +2,6 @@
 
 pub(crate) use crate::head::same_name as is;
 use crate::head::{Fields, ResponseHead, elements, valid_name};
-use crate::short_bytes::equal;
 use alloc::vec::Vec;
 use http::StatusCode;
 
@@ -270,7 +269,7 @@ pub(crate) fn normalizes_to(name: &[u8], other: &[u8]) -> bool {
 fn eq_normalized(name: &[u8], other: &[u8]) -> bool {
     let plain =
         |byte: &u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
-    equal(name, other) || name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
+    name == other || name.iter().zip(other).all(|(byte, known)| plain(byte) == *known)
 }
 
 /// The `TE` value that indicates support for trailers.

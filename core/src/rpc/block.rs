@@ -3,7 +3,6 @@
 
 use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
-use crate::short_bytes::ExtendShort as _;
 use crate::varint::{self, Cursor};
 use alloc::vec::Vec;
 use http::{Method, StatusCode};
@@ -93,7 +92,7 @@ pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason
 
 fn put_text(out: &mut Vec<u8>, text: &[u8]) {
     varint::put(out, varint::wide(text.len()));
-    out.extend_short(text);
+    out.extend_from_slice(text);
 }
 
 /// Decodes the headers in the rest of a block. Copies the block, so that the result does not keep a

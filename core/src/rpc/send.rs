@@ -7,7 +7,6 @@ use crate::head::Fields;
 use crate::id::StreamId;
 use crate::limits::Limits;
 use crate::outbox::{COPY_MAX, Outbox, split_front};
-use crate::short_bytes::ExtendShort as _;
 use crate::varint;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -238,7 +237,7 @@ impl Sender {
         }
         open.write(header.size() + copied.len(), |tail| {
             header.put(tail);
-            tail.extend_short(copied);
+            tail.extend_from_slice(copied);
         });
         self.room = self.room.saturating_sub(size);
         open
