@@ -29,7 +29,8 @@ class Surface:
         # cannot be compared with concrete ones.
         self._blankets: set[str] = set()
 
-        exports = list(crates.exports())
+        # The `internal` modules are not part of the API.
+        exports = [it for it in crates.exports() if "internal" not in it.path.split("::")]
         self.paths = {export.path for export in exports}
         paths: dict[Definition, set[str]] = defaultdict(set)
         for export in exports:

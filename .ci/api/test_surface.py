@@ -58,6 +58,7 @@ BREAKING = [
 ]
 
 COMPATIBLE = [
+    ("pub mod internal { pub enum E { A } }", "pub mod internal { pub enum E { B } }"),
     ("pub fn f() {}", "#[doc(hidden)] #[deprecated] pub const fn f() {} pub fn g() {}"),
     ("pub struct S { a: u8 }", "pub struct S { a: u8, pub b: u8 }"),
     ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }"),

@@ -3,9 +3,10 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
+pub use crate::server::status::ShortcutKind;
+
 use crate::reason::Reason;
 use crate::routing::EndpointId;
-use crate::server::status::ShortcutKind;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 

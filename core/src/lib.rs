@@ -265,22 +265,22 @@
 //! | [`ws`] | A WebSocket connection, after its handshake |
 //! | [`rpc`] | Multiplexed, flow-controlled calls over WebSocket messages |
 //! | [`tunnel`] | The WebSocket and RPC layers combined, and the handshake that opens them |
-//! | [`gossip`] | Cluster membership, and the endpoints that each node serves |
 //! | [`head`] | HTTP request and response heads |
-//! | [`routing`] | Endpoint IDs, the routing table and load balancing |
-//! | [`auth`] | Bearer tokens, their permissions and revocation |
+//! | [`routing`] | Endpoint IDs, custom domains and public URLs |
 //! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
 //! | [`quotas`] | Rate limits and quotas |
 //! | [`note`], [`event`] | Events for logs and the terminal |
 //! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
 //!
+//! These pages show what an embedding program needs. Gossip, token handling, the routing table and
+//! the status reports are hidden, and documented in the source.
 //! The wire protocols are specified in the repository's `spec/` directory.
 //!
 //! # The path of a request
 //!
 //! 1. A worker on the entry node parses the client's request and determines its endpoint. One
 //!    request and its response are a *call*.
-//! 2. The worker looks up the endpoint's [upstreams](routing::Upstream) and chooses a target
+//! 2. The worker looks up the endpoint's upstreams and chooses a target
 //!    ([`routing::Place`]): either a local tunnel, or a link to another node that owns a tunnel.
 //! 3. The call travels as stream events ([`rpc::Word`]): headers, data, trailers, credit and
 //!    resets. They are passed in memory within a worker, as messages between workers, and as frames
@@ -299,11 +299,13 @@
 extern crate alloc;
 
 pub mod agent;
+#[doc(hidden)]
 pub mod auth;
 mod call;
 mod compat;
 pub mod endpoints;
 pub mod event;
+#[doc(hidden)]
 pub mod gossip;
 pub mod head;
 pub mod host;
@@ -323,6 +325,7 @@ pub mod rpc;
 pub mod seed;
 pub mod server;
 mod stream_map;
+#[doc(hidden)]
 pub mod throttle;
 pub mod time;
 pub mod timers;

@@ -72,6 +72,7 @@ impl RequestHead {
 
 /// An absolute-form request target (RFC 9112, section 3.2.2), without its scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub struct Absolute<'a> {
     /// The host and optional port.
     pub authority: &'a [u8],
@@ -143,6 +144,7 @@ impl core::fmt::Debug for ResponseHead {
 ///
 /// Trims whitespace around each element and skips empty elements. A comma inside a quoted string is
 /// not a separator.
+#[doc(hidden)]
 pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(list);
     let parts = core::iter::from_fn(move || {

@@ -10,6 +10,7 @@ mod connection;
 mod defect;
 pub(crate) mod framing;
 mod head;
+#[doc(hidden)]
 pub mod rules;
 pub mod server;
 

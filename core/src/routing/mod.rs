@@ -11,12 +11,18 @@ mod routes;
 mod shortcuts;
 
 pub(crate) use choose::choose_sticky;
+#[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
-pub use endpoint::{EndpointId, HEADER, endpoint_among, endpoint_of};
+pub use endpoint::{EndpointId, HEADER};
+#[doc(hidden)]
+pub use endpoint::{endpoint_among, endpoint_of};
 pub use hosts::{HostError, Hosts};
+#[doc(hidden)]
 pub use peers::{Peer, PeerHealth, Peers};
 pub use public_url::PublicUrl;
-pub use routes::{Change, Place, Routes, Upstream};
+pub use routes::Place;
+#[doc(hidden)]
+pub use routes::{Change, Routes, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 
 #[doc(hidden)]

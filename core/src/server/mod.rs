@@ -22,16 +22,19 @@ pub(crate) mod message;
 pub(crate) mod node;
 mod settings;
 mod shortcuts;
+#[doc(hidden)]
 pub mod status;
 mod tally;
 mod tunnel;
 pub(crate) mod worker;
 
 pub use counts::Counts;
+#[doc(hidden)]
 pub use message::{CallId, PendingCall};
 pub use node::Membership;
 pub(crate) use settings::address;
 pub use settings::{Rebalance, Settings};
+#[doc(hidden)]
 pub use tally::{
     ByReason, Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests,
     Statuses, Tally, Tunnels,
