@@ -3,7 +3,7 @@
 //!
 //! An async runtime plugs in by implementing [`Platform`]. [`run`] starts a node or an agent.
 //!
-//! The default `cli` feature adds the `pico` program: `main`, the benchmark and the load balancer.
+//! The default `cli` feature adds the `pico` program, whose entry point is `main`.
 
 #![cfg_attr(
     not(feature = "cli"),
@@ -28,10 +28,12 @@ pub mod driver;
 
 mod http_client;
 
+#[doc(hidden)]
 pub mod auth;
 
 pub mod config;
 
+#[doc(hidden)]
 pub mod admin;
 
 pub mod run;
@@ -59,3 +61,4 @@ pub use driver::mail::Post;
 pub use driver::{Driver, Notes, Wiring};
 pub use sys::clock::Clock;
 pub use sys::platform::Platform;
+pub use transport::wire::Wires;

@@ -9,8 +9,8 @@
 //!   and is pooled between calls. An HTTP/2 connection multiplexes many calls.
 //!
 //! Handling an input only feeds it to the connection's state machine. The resulting actions are
-//! collected when the agent is polled, or once a full batch of
-//! connections has received input, so that several calls share frames and writes.
+//! collected when the agent is polled, or once a full batch of connections has received input, so
+//! that several calls share frames and writes.
 
 mod calls;
 mod io;

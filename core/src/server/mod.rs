@@ -9,7 +9,7 @@
 //! - over a link (`spec/link.md`), if another node owns it.
 //!
 //! The [`Node`] is the control plane. It collects the upstreams that workers and other nodes
-//! report, and distributes one routing table ([`Routes`](crate::routing::Routes)) to all workers.
+//! report, and distributes one routing table to all workers.
 
 mod access;
 mod admin;
