@@ -18,8 +18,8 @@ use bytes::Bytes;
 
 /// A message between the state machines of one node.
 ///
-/// The driver delivers messages between the [`Worker`](super::Worker)s, the [`Node`](super::Node)
-/// and the token verifier. A machine ignores messages that are meant for another kind of machine.
+/// The driver delivers messages between the workers, the control plane and the token verifier. A
+/// machine ignores messages that are meant for another kind of machine.
 #[derive(Clone, Debug)]
 #[doc(alias = "Message")]
 pub enum Letter {
