@@ -5,8 +5,10 @@
 //! [`Action`] types, so one driver can run any of them, on real or simulated sockets.
 
 mod app;
+mod notice;
 
 pub use app::{App, Held, Io, Protocol, Raw};
+pub use notice::{ConnectionInfo, Notice};
 
 use crate::id::{AskId, ConnId};
 use crate::machine::Machine;
@@ -63,6 +65,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// is optional and does not affect the host's behavior. A host that is never polled keeps only
     /// its latest few events.
     fn poll_event(&mut self) -> Option<crate::event::Event> {
+        None
+    }
+
+    /// Converts a notice to a message, which the driver then delivers as [`Input::Letter`]. Returns
+    /// `None` if the host does not need the notice.
+    fn notice(&self, _notice: Notice) -> Option<Self::Letter> {
         None
     }
 
@@ -129,8 +137,8 @@ pub enum Input<L> {
         /// The connection that reached end of stream.
         conn: ConnId,
     },
-    /// The connection should be replaced soon, either because its encryption keys are approaching
-    /// their record limit or because its worker is overloaded.
+    /// The connection should be replaced soon, for example because its encryption keys are
+    /// approaching their record limit.
     Expiring {
         /// The connection to replace.
         conn: ConnId,

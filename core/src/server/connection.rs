@@ -82,7 +82,7 @@ pub(super) trait Connection {
     fn drain(&mut self, now: Instant, step: Step);
 
     /// Asks the peer to move to a new connection, without interrupting calls in flight. Called when
-    /// the connection's encryption keys approach their usage limit.
+    /// the connection's encryption keys approach their usage limit, or to shed load.
     fn expire(&mut self, _now: Instant) {}
 
     /// Returns whether the connection is closed and will start no more calls.
@@ -342,6 +342,8 @@ pub(super) struct Entry {
     pub(super) due: Option<Instant>,
     /// Whether the node counts the connection against a quota.
     pub(super) quota_state: QuotaState,
+    /// The time of the last socket event.
+    pub(super) last_io: Instant,
 }
 
 /// Whether a connection is exempt from quotas, waiting for its quota check, or counted by the
@@ -362,7 +364,8 @@ impl Entry {
     /// Wraps a new connection, for which no interest has been reported to the driver yet.
     pub(super) fn new(kind: Kind) -> Self {
         let (interest, quota_state) = (Interest::default(), QuotaState::default());
-        Self { kind, interest, touched: false, counted: None, wall: None, due: None, quota_state }
+        let (counted, wall, due, last_io) = (None, None, None, Instant::ZERO);
+        Self { kind, interest, touched: false, counted, wall, due, quota_state, last_io }
     }
 
     /// Converts an HTTP/1 client connection to HTTP/2 after the HTTP/2 preface was detected.

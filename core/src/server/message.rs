@@ -10,6 +10,7 @@ use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
 use crate::routing::{Change, EndpointId, Peers, Place, Routes, Tried};
 use crate::rpc::Word;
+use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -84,6 +85,14 @@ pub enum ToNode {
     Trust(Place),
     /// Large bodies congest this target.
     Busy(Place),
+    /// An overloaded worker requests permission to move agents. The control plane grants it with
+    /// [`ToWorker::MoveAgents`], or does not respond.
+    MoveAgents {
+        /// The overloaded worker.
+        worker: WorkerId,
+        /// The start of the latest load measurement.
+        since: Instant,
+    },
     /// A gossip sync request has arrived from another node.
     SyncRequest {
         /// The worker that received the request.
@@ -165,6 +174,11 @@ pub enum ToWorker {
     Busy(Place),
     /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
+    /// From the driver: shed some of the connections that have been active since this time.
+    Overloaded(Instant),
+    /// Grants a [`ToNode::MoveAgents`]: ask some agents that have been active since this time to
+    /// reconnect.
+    MoveAgents(Instant),
     /// The response to a [`ToNode::SyncRequest`].
     SyncResponse {
         /// The connection on which the request arrived.

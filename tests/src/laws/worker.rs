@@ -334,6 +334,8 @@ impl Subject for Worker {
             Step::Node(said) => Some(Self::message(match said {
                 Said::Ready(ready) => ToWorker::Ready(*ready),
                 Said::Shed(count) => ToWorker::Shed(*count),
+                Said::Overloaded => ToWorker::Overloaded(Instant::ZERO),
+                Said::MoveAgents => ToWorker::MoveAgents(Instant::ZERO),
                 Said::Drain => ToWorker::Drain,
                 Said::Part => ToWorker::CloseAll,
                 Said::Left => ToWorker::Stop,

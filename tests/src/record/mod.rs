@@ -101,6 +101,10 @@ where
     fn poll_event(&mut self) -> Option<pico_core::event::Event> {
         self.machine.poll_event()
     }
+
+    fn notice(&self, notice: pico_core::host::Notice) -> Option<H::Letter> {
+        self.machine.notice(notice)
+    }
 }
 
 /// Replays `steps` on `machine` and checks that it emits the same actions, writes the same bytes

@@ -14,6 +14,7 @@ mod links;
 mod links_dialled;
 mod links_lost;
 mod node_life;
+mod overload;
 mod quotas;
 mod read_buffers;
 mod rebalance;

@@ -42,6 +42,8 @@ pub struct Node {
     workers: u16,
     routes: Routes,
     balance: Balance,
+    /// The earliest time at which an overloaded worker may move agents again.
+    move_agents_after: Instant,
     /// Whether `routes` has changed since it was last sent to the workers.
     changed: bool,
     /// Calls for which a worker found no upstream. Each call is handed back to its worker once the
@@ -125,6 +127,7 @@ impl Node {
             workers,
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
+            move_agents_after: Instant::ZERO,
             changed: false,
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
@@ -180,6 +183,12 @@ impl Node {
                 self.settle_claims();
             }
             ToNode::Busy(place) => self.broadcast(&ToWorker::Busy(place)),
+            ToNode::MoveAgents { worker, since } => {
+                if now >= self.move_agents_after {
+                    self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
+                    self.send_to_worker(worker, ToWorker::MoveAgents(since));
+                }
+            }
             ToNode::Revoked(revocation) => drop(self.revoke(&revocation)),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }
@@ -466,3 +475,7 @@ impl Host for Node {
         self.cluster.as_ref().map_or(0, |cluster| cluster.room(conn))
     }
 }
+
+/// Minimum interval between two rounds of moving agents away from an overloaded worker. Each move
+/// leaves the old tunnel open until its long-running calls finish.
+const MOVE_AGENTS_INTERVAL: core::time::Duration = core::time::Duration::from_mins(10);

@@ -7,6 +7,7 @@ mod drain;
 mod endpoints;
 mod eviction;
 mod links;
+mod overload;
 mod quotas;
 mod refusals;
 mod shortcuts;
@@ -26,7 +27,7 @@ use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
 use crate::event::{self, Events};
-use crate::host::{self, Action, Event, Host, Input, Port};
+use crate::host::{self, Action, Event, Host, Input, Notice, Port};
 use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
@@ -79,7 +80,7 @@ pub struct Worker {
     wall: Option<Wall>,
     seed: Seed,
     dice: Dice,
-    /// The RNG that selects agents to move when rebalancing.
+    /// The RNG that selects agents to move when rebalancing, and connections to shed.
     rebalance_dice: Dice,
     accepted: u64,
     evictable: EvictionCandidates,
@@ -201,6 +202,7 @@ impl Worker {
                 link.set_query_limit_reached(limit_reached);
             }
             let now = self.clock.now();
+            entry.last_io = now;
             entry.with_wall_clock(now, self.wall).event(now, event);
             if entry.counted != Some(entry.connection().role()) {
                 self.count(conn);
@@ -352,6 +354,8 @@ impl Worker {
             ToWorker::Trust(place) => self.loads.trust(place),
             ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
             ToWorker::Shed(count) => self.shed(count),
+            ToWorker::Overloaded(since) => self.overloaded(since),
+            ToWorker::MoveAgents(since) => self.move_agents(since),
             ToWorker::Drain => self.linger(),
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.leave(),
@@ -390,13 +394,7 @@ impl Machine for Worker {
             }
             Input::Eof { conn } => self.event(conn, Event::Eof),
             Input::Truncated { conn } => self.event(conn, Event::Truncated),
-            Input::Expiring { conn } => {
-                if let Some(entry) = self.conns.get_mut(conn) {
-                    entry.connection_mut().expire(now);
-                    self.expire_splice(conn);
-                    self.touch(conn);
-                }
-            }
+            Input::Expiring { conn } => self.expire(conn),
             Input::Sent { conn, count } => self.event(conn, Event::Sent(count)),
             Input::Lost { conn, fault } | Input::Unreachable { conn, fault } => {
                 self.event(conn, Event::Lost(fault));
@@ -470,5 +468,12 @@ impl Host for Worker {
 
     fn poll_event(&mut self) -> Option<event::Event> {
         self.events.poll()
+    }
+
+    fn notice(&self, notice: Notice) -> Option<Message> {
+        match notice {
+            Notice::Overloaded { since } => Some(Message::Worker(ToWorker::Overloaded(since))),
+            Notice::Accepting { .. } => None,
+        }
     }
 }

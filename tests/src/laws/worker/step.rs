@@ -61,6 +61,10 @@ pub enum Said {
     Ready(bool),
     /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
+    /// The driver reports that the worker is saturated.
+    Overloaded,
+    /// Ask some agents to reconnect, because the worker is saturated.
+    MoveAgents,
     /// Start a graceful shutdown.
     Drain,
     /// Close all connections.
@@ -104,6 +108,8 @@ impl Step {
                 7 => Self::Node(Said::Drain),
                 6 if choices.chance(1, 2) => Self::Node(Said::Left),
                 6 => Self::Node(Said::Part),
+                5 if which >= 5 => Self::Node(Said::Overloaded),
+                5 if which == 4 => Self::Node(Said::MoveAgents),
                 5 => Self::Node(Said::Shed(1)),
                 2 => Self::Report(which, draw_reply(choices)),
                 3 => Self::Inquire(choices.below(8)),

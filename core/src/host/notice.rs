@@ -1,0 +1,41 @@
+//! Inputs from a driver that only some hosts need.
+
+use crate::id::ConnId;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::string::String;
+use core::net::SocketAddr;
+
+/// An optional input from the driver, which a host receives only if
+/// [`Host::notice`](super::Host::notice) converts it to a message.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The driver has additional facts about a new connection. The connection's
+    /// [`Input::Accepted`](super::Input::Accepted) follows immediately.
+    Accepting {
+        /// The new connection.
+        conn: ConnId,
+        /// The facts, of which at least one is set.
+        info: Box<ConnectionInfo>,
+    },
+    /// The host's thread is saturated while another thread that accepts on the same ports has spare
+    /// CPU time. The host should ask some peers to reconnect.
+    Overloaded {
+        /// The start of the latest load measurement. Connections that have been idle since then do
+        /// not contribute to the load.
+        since: Instant,
+    },
+}
+
+/// Facts about an accepted connection that the driver learned from its first bytes.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct ConnectionInfo {
+    /// The address to which the client connected.
+    pub local: Option<SocketAddr>,
+    /// The server name (SNI) in the client's TLS handshake. It is untrusted input.
+    pub server_name: Option<String>,
+    /// The socket's peer, if it is a proxy that supplied the client's address.
+    pub proxy: Option<SocketAddr>,
+}

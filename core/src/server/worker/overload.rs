@@ -1,0 +1,55 @@
+//! Load shedding: a saturated worker asks peers to reconnect, so that other workers take them over
+//! (`spec/limits.md`, "Workers").
+
+use super::Worker;
+use crate::id::ConnId;
+use crate::server::connection::Role;
+use crate::server::message::ToNode;
+use crate::time::Instant;
+use crate::varint::{narrow, wide};
+use alloc::vec::Vec;
+
+impl Worker {
+    /// Sheds clients that have been active since the given time. If there are none, requests the
+    /// control plane's permission to move agents.
+    pub(super) fn overloaded(&mut self, since: Instant) {
+        let clients = self.active(Role::Client, since);
+        match (clients.len(), self.active(Role::Agent, since).len()) {
+            // Moving the only active connection would just move the load.
+            (0, 0 | 1) | (1, 0) => {}
+            (0, _) => self.send_to_node(ToNode::MoveAgents { worker: self.id, since }),
+            _ => self.expire_some(&clients),
+        }
+    }
+
+    /// Sheds agents that have been active since the given time.
+    pub(super) fn move_agents(&mut self, since: Instant) {
+        self.expire_some(&self.active(Role::Agent, since));
+    }
+
+    /// Asks a peer to move to a new connection, without interrupting its calls.
+    pub(super) fn expire(&mut self, conn: ConnId) {
+        if let Some(entry) = self.conns.get_mut(conn) {
+            entry.connection_mut().expire(self.clock.now());
+            self.expire_splice(conn);
+            self.touch(conn);
+        }
+    }
+
+    fn active(&self, role: Role, since: Instant) -> Vec<ConnId> {
+        let recent = self.conns.iter().filter(|(_, entry)| entry.last_io >= since);
+        recent.filter(|(_, one)| one.connection().role() == role).map(|(conn, _)| conn).collect()
+    }
+
+    /// Expires one in [`SHED_ONE_IN`] candidates. The first is random, so that a connection that
+    /// cannot move is not selected every time.
+    fn expire_some(&mut self, candidates: &[ConnId]) {
+        let first = self.rebalance_dice.below(wide(candidates.len().min(SHED_ONE_IN)));
+        for conn in candidates.iter().skip(narrow(first)).step_by(SHED_ONE_IN) {
+            self.expire(*conn);
+        }
+    }
+}
+
+/// A worker sheds one in this many active connections at a time.
+const SHED_ONE_IN: usize = 4;
