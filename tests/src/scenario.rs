@@ -61,6 +61,8 @@ scenarios! {
     "slow-network": "links have high latency, low bandwidth and bursts of packet loss",
     "half-open": "agent connections stall without closing, in either direction",
     "thundering-herd": "the only node crashes, then 50 agents and all clients reconnect at once",
+    "large-bodies": "drivers read large bodies in bursts while processes pause and connections fail",
+    "overloaded-workers": "saturated workers ask clients and agents to reconnect",
     "node-loss": "one of five nodes crashes, and its share of 100 agents fails over",
     "rolling-nodes": "all nodes restart gracefully, one after another",
     "cluster-zone-loss": "one of three zones, with three of nine nodes, loses power for a minute",

@@ -52,6 +52,20 @@ pub mod internal {
     }
 
     pub use crate::auth::verifier::Verifier;
+
+    /// The order of reads and writes in an event loop turn.
+    pub mod scheduler {
+        pub use crate::driver::ready::Token;
+        pub use crate::driver::sockets::budget::Usage;
+        pub use crate::driver::sockets::scheduler::{
+            BURST, Io, Scheduler, Slot, finish, next_input, resume_reading,
+        };
+    }
+
+    /// Parsers for the first bytes of accepted connections.
+    pub mod preface {
+        pub use crate::transport::wire::preface::{Facts, Preface, Verdict};
+    }
 }
 
 #[cfg(feature = "cli")]

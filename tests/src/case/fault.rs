@@ -72,6 +72,16 @@ pub enum Fault {
         /// The slowdown factor.
         times: u32,
     },
+    /// A node's drivers report once per second that their workers are saturated, so the workers
+    /// shed connections. The workers do not run slower.
+    Overload {
+        /// The nodes whose workers are saturated.
+        who: String,
+        /// The start of the overload.
+        at: Span,
+        /// The duration of the overload.
+        lasts: Span,
+    },
     /// A host's clock runs fast or slow for the whole run.
     Drift {
         /// The hosts whose clocks drift.
@@ -358,6 +368,7 @@ impl Fault {
             | Self::Stop { at, .. }
             | Self::Pause { at, .. }
             | Self::Slow { at, .. }
+            | Self::Overload { at, .. }
             | Self::ClockBack { at, .. }
             | Self::WrongDate { at, .. }
             | Self::Renewal { at, .. }
@@ -383,6 +394,7 @@ impl Fault {
         match self {
             Self::Pause { lasts, .. }
             | Self::Slow { lasts, .. }
+            | Self::Overload { lasts, .. }
             | Self::WrongDate { lasts, .. }
             | Self::Namesake { lasts, .. }
             | Self::Recycled { lasts, .. }
@@ -425,6 +437,7 @@ impl Fault {
             | Self::Revoke { back, .. } => *back,
             Self::Pause { .. }
             | Self::Slow { .. }
+            | Self::Overload { .. }
             | Self::Drift { .. }
             | Self::ClockBack { .. }
             | Self::WrongDate { .. }
@@ -454,6 +467,7 @@ impl Fault {
             | Self::Stop { who, .. }
             | Self::Pause { who, .. }
             | Self::Slow { who, .. }
+            | Self::Overload { who, .. }
             | Self::Drift { who, .. }
             | Self::ClockBack { who, .. }
             | Self::WrongDate { who, .. }

@@ -70,6 +70,9 @@ pub struct Shape {
     /// Simulates mixed versions: every second node gossips metadata that the other nodes do not
     /// recognize.
     pub mixed: bool,
+    /// Whether drivers read and write in the order of the production driver, instead of in a random
+    /// order.
+    pub production_order: bool,
 }
 
 /// How nodes discover each other.
@@ -112,6 +115,7 @@ impl Default for Shape {
             name_bytes: 0,
             remembered: Span::secs(24 * 3_600),
             mixed: false,
+            production_order: false,
         }
     }
 }

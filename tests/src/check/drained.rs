@@ -28,7 +28,7 @@ impl Judge for Checker {
         let graceful = |fault: &Fault| {
             matches!(fault, Fault::Stop { who, .. }
                 if who.starts_with("agent") || who.starts_with("node"))
-                || matches!(fault, Fault::Renewal { .. })
+                || matches!(fault, Fault::Renewal { .. } | Fault::Overload { .. })
         };
         let graceful = run.case.faults.iter().all(graceful) && run.case.link.loss.millionths() == 0;
         if !graceful || run.case.faults.is_empty() {

@@ -77,6 +77,7 @@ fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
         | Fault::Stop { .. }
         | Fault::Pause { .. }
         | Fault::Slow { .. }
+        | Fault::Overload { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

@@ -167,6 +167,7 @@ fn only_node_exits(run: &Run) -> bool {
         Fault::ClockBack { .. } | Fault::Renewal { .. } | Fault::Intruder { .. } => true,
         Fault::Pause { .. }
         | Fault::Slow { .. }
+        | Fault::Overload { .. }
         | Fault::Drift { .. }
         | Fault::WrongDate { .. }
         | Fault::Revoke { .. }

@@ -151,6 +151,7 @@ fn may_be_slow(run: &Run, member: Member) -> bool {
         Fault::Crash { .. }
         | Fault::PowerLoss { .. }
         | Fault::Stop { .. }
+        | Fault::Overload { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

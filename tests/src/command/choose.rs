@@ -32,6 +32,9 @@ pub(super) struct CaseOptions {
     /// Use TLS for clients, agents and operators [default: depends on the scenario or seed]
     #[arg(long)]
     tls: bool,
+    /// Read and write in the production driver's order [default: a random order, or the scenario's]
+    #[arg(long)]
+    production_order: bool,
     /// The duration of the fault phase; a fixed-rate load is scaled to match
     #[arg(long = "for", value_name = "SPAN")]
     lasts: Option<Span>,
@@ -98,6 +101,7 @@ impl CaseOptions {
         let mut swarm = if off { Swarm::calm() } else { Swarm::rough() };
         swarm.nodes = self.nodes;
         swarm.most.gossip_only = self.gossip;
+        swarm.most.production_order = self.production_order;
         let scenario = self.scenario.as_deref().map(scenario::find).transpose()?;
         let usual = scenario.as_ref().map_or(swarm.heal, |case| case.heal);
         // Set `heal` first, so that generated faults fit into the requested duration.
@@ -108,6 +112,7 @@ impl CaseOptions {
             case.set(&format!("shape.nodes={nodes}"))?;
         }
         case.shape.gossip_only |= self.gossip;
+        case.shape.production_order |= self.production_order;
         if self.tls && !case.shape.tls {
             case.shape.tls = true;
             if self.scenario.is_none() && !off {
@@ -157,6 +162,9 @@ impl CaseOptions {
         }
         if self.tls {
             args.push(" --tls".to_owned());
+        }
+        if self.production_order {
+            args.push(" --production-order".to_owned());
         }
         if let Some(lasts) = self.lasts {
             put(&mut args, "for", lasts.to_string().as_ref());

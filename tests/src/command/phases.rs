@@ -239,6 +239,7 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
         // duration and were handled above. A token revocation is not counted as an interval.
         Fault::Pause { .. }
         | Fault::Slow { .. }
+        | Fault::Overload { .. }
         | Fault::Drift { .. }
         | Fault::WrongDate { .. }
         | Fault::Revoke { .. }

@@ -4,16 +4,19 @@ use super::SeatId;
 use super::clock::{Clock, WallClock};
 use super::net::{Datagram, DialOutcome, Dialling, Incoming, Socket};
 use super::rng::Rng;
+use super::scheduled::Readiness;
 use super::turn::DriverTurn;
 use super::world::{ProcessInstance, Shared};
+use crate::draw::Draw as _;
 use crate::tls;
 use core::any::Any;
 use core::fmt::Debug;
 use core::net::SocketAddr;
-use pico_core::host::{Address, Fault, Host, Input, Port};
+use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Outbox, Wall, settle};
-use pico_shell::wire::{Channel, Origin, PendingHandshakes, Wire, Wires};
+use pico_shell::internal::scheduler::{BURST, Scheduler, Slot, Token};
+use pico_shell::wire::{Channel, Origin, PendingHandshakes, Wires};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A state machine together with the driver state that holds its sockets.
@@ -59,6 +62,8 @@ pub(super) struct Sockets<L> {
     /// The RNG for TLS, if this driver uses TLS.
     pub(super) tls: Option<Rng>,
     pub(super) handshakes: PendingHandshakes,
+    /// The production scheduler. Without it, the driver serves `ready` in a random order.
+    pub(super) scheduler: Option<Scheduler<L>>,
 }
 
 #[derive(Debug)]
@@ -72,6 +77,8 @@ pub(super) struct Conn {
     ready: bool,
     /// Whether the state machine has announced data to write with `Action::Write`.
     pub(super) writing: bool,
+    pub(super) slot: Slot,
+    pub(super) readiness: Readiness,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,6 +93,7 @@ pub(super) enum Delivery {
     Incoming(Incoming),
     Resolved { ask: AskId, result: Result<Vec<SocketAddr>, Fault>, cause: u64 },
     Letter(Box<dyn Any>, u64),
+    Notice(Notice),
     Datagram(Datagram),
     Wake(ConnId),
 }
@@ -155,8 +163,16 @@ impl<H: Host> Driver<H> {
             wires: Wires::plain(),
             tls: None,
             handshakes: PendingHandshakes::default(),
+            scheduler: None,
         };
         Self { host, sockets }
+    }
+
+    /// Makes the driver read and write in the production order. Some drivers get smaller bursts
+    /// than in production, so that small bodies reach the same code.
+    pub(super) fn use_production_order(&mut self) {
+        let burst = *self.sockets.rng.pick(&[BURST, 16 * 1024, 64]);
+        self.sockets.scheduler = Some(Scheduler::new(burst));
     }
 }
 
@@ -182,24 +198,37 @@ where
             Delivery::Dialled(DialOutcome::Connected { conn, socket, cause, .. }) => {
                 if let Some(held) = sockets.conns.get_mut(conn) {
                     held.line = Line::Open(socket);
+                    if let Some(scheduler) = &mut sockets.scheduler {
+                        (held.cause, held.readiness.connected) = (cause, true);
+                        return scheduler.wake(Token::Read(conn));
+                    }
                     let event = held.channel.connected();
-                    sockets.inbox.push_back((held.channel.input(conn, event), cause));
+                    let input = held.channel.input(conn, event);
+                    sockets.push(input, cause);
                     sockets.mark_ready(conn);
                 }
             }
             Delivery::Dialled(DialOutcome::Unreachable { conn, fault, cause, .. }) => {
                 if sockets.conns.remove(conn).is_some() {
-                    sockets.inbox.push_back((Input::Unreachable { conn, fault }, cause));
+                    sockets.push(Input::Unreachable { conn, fault }, cause);
                 }
             }
-            Delivery::Incoming(incoming) => sockets.backlog.push_back(incoming),
+            Delivery::Incoming(incoming) => {
+                sockets.backlog.push_back(incoming);
+                sockets.wake(Token::Accept(0));
+            }
             Delivery::Resolved { ask, result, cause } => {
-                sockets.inbox.push_back((Input::Resolved { ask, result }, cause));
+                sockets.push(Input::Resolved { ask, result }, cause);
             }
             Delivery::Letter(letter, cause) => {
                 let letter =
                     letter.downcast().expect("the message has the receiver's message type");
-                sockets.inbox.push_back((Input::Letter(*letter), cause));
+                sockets.push(Input::Letter(*letter), cause);
+            }
+            Delivery::Notice(notice) => {
+                if let Some(letter) = self.host.notice(notice) {
+                    sockets.push(Input::Letter(letter), 0);
+                }
             }
             Delivery::Datagram(datagram) => sockets.receive(datagram),
             Delivery::Wake(conn) => sockets.mark_ready(conn),
@@ -214,6 +243,7 @@ where
         if let Some(rng) = &mut sockets.tls {
             tls::surround(rng.next_u64(), sockets.wall_clock.read(now));
         }
+        sockets.scheduler.iter_mut().for_each(Scheduler::begin);
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
         turn.drop_late_handshakes();
@@ -223,8 +253,11 @@ where
         out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));
         // Run again immediately only if this turn reached its limit of socket inputs. Any other
         // work that `settle` left undone waits for an event, as in a real driver.
-        let sockets = &self.sockets;
-        let more = spent && !(sockets.ready.is_empty() && sockets.datagrams.is_empty());
+        let sockets = &mut self.sockets;
+        let more = match &mut sockets.scheduler {
+            Some(scheduler) => scheduler.end(),
+            None => spent && !(sockets.ready.is_empty() && sockets.datagrams.is_empty()),
+        };
         let deadline = deadline.map(|at| clock.world(at).max(now));
         let deadline = deadline.into_iter().chain(sockets.handshakes.deadline()).min();
         let next = if more { Some(now) } else { deadline };
@@ -288,20 +321,38 @@ where
 }
 
 impl Conn {
-    pub(super) fn new(origin: Origin, line: Line, wire: Wire) -> Self {
-        let channel = Channel::new(origin, wire);
-        Self { channel, line, cause: 0, ready: false, writing: false }
+    pub(super) fn new(channel: Channel, line: Line) -> Self {
+        let (slot, readiness) = (Slot::default(), Readiness::default());
+        Self { channel, line, cause: 0, ready: false, writing: false, slot, readiness }
     }
 }
 
 impl<L> Sockets<L> {
     /// Queues a connection that may have become readable or writable.
     pub(super) fn mark_ready(&mut self, conn: ConnId) {
-        if let Some(held) = self.conns.get_mut(conn)
-            && !std::mem::replace(&mut held.ready, true)
-        {
+        let Some(held) = self.conns.get_mut(conn) else { return };
+        if let Some(scheduler) = &mut self.scheduler {
+            held.readiness.wake(conn, scheduler);
+        } else if !std::mem::replace(&mut held.ready, true) {
             self.ready.push_back(conn);
         }
+    }
+
+    /// Queues an event source in the production order. The random order polls all sources anyway.
+    pub(super) fn wake(&mut self, token: Token) {
+        self.scheduler.iter_mut().for_each(|scheduler| scheduler.wake(token));
+    }
+
+    /// Queues an input, with the number of the driver turn that caused it.
+    pub(super) fn push(&mut self, input: Input<L>, cause: u64) {
+        self.inbox.push_back((input, cause));
+        self.wake(Token::Mail);
+    }
+
+    /// Frees the capacity that a connection's handshake occupied.
+    pub(super) fn end_handshake(&mut self, conn: ConnId) {
+        self.handshakes.forget(conn);
+        self.wake(Token::Accept(0));
     }
 
     /// Removes and returns the oldest connection that can be accepted now.
@@ -339,6 +390,7 @@ impl<L> Sockets<L> {
         if held <= SOCKET_MAX {
             self.datagram_bytes = held;
             self.datagrams.push_back(datagram);
+            self.wake(Token::Datagram);
         }
     }
 
@@ -357,7 +409,7 @@ impl<L> Sockets<L> {
             self.freed.push(conn);
         }
         if !held.channel.is_known() {
-            self.handshakes.forget(conn);
+            self.end_handshake(conn);
         }
         Some(held)
     }

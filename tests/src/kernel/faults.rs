@@ -96,6 +96,10 @@ impl Plan {
         Self { faults: case.faults.clone(), shape: case.shape.clone(), heal }
     }
 
+    pub(super) const fn has_production_order(&self) -> bool {
+        self.shape.production_order
+    }
+
     pub(super) fn zone(&self, member: Member) -> usize {
         self.shape.zone(member)
     }
@@ -248,6 +252,7 @@ fn targeted_dial(fault: &Fault) -> Option<(&str, u64)> {
         | Fault::Stop { .. }
         | Fault::Pause { .. }
         | Fault::Slow { .. }
+        | Fault::Overload { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

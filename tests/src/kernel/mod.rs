@@ -19,6 +19,7 @@ mod events;
 mod faults;
 mod net;
 mod rng;
+mod scheduled;
 mod slab;
 mod trace;
 mod turn;

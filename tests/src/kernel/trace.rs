@@ -176,7 +176,7 @@ impl Step {
 }
 
 /// Returns the connection that an input concerns, and its byte count.
-fn about_input<L>(input: &Input<L>) -> (Option<ConnId>, usize) {
+pub(super) fn about_input<L>(input: &Input<L>) -> (Option<ConnId>, usize) {
     match input {
         Input::Received { conn, bytes } => (Some(*conn), bytes.len()),
         Input::Sent { conn, count } => (Some(*conn), *count),

@@ -4,6 +4,8 @@
 use super::driver::{Conn, Delivery, Line, Sockets};
 use super::net::{Datagram, Incoming, Read, Socket};
 use super::rng::Rng;
+use super::scheduled::Readiness;
+use super::trace::about_input;
 use super::world::{Event, Shared};
 use crate::draw::Draw as _;
 use bytes::{Bytes, BytesMut};
@@ -15,7 +17,8 @@ use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
 use pico_core::id::{AskId, ConnId};
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox, Turn};
-use pico_shell::wire::{self, Channel, Origin, Stop};
+use pico_shell::internal::scheduler::{self, Slot, Token};
+use pico_shell::wire::{self, Channel, Stop};
 
 /// The context for one turn of one state machine's driver.
 pub(super) struct DriverTurn<'a, L> {
@@ -28,11 +31,13 @@ pub(super) struct DriverTurn<'a, L> {
     left: usize,
     pub(super) inputs: u64,
     pub(super) bytes: u64,
+    /// In the production order, the cause of the latest input that did not come from a socket.
+    pub(super) cause: Option<u64>,
 }
 
 /// A simulated socket, borrowed for one driver turn, that implements the transport layer's socket
 /// trait.
-struct Stream<'a> {
+pub(super) struct Stream<'a> {
     now: Instant,
     turn: u64,
     socket: Socket,
@@ -42,12 +47,13 @@ struct Stream<'a> {
     rng: Option<&'a mut Rng>,
     /// For tracing: the number of the sender's driver turn that wrote the most recently read data.
     cause: &'a mut u64,
+    pub(super) readiness: &'a mut Readiness,
 }
 
 impl<'a, L> DriverTurn<'a, L> {
     pub(super) fn new(now: Instant, sockets: &'a mut Sockets<L>, out: &'a mut Shared) -> Self {
         let turn = out.trace.begin(now, sockets.id);
-        Self { now, sockets, out, turn, left: TURN_MAX, inputs: 0, bytes: 0 }
+        Self { now, sockets, out, turn, left: TURN_MAX, inputs: 0, bytes: 0, cause: None }
     }
 
     /// Returns whether this driver turn has reached its limit on the number of socket inputs.
@@ -65,19 +71,11 @@ where
         if self.sockets.wall.replace(wall) != Some(wall) {
             return Some(Input::Wall(wall));
         }
-        let (input, cause) = self
-            .sockets
-            .inbox
-            .pop_front()
-            .or_else(|| self.accept(1, 4))
-            .or_else(|| self.receive())
-            .or_else(|| self.poll_sockets(host))
-            .or_else(|| self.accept(1, 1))
-            // Poll again: handshake data may already be waiting on a newly accepted connection.
-            .or_else(|| self.poll_sockets(host))
-            // Accept again: a finished handshake frees capacity for another connection.
-            .or_else(|| self.accept(1, 1))
-            .or_else(|| Some((Input::Unlistened(self.sockets.closed()?), self.turn)))?;
+        let (input, cause) = if self.sockets.scheduler.is_some() {
+            self.next_scheduled(host)
+        } else {
+            self.next_random(host)
+        }?;
         self.inputs += 1;
         self.out.trace.input(&self.sockets.name, &input, cause);
         Some(input)
@@ -85,17 +83,23 @@ where
 
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         self.out.trace.action(&self.sockets.name, &action);
+        let scheduled = self.sockets.scheduler.is_some();
         match action {
             Action::Dial { conn, to, wire } => self.dial(conn, to, wire),
             Action::Resolve { ask, host, port } => self.resolve(ask, &host, port),
-            Action::Write(conn) => self.wake(conn, |held| held.writing = true),
+            Action::Write(conn) => match &mut self.sockets.scheduler {
+                Some(scheduler) => scheduler.want_write(conn),
+                None => self.wake(conn, |held| held.writing = true),
+            },
+            Action::Read(conn) if scheduled => scheduler::resume_reading::<H>(self, conn),
+            Action::Finish(conn) if scheduled => scheduler::finish(self, host, conn),
             Action::Read(conn) => self.sockets.mark_ready(conn),
             Action::Finish(conn) => {
                 self.wake(conn, |held| held.channel.finish());
                 // Send the FIN now if the outbox is empty, so that a close that follows immediately
                 // is still graceful.
                 if host.outbox(conn).is_none_or(Outbox::is_empty)
-                    && let Some((channel, mut stream)) = self.stream(conn)
+                    && let Some((channel, _, mut stream)) = self.stream(conn)
                 {
                     let _ = channel.end(&mut stream);
                 }
@@ -104,6 +108,7 @@ where
             Action::Unlisten(port) => {
                 self.out.net.unlisten(self.sockets.id, Some(port));
                 self.sockets.closing.push(port);
+                self.sockets.wake(Token::Accept(0));
             }
             Action::Datagram { to, bytes } => self.send_datagram(to, bytes),
             Action::Letter { to, letter } => self.post(to, Box::new(letter)),
@@ -114,33 +119,55 @@ where
 }
 
 impl<L: Debug + 'static> DriverTurn<'_, L> {
+    fn next_random(&mut self, host: &impl Host<Letter = L>) -> Option<(Input<L>, u64)> {
+        self.sockets
+            .inbox
+            .pop_front()
+            .or_else(|| self.accept(1, 4))
+            .or_else(|| self.receive())
+            .or_else(|| self.poll_sockets(host))
+            .or_else(|| self.accept(1, 1))
+            // Poll again: handshake data may already be waiting on a newly accepted connection.
+            .or_else(|| self.poll_sockets(host))
+            // Accept again: a finished handshake frees capacity for another connection.
+            .or_else(|| self.accept(1, 1))
+            .or_else(|| self.unlistened())
+    }
+
+    fn next_scheduled(&mut self, host: &impl Host<Letter = L>) -> Option<(Input<L>, u64)> {
+        let input = scheduler::next_input(self, host)?;
+        let read = about_input(&input).0.filter(|_| !matches!(input, Input::Sent { .. }));
+        let read = read.and_then(|conn| Some(self.sockets.conns.get(conn)?.cause));
+        Some((input, self.cause.take().or(read).unwrap_or(self.turn)))
+    }
+
+    pub(super) fn unlistened(&mut self) -> Option<(Input<L>, u64)> {
+        Some((Input::Unlistened(self.sockets.closed()?), self.turn))
+    }
+
     /// Accepts the oldest pending connection, but only with probability `chance / of`. This
     /// interleaves new connections randomly with inputs from existing ones.
-    fn accept(&mut self, chance: u64, of: u64) -> Option<(Input<L>, u64)> {
+    pub(super) fn accept(&mut self, chance: u64, of: u64) -> Option<(Input<L>, u64)> {
         if self.sockets.backlog.is_empty() || !self.sockets.rng.chance(chance, of) {
             return None;
         }
         while let Some(Incoming { socket, peer, port, cause }) = self.sockets.incoming() {
             let conn = self.sockets.ids.issue();
-            let wire = self.sockets.wires.accepted(port);
-            let held = Conn::new(Origin::Accepted(port, peer), Line::Open(socket), wire);
-            let (known, tls) = (held.channel.is_known(), held.channel.is_tls());
+            let mut held = Conn::new(self.sockets.wires.accept(port, peer), Line::Open(socket));
+            let known = held.channel.is_known();
+            held.readiness.read_blocked = true;
+            self.sockets.handshakes.track(self.now, conn, &held.channel);
             self.sockets.conns.insert(conn, held);
             self.out.net.accept(socket, (self.sockets.id, conn));
             self.sockets.mark_ready(conn);
             if known {
                 return Some((Input::Accepted { conn, port, peer }, cause));
             }
-            if tls {
-                self.sockets.handshakes.begin_tls(self.now, port, conn);
-            } else {
-                self.sockets.handshakes.begin(self.now, conn);
-            }
         }
         None
     }
 
-    fn receive(&mut self) -> Option<(Input<L>, u64)> {
+    pub(super) fn receive(&mut self) -> Option<(Input<L>, u64)> {
         while self.left > 0 {
             let Datagram { from, bytes, cause, .. } = self.sockets.take()?;
             self.left -= 1;
@@ -185,28 +212,36 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
     /// Returns a connection's transport state (`Channel`) and socket, or `None` while it is still
     /// connecting.
-    fn stream(&mut self, conn: ConnId) -> Option<(&mut Channel, Stream<'_>)> {
+    pub(super) fn stream(&mut self, conn: ConnId) -> Option<(&mut Channel, &mut Slot, Stream<'_>)> {
         let Sockets { conns, rng, .. } = &mut *self.sockets;
-        let Conn { channel, line: Line::Open(socket), cause, .. } = conns.get_mut(conn)? else {
+        let Conn { channel, line: Line::Open(socket), cause, slot, readiness, .. } =
+            conns.get_mut(conn)?
+        else {
             return None;
         };
         let rng = channel.is_plain().then_some(rng);
         let (now, turn) = (self.now, self.turn);
-        Some((channel, Stream { now, turn, socket: *socket, out: &mut *self.out, rng, cause }))
+        let (socket, out) = (*socket, &mut *self.out);
+        Some((channel, slot, Stream { now, turn, socket, out, rng, cause, readiness }))
     }
 
     fn read(&mut self, host: &impl Host<Letter = L>, conn: ConnId) -> Option<(Input<L>, u64)> {
-        let (channel, mut stream) = self.stream(conn)?;
+        let (channel, _, mut stream) = self.stream(conn)?;
         let open = channel.is_open();
         let found = channel.read(&mut stream, host.room(conn));
         let (cause, opened) = (*stream.cause, channel.is_open() != open);
         match found {
             Ok(event) => {
                 let input = channel.input(conn, event);
+                let notice = channel.take_notice(conn);
                 if let Input::Received { bytes, .. } = &input {
                     self.bytes += bytes.len() as u64;
                 } else if let Input::Accepted { .. } = &input {
-                    self.sockets.handshakes.forget(conn);
+                    self.sockets.end_handshake(conn);
+                }
+                if let Some(letter) = notice.and_then(|notice| host.notice(notice)) {
+                    self.sockets.inbox.push_front((input, cause));
+                    return Some((Input::Letter(letter), cause));
                 }
                 Some((input, cause))
             }
@@ -226,7 +261,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
             return None;
         }
         held.writing = outbox.is_some();
-        let (channel, mut stream) = self.stream(conn)?;
+        let (channel, _, mut stream) = self.stream(conn)?;
         match channel.write(&mut stream, outbox) {
             Ok(count) => {
                 self.bytes += count as u64;
@@ -248,7 +283,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         }
     }
 
-    fn lost(&mut self, conn: ConnId, fault: Fault) -> Option<(Input<L>, u64)> {
+    pub(super) fn lost(&mut self, conn: ConnId, fault: Fault) -> Option<(Input<L>, u64)> {
         self.report_handshake(conn, None);
         let Conn { channel, cause, .. } = self.sockets.conns.get(conn)?;
         let (lost, cause) = (channel.lost(conn, fault), *cause);
@@ -286,8 +321,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         let from = (self.sockets.instance.process, (self.sockets.id, conn));
         let Shared { net, events, .. } = &mut *self.out;
         let dialling = net.dial(self.now, from, to, self.turn, events);
-        let wire = self.sockets.wires.dialled(wire);
-        let held = Conn::new(Origin::Dialled(to), Line::Dialling(dialling), wire);
+        let held = Conn::new(self.sockets.wires.dial(to, wire), Line::Dialling(dialling));
         self.sockets.conns.insert(conn, held);
     }
 
@@ -295,7 +329,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         let delay = self.sockets.rng.span(Duration::ZERO, LOOKUP_MAX);
         if let Ok(ip) = host.parse() {
             let result = Ok(vec![SocketAddr::new(ip, port)]);
-            return self.sockets.inbox.push_back((Input::Resolved { ask, result }, self.turn));
+            return self.sockets.push(Input::Resolved { ask, result }, self.turn);
         }
         let process = self.sockets.instance.process;
         let found = self.out.net.resolve(self.now, process, host, &mut self.sockets.rng);
@@ -324,7 +358,10 @@ impl wire::Socket for Stream<'_> {
         let most = part.unwrap_or(READ_MAX);
         let read = self.out.net.read(self.now, self.socket, most, &mut self.out.events);
         let (bytes, cause) = match read {
-            Read::Later => return Err(Stop::Pending),
+            Read::Later => {
+                self.readiness.read_blocked = true;
+                return Err(Stop::Pending);
+            }
             Read::Bytes(bytes, cause) => (Ok(bytes), cause),
             Read::Eof(cause) => (Ok(BytesMut::new()), cause),
             Read::Lost(fault, cause) => (Err(Stop::Broken(fault)), cause),
@@ -336,7 +373,10 @@ impl wire::Socket for Stream<'_> {
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let Shared { net, events, .. } = &mut *self.out;
         match net.write(self.now, self.socket, outbox, self.turn, events) {
-            Ok(0) => Err(Stop::Pending),
+            Ok(0) => {
+                self.readiness.write_blocked = true;
+                Err(Stop::Pending)
+            }
             Ok(count) => Ok(count),
             Err(fault) => Err(Stop::Broken(fault)),
         }

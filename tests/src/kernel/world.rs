@@ -17,7 +17,7 @@ use core::fmt::Debug;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use pico_core::gossip::Ring;
-use pico_core::host::{Address, Host, Port};
+use pico_core::host::{Address, Host, Notice, Port};
 use pico_core::note::Note;
 use pico_core::{Instant, Seed};
 use pico_shell::wire::Wires;
@@ -189,7 +189,10 @@ impl World {
         let host = make(&seed.fork("machine"), clock.local(self.now));
         let instance = ProcessInstance { process: place.process, life };
         let clocks = (clock, self.plan.wall_clock(process.member));
-        let driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
+        let mut driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
+        if self.plan.has_production_order() {
+            driver.use_production_order();
+        }
         self.places.insert((place.process, place.address), id);
         self.seats.push(Seat {
             driver,
@@ -245,6 +248,11 @@ impl World {
     pub fn tell<L: 'static>(&mut self, seat: SeatId, letter: L) {
         let delivery = Delivery::Letter(Box::new(letter), 0);
         self.out.events.add(self.now, Event::Deliver(seat, delivery));
+    }
+
+    /// Makes a state machine's driver pass a notice to it.
+    pub fn notify(&mut self, seat: SeatId, notice: Notice) {
+        self.out.events.add(self.now, Event::Deliver(seat, Delivery::Notice(notice)));
     }
 
     /// Starts capturing datagrams on the network.

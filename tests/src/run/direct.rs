@@ -4,8 +4,10 @@ use super::boot::StartAs;
 use super::{CHECK_INTERVAL, Run, at};
 use crate::case::{Case, Fault, Member, Role, Span};
 use crate::gossip;
+use core::iter::successors;
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::host::Notice;
 use pico_core::internal::agent;
 use pico_core::internal::server::{Message, ToNode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +57,8 @@ enum Order {
     Burst(u32),
     /// Renew the node's TLS certificates.
     Renew,
+    /// Notify the node's workers that they are saturated.
+    Overload,
     /// Revoke the agent's tokens.
     Revoke {
         back: Option<Span>,
@@ -94,6 +98,16 @@ impl Schedule {
                     while let Some(host) = hosts.next().filter(|_| when < until) {
                         schedule.add(when, host, Order::RestartAs(StartAs::Renamed), begins);
                         when = when + every.0.max(Duration::from_millis(1));
+                    }
+                    continue;
+                }
+                Fault::Overload { who, at: from, lasts } => {
+                    let until = (at(*from) + lasts.0).min(at(case.heal));
+                    for host in hosts.iter().filter(|host| case.shape.means(who, **host)) {
+                        let all = successors(Some(at(*from)), |at| Some(*at + OVERLOAD_INTERVAL));
+                        for when in all.take_while(|when| *when < until) {
+                            schedule.add(when, *host, Order::Overload, begins);
+                        }
                     }
                     continue;
                 }
@@ -208,6 +222,7 @@ impl Run {
                 | Fault::Turnover { .. }
                 | Fault::Churn { .. }
                 | Fault::Renewal { .. }
+                | Fault::Overload { .. }
                 | Fault::Cut { .. }
                 | Fault::Weather { .. }
                 | Fault::Reset { .. }
@@ -269,6 +284,14 @@ impl Run {
             Order::Resume if member.role == Role::Node => self.restart_as(member, StartAs::Own),
             Order::Burst(endpoints) => self.burst(member, endpoints),
             Order::Renew => self.renew(member),
+            Order::Overload => {
+                let Some(life) = self.cast.now(member) else { return };
+                let local = self.world.local(life.process).since(Instant::ZERO);
+                let since = Instant::ZERO + local.saturating_sub(OVERLOAD_INTERVAL);
+                for worker in life.workers() {
+                    self.world.notify(*worker, Notice::Overloaded { since });
+                }
+            }
             Order::Revoke { back } => {
                 if member.role == Role::Agent && self.revoke(member, back) {
                     let until =
@@ -353,3 +376,6 @@ impl Run {
         }
     }
 }
+
+/// The interval at which a saturated worker is notified, as in the production driver.
+const OVERLOAD_INTERVAL: Duration = Duration::from_secs(1);

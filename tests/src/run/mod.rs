@@ -136,10 +136,11 @@ impl Run {
         self.broken.as_ref()
     }
 
-    /// Returns whether the case has no packet loss and no faults other than certificate renewals.
-    /// Clients and services may still abort or fail requests on purpose.
+    /// Returns whether the case has no packet loss and no faults other than certificate renewals
+    /// and overloads. Clients and services may still abort or fail requests on purpose.
     pub fn is_calm(&self) -> bool {
-        let harmless = |fault: &Fault| matches!(fault, Fault::Renewal { .. });
+        let harmless =
+            |fault: &Fault| matches!(fault, Fault::Renewal { .. } | Fault::Overload { .. });
         self.case.faults.iter().all(harmless) && self.case.link.loss.millionths() == 0
     }
 

@@ -10,6 +10,7 @@ mod installation;
 mod judges;
 mod kernel;
 mod kit;
+mod production_order;
 mod scenarios;
 mod shrinking;
 mod tls;

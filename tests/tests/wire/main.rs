@@ -4,6 +4,7 @@ mod connect;
 mod keys_used_up;
 mod kit;
 mod noise;
+mod preface;
 mod tls;
 mod under_tls;
 mod vectors;

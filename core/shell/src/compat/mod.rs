@@ -3,5 +3,6 @@
 //! Nothing else in this crate uses them. Each item is re-exported at its released path.
 
 pub(crate) mod paths;
+mod plain_http;
 mod post;
 pub(crate) mod verifier;

@@ -2,10 +2,11 @@
 
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
+use super::sockets::scheduler::Slot;
 use crate::sys::listen;
 use crate::sys::notsent_lowat::{self, NotSentLowat};
 use crate::sys::platform::{Platform, Stream};
-use crate::transport::wire::{self, Channel, Event, Origin, Stop, Wire};
+use crate::transport::wire::{self, Channel, Event, Stop};
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
@@ -24,14 +25,7 @@ pub(crate) struct Connection<P: Platform> {
     pub(crate) channel: Channel,
     reader: Waker,
     writer: Waker,
-    /// Whether the connection is in the current batch: the group of sockets that the driver reads
-    /// or writes in a row before it passes the results to the state machine.
-    pub(crate) in_batch: bool,
-    /// Whether reading is postponed until the driver has written out the large bodies that it has
-    /// read so far. Writes to this connection also wait, because the unread input may contain the
-    /// peer's FIN.
-    pub(crate) deferred: bool,
-    usage: TurnUsage,
+    pub(crate) slot: Slot,
     lowat: NotSentLowat,
 }
 
@@ -40,21 +34,11 @@ pub(crate) enum Socket<P: Platform> {
     Open(P::Stream),
 }
 
-/// The bytes read from and written to a socket in one event loop turn. They are capped so that one
-/// connection cannot starve the others.
-#[derive(Default)]
-struct TurnUsage {
-    turn: u64,
-    read: usize,
-    written: usize,
-}
-
-/// Adapts a runtime's stream to [`wire::Socket`] and enforces the byte budget of the current turn.
+/// Adapts a runtime's stream to [`wire::Socket`].
 struct Io<'a, S> {
     stream: &'a mut S,
     reader: &'a Waker,
     writer: &'a Waker,
-    usage: &'a mut TurnUsage,
     buffer: &'a mut ReadBuffer,
 }
 
@@ -63,18 +47,15 @@ impl<P: Platform> Connection<P> {
     pub(crate) fn new(
         conn: ConnId,
         socket: Socket<P>,
-        origin: Origin,
-        wire: Wire,
+        channel: Channel,
         ready: &Arc<Ready>,
     ) -> Self {
         Self {
             socket,
-            channel: Channel::new(origin, wire),
+            channel,
             reader: ready.waker(Token::Read(conn)),
             writer: ready.waker(Token::Write(conn)),
-            in_batch: false,
-            deferred: false,
-            usage: TurnUsage::default(),
+            slot: Slot::default(),
             lowat: NotSentLowat::default(),
         }
     }
@@ -99,16 +80,6 @@ impl<P: Platform> Connection<P> {
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         channel.read(&mut io, room)
-    }
-
-    /// Returns the number of bytes read in the given event loop turn.
-    pub(crate) fn bytes_read_in(&self, turn: u64) -> usize {
-        if self.usage.turn == turn { self.usage.read } else { 0 }
-    }
-
-    /// Returns the last event loop turn in which the connection was read or written.
-    pub(crate) fn last_turn(&self) -> u64 {
-        self.usage.turn
     }
 
     /// Writes as much of `outbox` as the socket accepts in one call. Sends the FIN after the last
@@ -155,7 +126,7 @@ impl<P: Platform> Connection<P> {
     pub(crate) fn quick_ack(&self, turn: u64) {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
-            && (1..16 * 1024).contains(&self.bytes_read_in(turn))
+            && (1..16 * 1024).contains(&self.slot.usage.read_in(turn))
         {
             let _ = stream.socket().set_tcp_quickack(true);
         }
@@ -178,33 +149,23 @@ impl<P: Platform> Connection<P> {
         &'a mut self,
         turn: u64,
         buffer: &'a mut ReadBuffer,
-    ) -> Option<(&'a mut Channel, Io<'a, P::Stream>)> {
-        let Self { socket: Socket::Open(stream), channel, reader, writer, usage, .. } = self else {
+    ) -> Option<(&'a mut Channel, impl wire::Socket)> {
+        let Self { socket: Socket::Open(stream), channel, reader, writer, slot, .. } = self else {
             return None;
         };
-        if usage.turn != turn {
-            *usage = TurnUsage { turn, ..TurnUsage::default() };
-        }
-        Some((channel, Io { stream, reader, writer, usage, buffer }))
+        Some((channel, slot.usage.meter(turn, Io { stream, reader, writer, buffer })))
     }
 }
 
 impl<S: Stream> wire::Socket for Io<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
-        if self.usage.read >= BYTES_PER_TURN {
-            return Err(Stop::Later);
-        }
         let space = self.buffer.space();
         let context = &mut Context::from_waker(self.reader);
         let count = retry_interrupted(|| self.stream.poll_read(context, space))?;
-        self.usage.read += count;
         Ok(space.split_to(count))
     }
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
-        if self.usage.written >= BYTES_PER_TURN {
-            return Err(Stop::Later);
-        }
         let context = &mut Context::from_waker(self.writer);
         let mut write =
             |slices: &[IoSlice<'_>]| retry_interrupted(|| self.stream.poll_write(context, slices));
@@ -213,7 +174,6 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
         } else {
             write(&outbox.pieces().take(IO_SLICES_MAX).map(IoSlice::new).collect::<Vec<_>>())?
         };
-        self.usage.written += count;
         if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
     }
 
@@ -274,10 +234,6 @@ fn exhausted(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }
 
-/// Maximum bytes read from or written to one socket per event loop turn. Transferring this much
-/// takes 1 to 2 ms. With a smaller budget, a tunnel could not keep up with the many connections
-/// that it carries, and large bodies would cost more CPU time.
-const BYTES_PER_TURN: usize = 4 * 1024 * 1024;
 /// Maximum number of outbox segments passed to one vectored write.
 const IO_SLICES_MAX: usize = 64;
 

@@ -17,10 +17,6 @@ pub(crate) struct ConnectionBalancer {
     workers: Vec<WorkerLoad>,
     /// Maximum number of connections per worker.
     limit: usize,
-    /// The earliest time at which a saturated worker may next ask agents to reconnect, which moves
-    /// their tunnels to other workers. This is rate limited because each move leaves the old tunnel
-    /// open until its long-running calls finish.
-    moves_after: Instant,
     /// Whether any worker has started closing its ports. From then on every worker accepts
     /// connections, because none can rely on another one still listening.
     draining: bool,
@@ -54,12 +50,10 @@ pub(crate) struct BalancerHandle {
     saturated: u32,
 }
 
-/// A CPU load sample: when it was taken, in which event loop turn, and the thread's total CPU time
-/// at that point.
+/// A CPU load sample: when it was taken, and the thread's total CPU time at that point.
 #[derive(Clone, Copy, Default)]
 struct LoadSample {
     at: Instant,
-    turn: u64,
     cpu_time: Duration,
 }
 
@@ -75,12 +69,7 @@ impl ConnectionBalancer {
             listens: true,
             waker,
         };
-        Self {
-            workers: wakers.map(idle).collect(),
-            limit: connections,
-            moves_after: Instant::ZERO,
-            draining: false,
-        }
+        Self { workers: wakers.map(idle).collect(), limit: connections, draining: false }
     }
 
     /// Returns whether worker `me` should accept now. Also wakes every other worker that should
@@ -130,31 +119,6 @@ impl BalancerHandle {
         self.lock().accepts(self.me, now)
     }
 
-    /// Selects the recently active connections that a saturated worker asks to reconnect, so that
-    /// other workers take them over.
-    ///
-    /// Every fourth connection is selected. The starting offset varies between calls, because some
-    /// connections cannot be moved and should not be picked every time. Agents are selected only if
-    /// there are no clients. A worker's only active connection is never selected, because moving it
-    /// would gain nothing.
-    pub(crate) fn shed<T>(
-        &self,
-        clients: Vec<T>,
-        agents: Vec<T>,
-    ) -> impl Iterator<Item = T> + use<T> {
-        let (LoadSample { at: now, turn, .. }, mut balancer) = (self.measured, self.lock());
-        let some = match (clients.len(), agents.len()) {
-            (0, 2..) if now >= balancer.moves_after => {
-                balancer.moves_after = now + MOVE_PAUSE;
-                agents
-            }
-            (0, _) | (1, 0) => Vec::new(),
-            _ => clients,
-        };
-        let first = usize::try_from(turn).unwrap_or(0) % some.len().clamp(1, 4);
-        some.into_iter().skip(first).step_by(4)
-    }
-
     /// Reports this worker's current number of connections.
     pub(crate) fn set_connections(&self, connections: usize) {
         self.update(|me| me.connections = connections);
@@ -171,17 +135,17 @@ impl BalancerHandle {
     /// Samples this worker's CPU load at the start of an event loop turn, at most once per
     /// [`PERIOD`].
     ///
-    /// Returns `Some(turn)` if the worker is saturated and should move connections to other
-    /// workers. The candidates are the connections that have been active since that turn.
-    pub(crate) fn begin(&mut self, now: Instant, turn: u64) -> Option<u64> {
+    /// Returns the time of the previous sample if the worker is saturated and should move
+    /// connections to other workers.
+    pub(crate) fn begin(&mut self, now: Instant) -> Option<Instant> {
         if now.since(self.measured.at) < PERIOD {
             return None;
         }
-        self.measure(now, turn, Clock::thread_time()?)
+        self.measure(now, Clock::thread_time()?)
     }
 
-    fn measure(&mut self, now: Instant, turn: u64, cpu_time: Duration) -> Option<u64> {
-        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, turn, cpu_time });
+    fn measure(&mut self, now: Instant, cpu_time: Duration) -> Option<Instant> {
+        let last = std::mem::replace(&mut self.measured, LoadSample { at: now, cpu_time });
         let load = (cpu_time.saturating_sub(last.cpu_time) * FULL_LOAD).as_nanos()
             / now.since(last.at).as_nanos();
         let load = u32::try_from(load).unwrap_or(FULL_LOAD).min(FULL_LOAD);
@@ -191,7 +155,7 @@ impl BalancerHandle {
             return None;
         }
         self.saturated = 0;
-        self.lock().workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.turn)
+        self.lock().workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.at)
     }
 
     fn update(&self, change: impl FnOnce(&mut WorkerLoad)) {
@@ -221,8 +185,6 @@ const SAMPLE_TTL: Duration = Duration::from_millis(300);
 /// The number of consecutive sampling periods that a worker must be saturated before it asks
 /// connections to move to other workers.
 const SHED_AFTER_PERIODS: u32 = 10;
-/// Minimum interval between two rounds of asking agents to move to another worker.
-const MOVE_PAUSE: Duration = Duration::from_mins(10);
 /// A worker stops accepting once it holds this many connections more than the worker with the
 /// fewest. The imbalance is limited because idle connections may become active later, and not all
 /// of them can be moved to another worker.
@@ -231,7 +193,6 @@ const CONNECTION_LEAD_MAX: usize = 256;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::ops::Range;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::Wake;
 
@@ -289,9 +250,7 @@ mod tests {
             let sheds = |at: &usize| {
                 let (handle, load) =
                     (&mut self.workers[*at].0, loads.get(*at).map_or(0, |load| *load));
-                handle
-                    .measure(self.now, 0, handle.measured.cpu_time + PERIOD * load / 100)
-                    .is_some()
+                handle.measure(self.now, handle.measured.cpu_time + PERIOD * load / 100).is_some()
             };
             all.filter(sheds).collect()
         }
@@ -355,23 +314,5 @@ mod tests {
         assert_eq!(shed(&[95, 40]), [10, 20]);
         assert!(shed(&[85, 0]).is_empty());
         assert!(!shed(&[95, 60]).contains(&20));
-    }
-
-    #[test]
-    fn a_quarter_of_its_clients_go_and_agents_seldom() {
-        let mut node = Node::new(2, 65_536);
-        let mut shed = |at: usize, minutes, clients: Range<u8>, agents: Range<u8>| {
-            let handle = &mut node.workers[at].0;
-            (handle.measured.at, handle.measured.turn) =
-                (node.now + Duration::from_mins(minutes), minutes);
-            handle.shed(clients.collect(), agents.collect()).collect::<Vec<_>>()
-        };
-        assert_eq!(shed(0, 0, 0..8, 10..12), [0, 4]);
-        assert_eq!(shed(0, 1, 0..8, 10..12), [1, 5]);
-        assert_eq!(shed(0, 3, 0..1, 10..11), [0]);
-        assert!(shed(0, 3, 0..1, 0..0).is_empty() && shed(0, 3, 0..0, 10..11).is_empty());
-        assert_eq!(shed(0, 4, 0..0, 10..12), [10]);
-        assert!(shed(1, 13, 0..0, 10..12).is_empty());
-        assert_eq!(shed(1, 15, 0..0, 10..12), [11]);
     }
 }

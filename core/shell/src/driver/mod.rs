@@ -17,8 +17,8 @@ pub(crate) mod mail;
 pub(crate) mod names;
 pub(crate) mod process;
 mod read_buffer;
-mod ready;
-mod sockets;
+pub(crate) mod ready;
+pub(crate) mod sockets;
 pub(crate) mod srv;
 
 use crate::log;
@@ -119,19 +119,20 @@ impl<P: Platform, H: Host> Driver<P, H> {
 
     fn turn(&mut self, task: &Waker) -> Poll<()> {
         self.sockets.ready.take(task, &mut self.sources);
-        self.sockets.todo.extend(self.sources.drain(..).map(|source| source.take()));
-        if self.sockets.todo.is_empty() {
-            return Poll::Pending;
+        for token in self.sources.drain(..).map(|source| source.take()) {
+            if token == Token::Alarm {
+                self.alarm.poll();
+            }
+            self.sockets.scheduler.wake(token);
         }
-        if self.sockets.todo.contains(&Token::Alarm) {
-            self.alarm.poll();
+        if self.sockets.scheduler.is_idle() {
+            return Poll::Pending;
         }
         let now = self.clock.now();
         self.sockets.begin(now, &self.host);
         let deadline = settle(&mut self.host, now, &mut self.sockets);
-        self.sockets.deliver();
         while let Some(event) = self.host.poll_event() {
-            self.sockets.post.report(event);
+            self.sockets.messages.post.report(event);
         }
         log::flush();
         if self.sockets.done {
@@ -139,9 +140,9 @@ impl<P: Platform, H: Host> Driver<P, H> {
         }
         let deadline = deadline.into_iter().chain(self.sockets.next_deadline()).min();
         if !self.alarm.set(deadline, self.clock) {
-            self.sockets.later.push(Token::Alarm);
+            self.sockets.scheduler.wake(Token::Alarm);
         }
-        if self.sockets.postpone() {
+        if self.sockets.scheduler.end() {
             task.wake_by_ref();
         }
         Poll::Pending
@@ -160,9 +161,7 @@ impl<P: Platform, H: Host> Future for Driver<P, H> {
 
 impl<P: Platform, H: Host> Drop for Driver<P, H> {
     fn drop(&mut self) {
-        if let Some(mailbox) = self.sockets.post.mailbox(self.sockets.me) {
-            mailbox.close();
-        }
+        self.sockets.messages.close();
         self.sockets.ready.take(Waker::noop(), &mut self.sources);
     }
 }

@@ -8,7 +8,7 @@ use std::task::{Wake, Waker};
 
 /// Identifies the event source that woke a driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Token {
+pub enum Token {
     /// The listener with this index.
     Accept(usize),
     /// All listeners: the connection balancer needs this worker to resume accepting.
@@ -26,8 +26,6 @@ pub(crate) enum Token {
     /// The driver's mailbox.
     Mail,
 }
-
-impl Token {}
 
 /// The list of ready event sources, and the waker of the task that polls them.
 #[derive(Debug, Default)]

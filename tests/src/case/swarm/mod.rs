@@ -1,6 +1,7 @@
 //! Generates random cases from a seed (swarm testing).
 
 mod cluster;
+mod overload;
 mod tls;
 mod tokens;
 
@@ -13,7 +14,7 @@ use pico_core::{Dice, Seed};
 pub struct Swarm {
     /// The largest topology to generate. Each count, such as the number of agents, is chosen
     /// between 1 and its value here. If `gossip_only` is set here, every generated case is
-    /// gossip-only.
+    /// gossip-only, and likewise for `production_order`.
     pub most: Shape,
     /// A fixed number of nodes that overrides `most.nodes`.
     pub nodes: Option<usize>,
@@ -67,6 +68,7 @@ impl Case {
         }
         shape.tls = !shape.gossip_only && root.fork("tls").roll().chance(1, 4);
         shape.http2 = !shape.gossip_only && root.fork("http2").roll().chance(1, 8);
+        shape.production_order = swarm.most.production_order;
         shape.operator = root.fork("operator").roll().chance(1, 3);
         let mut load = load(&mut root.fork("load").roll(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
@@ -94,7 +96,7 @@ impl Case {
     }
 }
 
-/// Generates host and link faults, followed by cluster, TLS and token faults.
+/// Generates host and link faults, followed by cluster, TLS, token and overload faults.
 fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut all = faults(case, most, root);
     all.extend(cluster::faults(case, most, root));
@@ -103,6 +105,9 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     }
     if !case.shape.token_lifetime.0.is_zero() && most > 0 {
         all.extend(tokens::faults(case, root));
+    }
+    if case.shape.production_order && !case.shape.gossip_only && most > 0 {
+        all.extend(overload::fault(case, root));
     }
     all
 }

@@ -6,10 +6,12 @@ mod mock_platform;
 use super::*;
 use crate::sys::listen;
 use crate::transport::tls::TlsPort;
+use crate::transport::wire::preface::{Facts, Preface, Verdict};
 use bytes::Buf as _;
 use mock_platform::{ARRIVED, MockPlatform, READ};
+use pico_core::host::{Port, Wire};
 use pico_core::id::WorkerId;
-use pico_core::{Machine, Outbox, settle};
+use pico_core::{Machine, settle};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
@@ -35,7 +37,7 @@ fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
     node.fill(0);
     // Let worker 1 poll only the proxy port. The connection balancer then counts it as listening
     // and will not wake it again, so it must also start listening on the other ports.
-    node.workers[1].sockets.todo.push_back(Token::Accept(PROXY));
+    node.workers[1].sockets.scheduler.wake(Token::Accept(PROXY));
     node.workers[1].turn();
     let _agent = node.connect(UPSTREAM);
     assert_eq!(node.accepted(), [0, 1]);
@@ -52,10 +54,10 @@ fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
     };
     // Expect five descriptors for the listening socket: one held by the test and two by each
     // worker.
-    assert_eq!((node.workers[1].sockets.listens, descriptors()), (false, 5));
+    assert_eq!((node.accepted(), descriptors()), (vec![0, 0], 5));
     node.fill(0);
     let _client = node.connect(PROXY);
-    assert_eq!((node.workers[1].sockets.listens, descriptors()), (true, 5));
+    assert_eq!((node.accepted(), descriptors()), (vec![0, 1], 5));
 }
 
 #[test]
@@ -65,8 +67,9 @@ fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
     let mut node = Node::new(1, &wires);
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
     node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
-    node.workers[0].sockets.unlisten(Port::Proxy);
-    node.until(|node| node.workers[0].sockets.acceptors[PROXY].is_none());
+    let Worker { sockets, host } = &mut node.workers[0];
+    sockets.act(host, Action::Unlisten(Port::Proxy));
+    node.until(|node| node.workers[0].sockets.listeners.port(PROXY).is_none());
     assert_eq!(node.workers[0].host.port_events, []);
 
     let mut session = ClientConnection::new(client, NAME.try_into().unwrap()).unwrap();
@@ -76,20 +79,34 @@ fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
     handshake.join().unwrap().unwrap();
 }
 
-#[test]
-fn clients_that_were_served_of_late_are_shed_and_agents_where_there_are_none() {
-    let mut node = Node::new(2, &Wires::plain());
-    // Agents can also connect to the proxy port.
-    let mut agents = [UPSTREAM, PROXY].map(|port| node.connect(port));
-    node.workers[0].host.tunnels = 2;
-    let _quiet = [PROXY; 4].map(|port| node.connect(port));
-    let mut operator = node.connect(ADMIN);
-    let mut busy = [PROXY; 8].map(|port| node.connect(port));
+/// Consumes one byte, which becomes the client's port.
+#[derive(Debug)]
+struct PortByte;
 
-    let clients = node.shed_after(agents.iter_mut().chain([&mut operator]).chain(&mut busy));
-    assert!(clients.len() == 2 && clients.iter().all(|nth| *nth >= 7), "{clients:?}");
-    let moved = node.shed_after(agents.iter_mut().chain([&mut operator]));
-    assert!(matches!(moved[..], [0 | 1]), "{moved:?}");
+impl Preface for PortByte {
+    fn limit(&self) -> usize {
+        1
+    }
+
+    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+        let Some(port) = bytes.first() else { return Verdict::Need(1) };
+        facts.peer.set_port((*port).into());
+        Verdict::Continue(1)
+    }
+}
+
+#[test]
+fn the_facts_of_a_preface_precede_the_connection() {
+    let mut node =
+        Node::new(1, &Wires::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT));
+    let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
+    node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
+    assert_eq!(node.workers[0].host.port_events, []);
+    stream.write_all(b"\x07request").unwrap();
+    node.until(|node| !node.workers[0].host.received.is_empty());
+    let Worker { sockets, host } = &node.workers[0];
+    assert_eq!(host.port_events, [PortEvent::Notice, PortEvent::Accepted]);
+    assert_eq!(sockets.handshakes.count(Port::Proxy), 0);
 }
 
 #[test]
@@ -113,12 +130,14 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
     let mut node = Node::new(1, &Wires::plain());
     let peers = [PROXY; 2].map(|port| node.connect(port));
     let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
-    let burst = read_write::BURST / READ;
+    let burst = BURST / READ;
     ARRIVED.set([(large, 3 * burst), (small, 1)].into());
     let worker = &mut node.workers[0];
     let [large, small] = [0, 1].map(|nth| Token::Read(worker.host.accepted[nth]));
     // Put a timer event between the two reads, so that the driver handles them in separate batches.
-    worker.sockets.todo.extend([large, Token::Alarm, small]);
+    for token in [large, Token::Alarm, small] {
+        worker.sockets.scheduler.wake(token);
+    }
     worker.turn();
     worker.host.polled_after.dedup();
     assert_eq!(worker.host.polled_after, [0, burst + 1, 2 * burst + 1, 3 * burst + 1]);
@@ -128,12 +147,12 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
 fn nothing_is_written_to_a_peer_before_all_is_read_that_has_come_of_it() {
     let mut node = Node::new(1, &Wires::plain());
     let peer = node.connect(PROXY);
-    let reads = 3 * read_write::BURST / READ;
+    let reads = 3 * BURST / READ;
     ARRIVED.set([(peer.local_addr().unwrap(), reads)].into());
     let Worker { sockets, host } = &mut node.workers[0];
     host.outbox.put(b"request");
     sockets.act(host, Action::Write(host.accepted[0]));
-    sockets.todo.push_back(Token::Read(host.accepted[0]));
+    sockets.scheduler.wake(Token::Read(host.accepted[0]));
     node.workers[0].turn();
     assert_eq!(node.workers[0].host.sent_after, [reads]);
 }
@@ -186,24 +205,9 @@ impl Node {
         for _ in 0..LIMIT {
             let dial = Socket::Dialing(Box::pin(std::future::pending()));
             let to = self.ports[PROXY].1.local_addr().unwrap();
-            sockets.open(ids.issue(), dial, Origin::Dialled(to), Wire::Plain);
+            sockets.add_connection(ids.issue(), dial, Wires::plain().dial(to, Wire::Plain));
         }
-        sockets.balancer.as_ref().unwrap().set_connections(sockets.connections.len());
-    }
-
-    /// Sends a byte on each connection in `senders`, and then makes the first worker shed load.
-    /// Returns the connections that it asked to reconnect, as indexes in accept order.
-    fn shed_after<'a>(&mut self, senders: impl Iterator<Item = &'a mut TcpStream>) -> Vec<usize> {
-        self.workers[0].host.received.clear();
-        let (since, mut count) = (self.workers[0].sockets.turn + 1, 0);
-        for sender in senders {
-            count += sender.write(b"?").unwrap();
-        }
-        self.until(|node| node.workers[0].host.received.len() == count);
-        let worker = &mut self.workers[0];
-        worker.sockets.shed(since, &worker.host);
-        worker.turn();
-        mem::take(&mut worker.host.expiring)
+        sockets.listeners.connection_closed(sockets.connections.len(), &mut sockets.scheduler);
     }
 
     fn until(&mut self, condition: impl Fn(&Self) -> bool) {
@@ -226,10 +230,12 @@ impl Worker {
         let mut sources = Vec::new();
         mock_platform::wake_ready();
         self.sockets.ready.take(Waker::noop(), &mut sources);
-        self.sockets.todo.extend(sources.iter().map(|source| source.take()));
+        for source in sources {
+            self.sockets.scheduler.wake(source.take());
+        }
         self.sockets.begin(Instant::ZERO, &self.host);
         settle(&mut self.host, Instant::ZERO, &mut self.sockets);
-        self.sockets.postpone();
+        self.sockets.scheduler.end();
     }
 }
 
@@ -243,16 +249,13 @@ struct RecordingHost {
     polled_after: Vec<usize>,
     /// The length of `received` at each completed write.
     sent_after: Vec<usize>,
-    /// The connections asked to reconnect, as indexes into `accepted`.
-    expiring: Vec<usize>,
-    /// The number of connections at the start of `accepted` that are treated as tunnels.
-    tunnels: usize,
     /// A single outbox shared by all connections.
     outbox: Outbox,
 }
 
 #[derive(PartialEq, Debug)]
 enum PortEvent {
+    Notice,
     Accepted,
     Unlistened,
 }
@@ -272,8 +275,8 @@ impl Machine for RecordingHost {
         } else if let Input::Sent { count, .. } = input {
             self.outbox.advance(count);
             self.sent_after.push(self.received.len());
-        } else if let Input::Expiring { conn } = input {
-            self.expiring.extend(self.accepted.iter().position(|one| *one == conn));
+        } else if let Input::Letter(()) = input {
+            self.port_events.push(PortEvent::Notice);
         }
     }
 
@@ -300,8 +303,8 @@ impl Host for RecordingHost {
         1
     }
 
-    fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
-        self.accepted[..self.tunnels].contains(&conn).then_some(Duration::ZERO)
+    fn notice(&self, _: Notice) -> Option<()> {
+        Some(())
     }
 }
 

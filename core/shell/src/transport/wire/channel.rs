@@ -1,15 +1,18 @@
 //! Moves one connection's bytes between its state machine and its socket. All transports and all
 //! drivers, including the simulator, share this read loop and write loop.
 
+use super::preface::{Preface, Stage};
 use super::under_tls::ProxyTls;
 use super::{Event, Wire};
 use bytes::BytesMut;
 use pico_core::Outbox;
-use pico_core::host::{Fault, Input, Port};
+use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::ConnId;
 use pico_core::note::{Distrust, ProxyError};
+use std::collections::VecDeque;
 use std::mem;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 /// A non-blocking socket, as used by a [`Channel`].
 pub trait Socket {
@@ -55,13 +58,17 @@ pub struct Channel {
     wire: Wire,
     /// The outer TLS session, if the connection goes through an HTTPS proxy.
     proxy: Option<Box<ProxyTls>>,
+    /// The preface stage, until it has finished.
+    preface: Option<Box<Stage>>,
+    /// The facts that the prefaces found, until the state machine is notified.
+    info: Option<Box<ConnectionInfo>>,
     origin: Origin,
     /// Whether the state machine has been notified of this connection.
     known: bool,
     /// Whether the transport session has received any bytes.
     has_read: bool,
-    /// Plaintext that was read ahead, either while detecting that the client does not use TLS or
-    /// together with a proxy's CONNECT response.
+    /// Plaintext that was read ahead, either by a preface or together with a proxy's CONNECT
+    /// response.
     early: BytesMut,
     reading: Reading,
     finish: Finish,
@@ -97,9 +104,15 @@ enum Finish {
 }
 
 impl Channel {
-    /// Creates the channel for a connection that was accepted or is being dialed.
-    pub fn new(origin: Origin, wire: Wire) -> Self {
-        let known = matches!(origin, Origin::Accepted(..)) && wire.is_open();
+    /// Creates a channel that runs `prefaces` before it starts the transport `wire`.
+    pub(crate) fn with_prefaces(
+        origin: Origin,
+        wire: Wire,
+        prefaces: VecDeque<Arc<dyn Preface>>,
+    ) -> Self {
+        let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = origin;
+        let preface = (!prefaces.is_empty()).then(|| Box::new(Stage::new(prefaces, peer)));
+        let known = matches!(origin, Origin::Accepted(..)) && preface.is_none() && wire.is_open();
         let (reading, finish) = (Reading::On, Finish::No);
         let early = BytesMut::new();
         let proxy = if let Wire::Connect(connect) = &wire { connect.proxy_tls() } else { None };
@@ -107,6 +120,8 @@ impl Channel {
         Self {
             wire,
             proxy,
+            preface,
+            info: None,
             origin,
             known,
             has_read: false,
@@ -128,6 +143,13 @@ impl Channel {
     /// Returns the next event of the connection. `room` is the state machine's read capacity: at 0,
     /// reading pauses unless a handshake is in progress.
     pub fn read(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
+        if let Some(stage) = &mut self.preface {
+            let rest = stage.run(socket, &mut self.wire)?;
+            self.end_preface(rest);
+            if self.known {
+                return Ok(Event::Open);
+            }
+        }
         if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.expires)) {
             return Ok(Event::Expiring);
         }
@@ -135,6 +157,29 @@ impl Channel {
         let found = self.read_from(&mut proxy.over(socket), room);
         self.proxy = Some(proxy);
         found
+    }
+
+    /// Records the facts that the prefaces found, and passes the remaining bytes to the transport.
+    fn end_preface(&mut self, rest: BytesMut) {
+        if let (Some(stage), Origin::Accepted(_, peer)) = (self.preface.take(), &mut self.origin) {
+            let (mut info, direct) = (stage.facts.info, mem::replace(peer, stage.facts.peer));
+            info.proxy = (direct != *peer).then_some(direct);
+            self.info = (info != ConnectionInfo::default()).then(|| Box::new(info));
+        }
+        match self.wire.session() {
+            Some(_) if rest.is_empty() => {}
+            Some(session) => {
+                self.has_read = true;
+                session.received(rest);
+            }
+            None => (self.early, self.known) = (rest, true),
+        }
+    }
+
+    /// Takes the notice that must precede [`Input::Accepted`], if the connection has just opened
+    /// and there are additional facts about it.
+    pub fn take_notice(&mut self, conn: ConnId) -> Option<Notice> {
+        self.info.take_if(|_| self.known).map(|info| Notice::Accepting { conn, info })
     }
 
     fn read_from(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
@@ -165,10 +210,6 @@ impl Channel {
                 return Ok(Event::End);
             };
             match session.poll() {
-                Ok(Some(Event::Plain(bytes))) => {
-                    (self.wire, self.early, self.known) = (Wire::Plain, bytes, true);
-                    return Ok(Event::Open);
-                }
                 Ok(Some(event)) => {
                     let known = mem::replace(&mut self.known, true);
                     if event == Event::End {
@@ -376,7 +417,11 @@ impl Channel {
 
     /// Returns whether the transport is ready to send application data.
     pub fn is_open(&self) -> bool {
-        self.wire.is_open()
+        self.preface.is_none() && self.wire.is_open()
+    }
+
+    pub(super) const fn is_in_preface(&self) -> bool {
+        self.preface.is_some()
     }
 
     /// Returns whether all of the transport's own buffered output has been written to the socket.

@@ -15,7 +15,8 @@ use std::time::Duration;
 /// The two kinds of handshake handle overload differently:
 ///
 /// - TLS clients are arbitrary, and all reconnect at once after a restart. No TLS handshake is
-///   evicted for another: at the limit, the driver stops accepting.
+///   evicted for another: at the limit, the driver stops accepting. A connection that starts with a
+///   preface counts as a TLS handshake.
 /// - Cluster peers are few, and prove immediately that they have the cluster key. At the limit, the
 ///   oldest Noise handshake is unlikely to be a real node and is evicted.
 #[derive(Default, Debug)]
@@ -31,6 +32,17 @@ pub struct PendingHandshakes {
 }
 
 impl PendingHandshakes {
+    /// Starts the timeout of a newly accepted connection, unless its channel is already open.
+    pub fn track(&mut self, now: Instant, conn: ConnId, channel: &Channel) {
+        match channel.origin() {
+            Origin::Accepted(port, _) if channel.is_tls() || channel.is_in_preface() => {
+                self.begin_tls(now, port, conn);
+            }
+            Origin::Accepted(..) if !channel.is_known() => self.begin(now, conn),
+            Origin::Accepted(..) | Origin::Dialled(_) => {}
+        }
+    }
+
     /// Starts the timeout of an inbound Noise (cluster) handshake.
     pub fn begin(&mut self, now: Instant, conn: ConnId) {
         self.waiting.push_back((now + NOISE_TIMEOUT, conn));
@@ -92,6 +104,9 @@ impl PendingHandshakes {
         channel: &mut Channel,
         why: Option<Distrust>,
     ) -> Option<Note> {
+        if channel.is_in_preface() {
+            return None;
+        }
         // Do not log TLS handshake timeouts: idle connections to a public port are routine.
         let why = why.filter(|_| !channel.is_tls()).or_else(|| channel.distrust())?;
         if let Distrust::Tls(why) = why {

@@ -10,6 +10,7 @@ mod connect;
 mod handshakes;
 mod inbox;
 mod noise;
+pub(crate) mod preface;
 mod tls;
 mod under_tls;
 
@@ -17,6 +18,7 @@ pub use channel::{Channel, Origin, Socket, Stop};
 pub use connect::{Connect, ConnectRequest};
 pub use handshakes::PendingHandshakes;
 pub use noise::Noise;
+pub(crate) use preface::{PlainHttp, Preface};
 pub use tls::Tls;
 
 use super::tls::{Profile, TlsPort};
@@ -26,6 +28,8 @@ use pico_core::Seed;
 use pico_core::gossip::Ring;
 use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
+use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The transport of one connection, which determines how its data is encrypted.
@@ -98,7 +102,8 @@ pub enum Event {
     /// Application data, at least one byte.
     Bytes(BytesMut),
     /// The client does not use TLS, and the port allows that. Contains the bytes received so far,
-    /// which are application data.
+    /// which are application data. Emitted only by a session with [`Tls::or_plain`], and never by a
+    /// [`Channel`].
     Plain(BytesMut),
     /// The peer closed its side of the stream cleanly.
     End,
@@ -118,6 +123,8 @@ pub struct Wires {
     seed: Seed,
     made: u64,
     tls: Vec<Arc<TlsPort>>,
+    /// The prefaces of all ports, in the order in which they run.
+    prefaces: Vec<(Port, Arc<dyn Preface>)>,
     /// The settings for outbound connections, indexed by profile number.
     profiles: Arc<[DialProfile]>,
     /// The driver's connection limit, which includes connections that are still in their handshake.
@@ -141,6 +148,7 @@ impl Wires {
             seed: Seed::new([0; 32]),
             made: 0,
             tls: Vec::new(),
+            prefaces: Vec::new(),
             profiles: Arc::default(),
             connections: 0,
         }
@@ -151,7 +159,7 @@ impl Wires {
     pub fn of(keys: &Ring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
         let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
-        Self { cluster, seed, made: 0, tls: Vec::new(), profiles: Arc::default(), connections: 0 }
+        Self { cluster, seed, ..Self::plain() }
     }
 
     /// Enables TLS on the given ports. `connections` is the driver's connection limit.
@@ -159,6 +167,19 @@ impl Wires {
     #[doc(alias = "with_tls")]
     pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
         Self { tls, connections, ..self }
+    }
+
+    /// Appends a preface to those of `port`. `connections` is the driver's connection limit.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_preface(
+        mut self,
+        port: Port,
+        preface: Arc<dyn Preface>,
+        connections: usize,
+    ) -> Self {
+        self.prefaces.push((port, preface));
+        Self { connections, ..self }
     }
 
     /// Sets the profiles for outbound connections. [`host::Wire::Profile`] holds an index into this
@@ -169,7 +190,7 @@ impl Wires {
         Self { profiles, ..self }
     }
 
-    /// Returns whether a TLS port must stop accepting, given its number of pending handshakes and
+    /// Returns whether a port must stop accepting, given its number of pending handshakes and
     /// the driver's total number of connections.
     ///
     /// A port stops when its handshakes reach half of the driver's connection limit, or when the
@@ -196,11 +217,30 @@ impl Wires {
         }
     }
 
-    /// Creates the transport for a connection accepted on `port`.
-    pub fn accepted(&mut self, port: Port) -> Wire {
+    /// Creates the channel for an outbound connection.
+    pub fn dial(&mut self, to: SocketAddr, wire: host::Wire) -> Channel {
+        Channel::with_prefaces(Origin::Dialled(to), self.dialled(wire), VecDeque::new())
+    }
+
+    /// Creates the channel for a connection accepted on `port`.
+    pub fn accept(&mut self, port: Port, peer: SocketAddr) -> Channel {
+        let own = self.prefaces.iter().filter(|(of, _)| *of == port);
+        let mut prefaces: VecDeque<_> = own.map(|(_, preface)| Arc::clone(preface)).collect();
+        if self.accepts_plain(port) {
+            prefaces.push_back(Arc::new(PlainHttp));
+        }
+        Channel::with_prefaces(Origin::Accepted(port, peer), self.transport(port), prefaces)
+    }
+
+    pub(crate) fn accepts_plain(&self, port: Port) -> bool {
+        self.tls.iter().any(|tls_port| tls_port.port() == port && tls_port.accepts_plain())
+    }
+
+    /// Creates the transport that connections to `port` use unless a preface selects another.
+    pub(crate) fn transport(&mut self, port: Port) -> Wire {
         if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
             let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
-            return Wire::Tls(Box::new(tls.or_plain(tls_port.accepts_plain())));
+            return Wire::Tls(Box::new(tls));
         }
         match port {
             Port::Proxy | Port::Upstream | Port::Admin | Port::Redirect => Wire::Plain,

@@ -2,7 +2,7 @@
 //! connections.
 
 use super::inbox::Inbox;
-use super::{Event, Session};
+use super::{Event, PlainHttp, Session};
 use crate::log;
 use bytes::{Buf as _, Bytes, BytesMut};
 use pico_core::Outbox;
@@ -22,8 +22,8 @@ use std::sync::Arc;
 pub struct Tls {
     side: Side,
     stage: Stage,
-    /// Whether a client may use plain HTTP instead of TLS.
-    or_plain: bool,
+    /// Set by [`Self::or_plain`], for a session that is used without a channel.
+    pub(crate) or_plain: bool,
     /// Whether the peer has sent `close_notify`.
     ended: bool,
     /// Whether we have queued `close_notify`.
@@ -93,12 +93,6 @@ impl Tls {
         Ok(tls)
     }
 
-    /// Sets whether clients that use plain HTTP instead of TLS are also accepted.
-    #[must_use]
-    pub fn or_plain(self, or_plain: bool) -> Self {
-        Self { or_plain, ..self }
-    }
-
     fn new(side: Side) -> Self {
         Self {
             side,
@@ -116,6 +110,10 @@ impl Tls {
 
 impl Session for Tls {
     fn received(&mut self, bytes: BytesMut) {
+        let is_first = self.stage == Stage::Fresh && self.inbox.bytes.is_empty();
+        if self.or_plain && is_first && PlainHttp::matches(&bytes) {
+            return self.events.push_back(Event::Plain(bytes));
+        }
         self.inbox.push(bytes);
     }
 
@@ -193,7 +191,7 @@ impl Tls {
         let (mut bytes, mut end) = (BytesMut::new(), false);
         let sealed = loop {
             if self.is_plain_http() {
-                self.handle_plain_http();
+                self.reject_plain_http();
                 break Sealed::default();
             }
             // Only the first byte of the connection is used to detect plain HTTP.
@@ -242,16 +240,10 @@ impl Tls {
 
     /// Returns whether the peer's first byte looks like plain HTTP rather than a TLS record.
     fn is_plain_http(&self) -> bool {
-        // Some HTTP clients send an empty line before the request.
-        let is_http =
-            |byte: &u8| byte.is_ascii_alphabetic() || self.or_plain && b"\r\n".contains(byte);
-        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(is_http)
+        self.stage == Stage::Fresh && self.inbox.bytes.first().is_some_and(u8::is_ascii_alphabetic)
     }
 
-    fn handle_plain_http(&mut self) {
-        if self.or_plain {
-            return self.events.push_back(Event::Plain(self.inbox.take()));
-        }
+    fn reject_plain_http(&mut self) {
         if matches!(self.side, Side::Server(_)) {
             self.outbox.put(USE_HTTPS.as_bytes());
         }

@@ -1,0 +1,184 @@
+//! A driver's listening sockets, and the decision when to accept on them.
+
+use super::RETRY_DELAY;
+use super::scheduler::Scheduler;
+use crate::driver::acceptor::Acceptor;
+use crate::driver::connection::{fault, is_connection_error};
+use crate::driver::connection_balancer::BalancerHandle;
+use crate::driver::ready::Token;
+use crate::log;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Stop;
+use pico_core::Instant;
+use pico_core::host::{Input, Port};
+use pico_core::throttle::Throttle;
+use std::mem;
+use std::net::SocketAddr;
+use std::task::Poll;
+use std::time::Duration;
+
+/// The listeners of one driver.
+pub(super) struct Listeners<P: Platform> {
+    /// Indexed by [`Token::Accept`]. `None` once closed.
+    acceptors: Vec<Option<Acceptor<P>>>,
+    /// The connection balancer, which decides whether this worker accepts on shared ports.
+    balancer: Option<BalancerHandle>,
+    /// The connection balancer's latest decision on whether this worker accepts.
+    listens: bool,
+    /// Set after `accept` failed, usually for lack of file descriptors. Accepting resumes at this
+    /// time, or earlier if a connection closes.
+    retry_at: Option<Instant>,
+    /// Rate limit for logging `accept` failures.
+    errors: Throttle,
+    /// Ports whose listeners are closed but that still have handshakes in progress.
+    closed: Vec<Port>,
+}
+
+/// The driver's occupancy, as it concerns one port.
+#[derive(Clone, Copy)]
+pub(super) struct Occupancy {
+    pub(super) connections: usize,
+    pub(super) handshakes: usize,
+    /// Whether the port has no capacity for another handshake.
+    pub(super) full: bool,
+}
+
+impl<P: Platform> Listeners<P> {
+    pub(super) fn new(acceptors: Vec<Acceptor<P>>, balancer: Option<BalancerHandle>) -> Self {
+        let (acceptors, errors) = (acceptors.into_iter().map(Some).collect(), Throttle::default());
+        Self { acceptors, balancer, listens: true, retry_at: None, errors, closed: Vec::new() }
+    }
+
+    /// Starts an event loop turn. If the worker should shed load, returns the start of the latest
+    /// load measurement.
+    pub(super) fn begin<L>(&mut self, now: Instant, queues: &mut Scheduler<L>) -> Option<Instant> {
+        if self.retry_at.take_if(|at| *at <= now).is_some() {
+            self.wake_all(queues);
+        }
+        self.balancer.as_mut()?.begin(now)
+    }
+
+    /// Returns when a failed `accept` is retried.
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    /// Returns the port of the listener at `index`, unless the listener is closed.
+    pub(super) fn port(&self, index: usize) -> Option<Port> {
+        Some(self.acceptors.get(index)?.as_ref()?.port)
+    }
+
+    /// Accepts the next connection on the listener at `index`.
+    pub(super) fn accept<L>(
+        &mut self,
+        now: Instant,
+        index: usize,
+        occupancy: Occupancy,
+        queues: &mut Scheduler<L>,
+    ) -> Result<(P::Stream, SocketAddr), Stop> {
+        while self.retry_at.is_none()
+            && self.should_accept(now, index, occupancy, queues)
+            && let Some(slot) = self.acceptors.get_mut(index)
+            && let Some(acceptor) = slot
+        {
+            if !acceptor.may_accept(queues.turn()) {
+                return Err(Stop::Later);
+            }
+            match acceptor.poll_accept() {
+                Poll::Pending if acceptor.closing => {
+                    let port = acceptor.port;
+                    *slot = None;
+                    self.closed.push(port);
+                    self.handshake_ended(port, occupancy.handshakes, queues);
+                }
+                Poll::Pending => break,
+                Poll::Ready(Ok(accepted)) => return Ok(accepted),
+                Poll::Ready(Err(error)) if is_connection_error(&error) => {}
+                Poll::Ready(Err(error)) => {
+                    self.retry_at = Some(now + RETRY_DELAY);
+                    if self.errors.tell(now, LOG_INTERVAL).is_some() {
+                        log::accept_failed(fault(&error));
+                    }
+                }
+            }
+        }
+        Err(Stop::Pending)
+    }
+
+    /// Returns whether this worker should accept connections on the listener at `index`. That
+    /// requires room for another handshake and, on a port shared between workers, the approval of
+    /// the connection balancer. A worker listens on all of its shared ports or on none.
+    fn should_accept<L>(
+        &mut self,
+        now: Instant,
+        index: usize,
+        occupancy: Occupancy,
+        queues: &mut Scheduler<L>,
+    ) -> bool {
+        let Some(Some(acceptor)) = self.acceptors.get_mut(index) else { return false };
+        acceptor.paused = occupancy.full && !acceptor.closing;
+        let has_room = !acceptor.paused;
+        let Some(handle) = self.balancer.as_ref().filter(|_| acceptor.is_shared()) else {
+            return has_room;
+        };
+        let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.paused);
+        let accepts = handle.accepts(now, occupancy.connections, full);
+        match (mem::replace(&mut self.listens, accepts), accepts) {
+            (false, true) => self.wake_all(queues),
+            (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::deregister),
+            (false, false) | (true, true) => {}
+        }
+        accepts && has_room
+    }
+
+    /// Resumes accepting on a port that now has `left` handshakes in progress. Reports a closed
+    /// port once it has none.
+    pub(super) fn handshake_ended<L>(
+        &mut self,
+        port: Port,
+        left: usize,
+        queues: &mut Scheduler<L>,
+    ) {
+        for port in self.closed.extract_if(.., |closed| *closed == port && left == 0) {
+            queues.push(Input::Unlistened(port));
+        }
+        for (index, acceptor) in self.on(port) {
+            if mem::take(&mut acceptor.paused) {
+                queues.wake(Token::Accept(index));
+            }
+        }
+    }
+
+    /// Records that a connection has closed and freed its file descriptor.
+    pub(super) fn connection_closed<L>(&mut self, left: usize, queues: &mut Scheduler<L>) {
+        self.balancer.iter().for_each(|handle| handle.set_connections(left));
+        if self.retry_at.take().is_some() {
+            self.wake_all(queues);
+        }
+    }
+
+    /// Schedules all listeners for polling.
+    pub(super) fn wake_all<L>(&self, queues: &mut Scheduler<L>) {
+        (0..self.acceptors.len()).for_each(|index| queues.wake(Token::Accept(index)));
+    }
+
+    /// Closes a port's listeners after accepting the connections in their backlogs.
+    pub(super) fn unlisten<L>(&mut self, now: Instant, port: Port, queues: &mut Scheduler<L>) {
+        self.balancer.iter().for_each(|handle| handle.drain(now));
+        if self.on(port).next().is_none() {
+            queues.push(Input::Unlistened(port));
+        }
+        for (index, acceptor) in self.on(port) {
+            acceptor.closing = true;
+            queues.wake(Token::Accept(index));
+        }
+    }
+
+    fn on(&mut self, port: Port) -> impl Iterator<Item = (usize, &mut Acceptor<P>)> {
+        let all = self.acceptors.iter_mut().enumerate();
+        all.filter_map(move |(at, one)| Some((at, one.as_mut().filter(|one| one.port == port)?)))
+    }
+}
+
+/// Minimum interval between log lines about `accept` failures.
+const LOG_INTERVAL: Duration = Duration::from_mins(1);

@@ -1,0 +1,145 @@
+//! The preface stage, which reads the first bytes of an accepted connection before its transport
+//! starts.
+//!
+//! A port has a list of [`Preface`]s, which run in order. Each can consume a header or only peek,
+//! and the bytes that it leaves reach the next stage unchanged. The state machine learns of the
+//! connection only afterwards. Until then, the connection counts as a pending handshake, with the
+//! timeout and the limit of TLS handshakes. Health checks and port scans routinely end in this
+//! stage, so its failures are not logged.
+
+use super::inbox::Inbox;
+use super::{Socket, Stop, Wire};
+use bytes::{Buf as _, BytesMut};
+use pico_core::host::{ConnectionInfo, Fault};
+use std::collections::VecDeque;
+use std::fmt::Debug;
+use std::net::SocketAddr;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
+
+/// A parser for the first bytes of a connection. All connections of a port share it.
+pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
+    /// Returns the maximum number of bytes to inspect. A connection that needs more is rejected.
+    fn limit(&self) -> usize;
+
+    /// Inspects the bytes received so far, up to the limit.
+    ///
+    /// The first call has no bytes unless an earlier preface left some, so a preface can decide by
+    /// the peer's address alone. `facts` should be changed only together with a final verdict.
+    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict;
+}
+
+/// What is known about a connection so far.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Facts {
+    /// The client's address. If a preface replaces it, the socket's peer is reported as the proxy.
+    pub peer: SocketAddr,
+    /// Additional facts for the state machine.
+    pub info: ConnectionInfo,
+}
+
+/// The decision of a [`Preface`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// Inspect again once this many bytes have arrived in total, and at least one more than now.
+    Need(usize),
+    /// Consume this many bytes, and continue with the next preface or the port's transport.
+    Continue(usize),
+    /// Consume this many bytes, skip the remaining prefaces, and use this transport.
+    Select(usize, Wire),
+    /// Close the connection.
+    Reject,
+}
+
+/// Selects plain TCP for a client that sends HTTP to a TLS port (`accept-plain`).
+#[derive(Debug)]
+pub(crate) struct PlainHttp;
+
+impl PlainHttp {
+    /// Returns whether a connection's first bytes are HTTP. Some clients send an empty line first.
+    pub(super) fn matches(bytes: &[u8]) -> bool {
+        bytes.first().is_some_and(|byte| byte.is_ascii_alphabetic() || b"\r\n".contains(byte))
+    }
+}
+
+impl Preface for PlainHttp {
+    fn limit(&self) -> usize {
+        1
+    }
+
+    fn inspect(&self, bytes: &[u8], _: &mut Facts) -> Verdict {
+        match bytes {
+            [] => Verdict::Need(1),
+            _ if Self::matches(bytes) => Verdict::Select(0, Wire::Plain),
+            _ => Verdict::Continue(0),
+        }
+    }
+}
+
+/// The progress of one connection through its port's prefaces.
+#[derive(Debug)]
+pub(super) struct Stage {
+    remaining: VecDeque<Arc<dyn Preface>>,
+    inbox: Inbox,
+    /// The number of bytes that the current preface waits for.
+    needed: usize,
+    pub(super) facts: Facts,
+}
+
+impl Stage {
+    pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
+        let facts = Facts { peer, info: ConnectionInfo::default() };
+        Self { remaining, inbox: Inbox::default(), needed: 0, facts }
+    }
+
+    /// Reads until all prefaces have decided, and replaces `wire` if one of them selects a
+    /// transport. Returns the unconsumed bytes.
+    pub(super) fn run(
+        &mut self,
+        socket: &mut impl Socket,
+        wire: &mut Wire,
+    ) -> Result<BytesMut, Stop> {
+        const REJECTED: Stop = Stop::Broken(Fault::Reset);
+        while let Some(preface) = self.remaining.front() {
+            let limit = preface.limit();
+            if self.needed > limit {
+                return Err(REJECTED);
+            }
+            while self.inbox.bytes.len() < self.needed {
+                if !self.inbox.refill(|_| 0) {
+                    let bytes = socket.read()?;
+                    if bytes.is_empty() {
+                        return Err(REJECTED);
+                    }
+                    self.inbox.push(bytes);
+                }
+            }
+            // Hide the bytes beyond the limit, so that the verdict does not depend on read sizes.
+            let bytes = self.inbox.bytes.get(..limit).unwrap_or(&self.inbox.bytes);
+            let consumed = match preface.inspect(bytes, &mut self.facts) {
+                Verdict::Need(total) => {
+                    self.needed = total.max(bytes.len() + 1);
+                    continue;
+                }
+                Verdict::Continue(consumed) => consumed,
+                Verdict::Select(consumed, selected) => {
+                    *wire = selected;
+                    self.remaining.clear();
+                    consumed
+                }
+                Verdict::Reject => return Err(REJECTED),
+            };
+            if consumed > bytes.len() {
+                debug_assert!(false, "a preface consumed bytes that it has not seen");
+                return Err(REJECTED);
+            }
+            self.inbox.bytes.advance(consumed);
+            self.remaining.pop_front();
+            self.needed = 0;
+        }
+        // Even an empty slice would keep the driver's read buffer allocated.
+        Ok(Some(self.inbox.take()).filter(|rest| !rest.is_empty()).unwrap_or_default())
+    }
+}
