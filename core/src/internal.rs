@@ -13,3 +13,11 @@ pub mod server {
     pub use crate::server::node::Node;
     pub use crate::server::worker::Worker;
 }
+
+/// Replicated records.
+pub mod records {
+    pub use crate::records::{
+        Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Record,
+        Request, Summary, VALUE_MAX, WriteError,
+    };
+}

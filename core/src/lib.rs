@@ -320,6 +320,7 @@ pub mod note;
 pub mod outbox;
 pub mod quotas;
 pub mod reason;
+mod records;
 pub mod routing;
 pub mod rpc;
 pub mod seed;

@@ -1,8 +1,7 @@
 //! Revocation of tokens and tunnels by an operator (`spec/tokens.md`).
 //!
-//! Revocations are gossiped in the same way as endpoints, as entries in each node's directory (see
-//! [`entry`](Revocation::entry)). Nodes that do not support revocation therefore still propagate
-//! them.
+//! A revocation is encoded as an [`entry`](Revocation::entry), which is the key of its replicated
+//! record and also fits in a gossip directory.
 
 use super::Grant;
 use crate::routing::EndpointId;

@@ -8,12 +8,14 @@ use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
 use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
+use crate::records::{Batch, Record};
 use crate::routing::{Change, EndpointId, Peers, Place, Routes, Tried};
 use crate::rpc::Word;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
 
@@ -58,6 +60,8 @@ pub enum Message {
     Worker(ToWorker),
     /// A message to the token verifier.
     Verifier(ToVerifier),
+    /// Records to write to the state directory. Storage responds with [`ToNode::Stored`].
+    Storage(Batch),
 }
 
 /// A message to the control plane.
@@ -104,6 +108,10 @@ pub enum ToNode {
     },
     /// Restores a revocation from an earlier run.
     Revoked(Revocation),
+    /// Restores the records of an earlier run.
+    Restore(Vec<Record>),
+    /// Whether the records of the last [`Message::Storage`] are now durable.
+    Stored(bool),
     /// A quota usage report or request.
     Usage(Usage),
     /// An operator's status query.
@@ -279,6 +287,14 @@ impl ToVerifier {
     }
 }
 
+impl Batch {
+    /// Returns the action that sends this batch to storage. Storage has no address of its own: the
+    /// driver of a node [with storage](super::node::Node::with_storage) intercepts the message.
+    pub fn send(self) -> Action<Message> {
+        Action::Letter { to: Address::Node, letter: Message::Storage(self) }
+    }
+}
+
 /// Omits the recipient, which traces show next to the message.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -286,6 +302,7 @@ impl fmt::Debug for Message {
             Self::Node(message) => message.fmt(f),
             Self::Worker(message) => message.fmt(f),
             Self::Verifier(message) => message.fmt(f),
+            Self::Storage(batch) => batch.fmt(f),
         }
     }
 }

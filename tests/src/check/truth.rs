@@ -7,14 +7,13 @@ use crate::kernel::SeatId;
 use crate::run::{Moment, Run};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::auth::Revocation;
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::id::Boot;
 use pico_core::routing::{EndpointId, Place, Routes, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Compares every node's membership list, replicated endpoint logs and routes with the actual state
-/// of the cluster.
+/// Compares every node's membership list, replicated endpoint logs, routes and records with the
+/// actual state of the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
     round_robin: RoundRobin,
@@ -55,7 +54,13 @@ impl Judge for Checker {
             let boots = gossipers::reachable_members(run, one, &all);
             let logs = || if told { logs(one, &all, &boots) } else { None };
             let known = members(one, &boots).or_else(logs);
-            known.or_else(|| if told { routes(run, one) } else { None })
+            known.or_else(|| {
+                if told {
+                    routes(run, one).or_else(|| records(run, one, &all, &boots))
+                } else {
+                    None
+                }
+            })
         });
         match wrong {
             Some((seat, detail)) => Err(self.broken(run, detail).by(seat)),
@@ -100,14 +105,14 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let mut meant: BTreeMap<(EndpointId, Boot), u32> = BTreeMap::new();
     for member in one.gossip.members() {
         let entries = one.gossip.directory(member.boot).into_iter().flat_map(Replica::iter);
-        for (endpoint, weight) in entries.filter(|(entry, _)| is_endpoint(entry)) {
+        for (endpoint, weight) in entries.filter(|(entry, _)| entry.is_public()) {
             meant.insert((endpoint.clone(), member.boot), u32::from(weight));
         }
     }
     let own = one.gossip.directory(me.boot)?;
     let said: BTreeMap<EndpointId, u8> = own
         .iter()
-        .filter(|(entry, _)| is_endpoint(entry))
+        .filter(|(entry, _)| entry.is_public())
         .map(|(id, weight)| (id.clone(), weight))
         .collect();
     let named = said.keys().chain(meant.keys().map(|(endpoint, _)| endpoint));
@@ -122,10 +127,19 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     (held != meant).then(|| (one.seat, detail()))
 }
 
-/// Returns whether an entry in a node's replicated directory is an endpoint. Token revocations are
-/// stored in the same directory.
-fn is_endpoint(entry: &EndpointId) -> bool {
-    Revocation::read(entry).is_none()
+/// Checks that a node has the same replicated records as the other nodes.
+fn records(
+    run: &Run,
+    one: &Gossiper<'_>,
+    all: &[Gossiper<'_>],
+    boots: &BTreeSet<Boot>,
+) -> Option<Wrong> {
+    let digest = |one: &Gossiper<'_>| Some(run.node_at(one.seat)?.records().summary().digest);
+    let mine = digest(one)?;
+    let mut reachable = all.iter().filter(|other| boots.contains(&other.gossip.me().boot));
+    let other = reachable.find(|other| digest(other) != Some(mine))?;
+    let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
+    Some((one.seat, format!("{me} and {other} have different records")))
 }
 
 /// A list of endpoints, each with its upstreams.

@@ -14,6 +14,7 @@ pub(crate) mod http1_text;
 mod http2_client;
 mod http2_frames;
 mod http2_server;
+mod records;
 mod rpc;
 mod rpc_wire;
 mod tls_peer;
@@ -26,7 +27,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 25] = [
+pub const TARGETS: [(&str, Target); 27] = [
     ("agent", agent),
     ("bench", bench),
     ("chain", chain),
@@ -41,6 +42,8 @@ pub const TARGETS: [(&str, Target); 25] = [
     ("http2_client", http2_client),
     ("http2_server", http2_server),
     ("node", node),
+    ("records", records),
+    ("records_packets", records_packets),
     ("rpc", rpc),
     ("rpc_blocks", rpc_blocks),
     ("rpc_model", rpc_model),
@@ -125,6 +128,16 @@ pub fn http2_server(data: &[u8]) {
 /// Fuzzes a node's control plane against simulated workers and other nodes.
 pub fn node(data: &[u8]) {
     laws::hold::<laws::node::Node>(data);
+}
+
+/// Fuzzes a node's replicated records against simulated peers and storage.
+pub fn records(data: &[u8]) {
+    laws::hold::<laws::records::Records>(data);
+}
+
+/// Fuzzes the codec of replicated records: decoded messages must encode to the same bytes.
+pub fn records_packets(data: &[u8]) {
+    records::packets(data);
 }
 
 /// Fuzzes one side of the tunnel's RPC protocol.

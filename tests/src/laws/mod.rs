@@ -23,6 +23,7 @@ mod hosted;
 pub mod node;
 mod operator;
 mod play;
+pub mod records;
 pub mod sealed;
 mod seen;
 pub mod tunnel;

@@ -136,7 +136,7 @@ impl Node {
             Message::Worker(ToWorker::Routes(routes)) => self.routes = Some(routes),
             Message::Verifier(ToVerifier::Revocations(all)) => self.revoked = all,
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
-            Message::Node(_) | Message::Verifier(_) | _ => {
+            Message::Node(_) | Message::Verifier(_) | Message::Storage(_) | _ => {
                 panic!("unexpected {letter:?} from a node")
             }
         }

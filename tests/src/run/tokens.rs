@@ -9,6 +9,7 @@ use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
 use pico_core::internal::agent;
+use pico_core::internal::records::{Kind, NEVER, Record};
 use pico_core::internal::server::{Message, ToNode};
 use pico_shell::auth::{AuthPort, sign};
 use pico_shell::internal::Verifier;
@@ -148,6 +149,16 @@ impl Run {
         let name = RevokedName::new(&member.name());
         let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
         self.world.tell(node, Message::Node(ToNode::Revoked(revocation)));
+        // Revocations also spread through the gossip directory. Add a record that can spread only
+        // by replication, and that conflicts with those of other revocations.
+        let record = Record {
+            kind: Kind::new(7).expect("7 is a valid kind"),
+            key: b"last-revoked"[..].into(),
+            version: now,
+            expires: NEVER,
+            value: Some(member.name().as_bytes().into()),
+        };
+        self.world.tell(node, Message::Node(ToNode::Restore(vec![record])));
         let (from, heal) = (self.world.now(), at(self.case.heal));
         let until = back.map_or(heal, |back| (from + back.0).min(heal));
         self.revocations.push(Ended { who: member, at: from, until });

@@ -26,6 +26,7 @@ hold! {
     the_laws_hold_for_an_http_server: fuzz::http1_server,
     the_laws_hold_for_an_http_2_client: fuzz::http2_client,
     the_laws_hold_for_an_http_2_server: fuzz::http2_server,
+    the_laws_hold_for_records: fuzz::records,
     the_laws_hold_for_a_tunnel: fuzz::rpc,
     a_header_block_means_the_same_when_sent_on: fuzz::rpc_blocks,
     the_ends_of_a_wire_by_tls_agree: fuzz::tls,

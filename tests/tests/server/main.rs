@@ -18,6 +18,8 @@ mod overload;
 mod quotas;
 mod read_buffers;
 mod rebalance;
+mod records;
+mod records_cluster;
 mod redirect;
 mod register;
 mod revocations;

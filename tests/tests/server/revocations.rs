@@ -2,13 +2,22 @@
 
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Action, Address, Input, Port};
+use pico_core::id::{AskId, WorkerId};
 use pico_core::internal::server::{Message, Node, ToNode, ToVerifier};
 use pico_core::server::Settings;
+use pico_core::server::status::{Inquiry, Query};
 use pico_core::{Instant, Machine as _, Wall};
 use std::sync::Arc;
 
 fn ended(until: u32) -> Revocation {
     Revocation { of: Revoked::Subject, name: RevokedName::new("ci"), at: 1, until }
+}
+
+/// Returns the input for an operator's request to apply `revocation`.
+pub(crate) fn request(revocation: Revocation) -> Input<Message> {
+    let query = Query::Revoke(revocation);
+    let inquiry = Inquiry { by: WorkerId(0), ask: AskId(1), query, node: None };
+    Input::Letter(Message::Node(ToNode::StatusQuery(Box::new(inquiry))))
 }
 
 /// Feeds a fixed series of revocations to a node that requires tokens on the ports in `tokens`.
@@ -52,14 +61,14 @@ fn when_there_are_too_many_those_that_are_over_make_room() {
     let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings));
     node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(10)));
     let mut revoke = |until| {
-        node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(ended(until)))));
+        node.handle(Instant::ZERO, request(ended(until)));
     };
     (11..=4_106).for_each(&mut revoke);
     // The list is full, so this revocation is rejected. The next one fits, because ten entries have
     // expired by then.
     revoke(5_000);
     node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(20)));
-    node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(ended(5_000)))));
+    node.handle(Instant::ZERO, request(ended(5_000)));
     let known = std::iter::from_fn(|| node.poll()).filter_map(|action| {
         let Action::Letter { letter: Message::Verifier(ToVerifier::Revocations(all)), .. } = action
         else {

@@ -1,6 +1,7 @@
 //! Cluster membership: drives the gossip state machine, turns its output into events for the
 //! control plane, and sends requests to other nodes.
 
+use super::legacy_revocations;
 use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::seeds::Seeds;
 use crate::auth::Revocation;
@@ -13,6 +14,7 @@ use crate::machine::Machine as _;
 use crate::note::{Distrust, Gone, Missing, Note};
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::records::{self, Summary};
 use crate::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
 use crate::seed::Seed;
 use crate::server::message::{Message, ToWorker};
@@ -53,6 +55,15 @@ pub(super) struct Cluster {
     /// Responses to status queries on other nodes, waiting to be delivered to the requesting
     /// workers.
     reports: VecDeque<Action<Message>>,
+    /// The results of requests for records, waiting to be returned from `pump`.
+    pulled: Vec<Event>,
+    /// Whether any other node has advertised records.
+    peers_have_records: bool,
+    /// Set while only the records are missing from the initial sync. Holds whether the gossip part
+    /// of the sync was complete.
+    awaiting_records: Option<bool>,
+    /// When the initial sync times out.
+    join_deadline: Instant,
     seeds: Seeds,
     abort: bool,
     consult: Duration,
@@ -68,6 +79,8 @@ pub(super) enum Event {
     Route(Change),
     /// Another node advertises this revocation.
     Revoked(Revocation),
+    /// An input for the node's records.
+    Records(records::Input),
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
@@ -87,6 +100,7 @@ impl Cluster {
     ) -> Self {
         let Membership { gossip, join, abort } = membership;
         let consult = gossip.pace.consult;
+        let join_deadline = now + gossip.pace.catch_up;
         let mut gossip = Gossip::new(now, gossip, seed);
         if join.is_empty() {
             gossip.handle(now, gossip::Input::Seeds(Vec::new()));
@@ -101,6 +115,10 @@ impl Cluster {
             sync_requests: BTreeMap::new(),
             asks: 0,
             reports: VecDeque::new(),
+            pulled: Vec::new(),
+            peers_have_records: false,
+            awaiting_records: None,
+            join_deadline,
             seeds,
             abort,
             consult,
@@ -143,6 +161,14 @@ impl Cluster {
         let due = now + self.limits.status_remote_timeout;
         self.dial(PeerRequest::new(purpose, peer.addr, due));
         None
+    }
+
+    /// Sends a request for records to another node. Returns `false` if that node is no longer live.
+    pub(super) fn pull(&mut self, now: Instant, request: records::Request) -> bool {
+        let Some(peer) = self.peers.get(&request.to) else { return false };
+        let purpose = Purpose::Records(request.to, request.encode());
+        self.dial(PeerRequest::new(purpose, peer.addr, now + self.consult));
+        true
     }
 
     fn dial(&mut self, request: PeerRequest) {
@@ -224,6 +250,10 @@ impl Cluster {
                 }
                 self.gossip.handle(now, gossip::Input::Answered { ask, answer });
             }
+            Purpose::Records(peer, _) => {
+                let body = answer.ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
+                self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
+            }
             Purpose::Status(worker, ask, _) => {
                 let part = match answer {
                     Ok((status, bytes)) => Part::Other(status, bytes),
@@ -260,9 +290,9 @@ impl Cluster {
     /// Performs the actions of the gossip state machine, and returns the events for the control
     /// plane.
     pub(super) fn pump(&mut self, now: Instant) -> Vec<Event> {
-        let mut events = Vec::new();
         self.poll_seeds(now);
         self.pump_requests(now);
+        let mut events = core::mem::take(&mut self.pulled);
         self.actions.append(&mut self.reports);
         while let Some(action) = self.gossip.poll() {
             match action {
@@ -281,9 +311,17 @@ impl Cluster {
                 }
                 gossip::Action::Member { member, before } => {
                     self.member(&member, before.is_some_and(State::is_live));
+                    if !member.state.is_live() {
+                        events.push(Event::Records(records::Input::PeerGone(member.boot)));
+                    }
                 }
                 gossip::Action::Serves { boot, changes } => {
-                    events.extend(changes.into_iter().filter_map(|op| directory_event(boot, op)));
+                    events.extend(
+                        changes.into_iter().filter_map(|op| self.directory_event(boot, op)),
+                    );
+                }
+                gossip::Action::Ready { complete } if self.peers_have_records => {
+                    self.awaiting_records = Some(complete);
                 }
                 gossip::Action::Ready { complete } => events.push(self.ready(complete)),
                 gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
@@ -299,6 +337,34 @@ impl Cluster {
             }
         }
         events
+    }
+
+    /// Converts a change in another node's directory into a route change, a summary of that node's
+    /// records, or a revocation.
+    fn directory_event(&mut self, boot: Boot, op: gossip::directory::Op) -> Option<Event> {
+        if let Some(summary) = Summary::read(&op.endpoint).filter(|_| op.weight > 0) {
+            self.peers_have_records = true;
+            return Some(Event::Records(records::Input::Advertised(boot, summary)));
+        }
+        if !op.endpoint.is_public() {
+            return legacy_revocations::read(&op).map(Event::Revoked);
+        }
+        let place = Place::Node(boot);
+        Some(Event::Route(match op.weight {
+            0 => Change::Remove(op.endpoint, place),
+            weight => Change::Put(op.endpoint, Upstream { place, weight: u32::from(weight) }),
+        }))
+    }
+
+    /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.
+    pub(super) fn finish_join(
+        &mut self,
+        now: Instant,
+        records: &records::Machine,
+    ) -> Option<Event> {
+        let is_over = |_: &mut bool| records.is_synced() || self.join_deadline <= now;
+        let complete = self.awaiting_records.take_if(is_over)?;
+        Some(self.ready(complete && records.is_synced()))
     }
 
     /// Handles the end of the initial sync, which has either completed or timed out.
@@ -377,21 +443,9 @@ impl Cluster {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let requests = self.requests.iter().map(|(_, request)| request.deadline());
-        requests.chain(self.seeds.deadline()).chain(self.gossip.deadline()).min()
+        let join = self.awaiting_records.map(|_| self.join_deadline);
+        requests.chain(self.seeds.deadline()).chain(self.gossip.deadline()).chain(join).min()
     }
-}
-
-/// Converts a change in another node's endpoint directory into a route change or a revocation.
-fn directory_event(boot: Boot, op: gossip::directory::Op) -> Option<Event> {
-    if !op.endpoint.is_public() {
-        // Ignore the removal of a revocation: each node expires revocations on its own.
-        return Revocation::read(&op.endpoint).filter(|_| op.weight > 0).map(Event::Revoked);
-    }
-    let place = Place::Node(boot);
-    Some(Event::Route(match op.weight {
-        0 => Change::Remove(op.endpoint, place),
-        weight => Change::Put(op.endpoint, Upstream { place, weight: u32::from(weight) }),
-    }))
 }
 
 /// The number of concurrent requests to other nodes at which further status queries are refused.

@@ -2,9 +2,11 @@
 
 mod balance;
 mod cluster;
+mod legacy_revocations;
 mod peer_request;
 mod pending_calls;
 mod quotas;
+mod replication;
 mod report;
 mod revocations;
 mod seeds;
@@ -21,6 +23,7 @@ use crate::machine::Machine;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Holdings, Rates};
+use crate::records;
 use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
@@ -53,6 +56,7 @@ pub struct Node {
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
+    records: records::Machine,
     revocations: Revocations,
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
@@ -95,7 +99,8 @@ struct Drain {
 impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
-        let mut node = Self::with(now, workers, settings, None, &Seed::from_u64(0));
+        let records = records::Options::new(settings.boot);
+        let mut node = Self::with(now, workers, settings, None, records, &Seed::from_u64(0));
         node.ready();
         node
     }
@@ -110,8 +115,18 @@ impl Node {
         seed: &Seed,
     ) -> Self {
         let limits = Arc::clone(&settings.limits);
+        let mut records = records::Options::new(membership.gossip.boot);
+        records.share_secrets = !membership.gossip.keys.is_empty();
         let cluster = Cluster::new(now, membership, limits, seed);
-        Self::with(now, workers, settings, Some(cluster), seed)
+        Self::with(now, workers, settings, Some(cluster), records, seed)
+    }
+
+    /// Makes the node send changed records as [`Message::Storage`]. Send [`ToNode::Restore`] before
+    /// any other message.
+    #[must_use]
+    pub fn with_storage(mut self) -> Self {
+        self.records.enable_storage();
+        self
     }
 
     fn with(
@@ -119,6 +134,7 @@ impl Node {
         workers: u16,
         settings: Arc<Settings>,
         cluster: Option<Cluster>,
+        records: records::Options,
         seed: &Seed,
     ) -> Self {
         let mut clock = Monotonic::default();
@@ -132,6 +148,7 @@ impl Node {
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
             suspected: BTreeSet::new(),
+            records: records::Machine::new(records),
             revocations: Revocations::default(),
             holdings: Holdings::default(),
             pending_claims: VecDeque::new(),
@@ -147,6 +164,11 @@ impl Node {
     /// Returns the node's gossip state machine, or `None` for a standalone node.
     pub fn gossip(&self) -> Option<&gossip::Machine> {
         self.cluster.as_ref().map(|cluster| &cluster.gossip)
+    }
+
+    /// Returns the node's replicated records.
+    pub fn records(&self) -> &records::Machine {
+        &self.records
     }
 
     /// Returns the node's current routing table.
@@ -165,6 +187,10 @@ impl Node {
             ToNode::LinkLost(boot) => {
                 self.send_to_gossip(gossip::Input::LinkLost(boot));
                 self.broadcast(&ToWorker::LinkLost(boot));
+            }
+            ToNode::SyncRequest { worker, conn, bytes } if records::Request::matches(&bytes) => {
+                let bytes = self.records.respond(&bytes);
+                self.send_to_worker(worker, ToWorker::SyncResponse { to: conn, bytes });
             }
             ToNode::SyncRequest { worker, conn, bytes } => {
                 if let Some(cluster) = &mut self.cluster {
@@ -189,7 +215,9 @@ impl Node {
                     self.send_to_worker(worker, ToWorker::MoveAgents(since));
                 }
             }
-            ToNode::Revoked(revocation) => drop(self.revoke(&revocation)),
+            ToNode::Revoked(revocation) => self.import_revocation(&revocation),
+            ToNode::Restore(records) => self.restore(records),
+            ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }
     }
@@ -197,6 +225,7 @@ impl Node {
     fn ready(&mut self) {
         if matches!(self.lifecycle, Lifecycle::Joining) {
             self.lifecycle = Lifecycle::Serving;
+            self.publish_revocations();
             self.broadcast(&ToWorker::Ready(true));
         }
     }
@@ -273,20 +302,30 @@ impl Node {
             self.broadcast(&ToWorker::Peers(peers));
         }
         for event in events {
-            match event {
-                Event::Route(change) => self.change_elsewhere(&change),
-                // Ignore the error for a full revocation list: the node that received the
-                // operator's request reports it.
-                Event::Revoked(revocation) => drop(self.revoke(&revocation)),
-                Event::Ready => self.ready(),
-                // A duplicate node ID normally stops the node immediately. A draining node is about
-                // to exit anyway, so let its calls finish.
-                Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
-                Event::DuplicateId | Event::JoinFailed => self.close_all(),
-                Event::Left => {
-                    if let Lifecycle::Leaving(cut) = self.lifecycle {
-                        self.over(cut);
-                    }
+            self.handle_event(event);
+        }
+        let Some(cluster) = &mut self.cluster else { return };
+        if !matches!(self.lifecycle, Lifecycle::Over)
+            && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
+        {
+            self.actions.append(&mut cluster.actions);
+            self.handle_event(event);
+        }
+    }
+
+    fn handle_event(&mut self, event: Event) {
+        match event {
+            Event::Route(change) => self.change_elsewhere(&change),
+            Event::Revoked(revocation) => self.import_revocation(&revocation),
+            Event::Records(input) => self.send_to_records(input),
+            Event::Ready => self.ready(),
+            // A duplicate node ID normally stops the node immediately. A draining node is about to
+            // exit anyway, so let its calls finish.
+            Event::DuplicateId if matches!(self.lifecycle, Lifecycle::Draining(_)) => {}
+            Event::DuplicateId | Event::JoinFailed => self.close_all(),
+            Event::Left => {
+                if let Lifecycle::Leaving(cut) = self.lifecycle {
+                    self.over(cut);
                 }
             }
         }
@@ -374,6 +413,7 @@ impl Node {
     }
 
     fn over(&mut self, cut: u64) {
+        self.actions.extend(self.records.final_batch().map(records::Batch::send));
         self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
         self.actions.push_back(Action::Done);
@@ -392,6 +432,7 @@ impl Machine for Node {
         }
         if let Input::Wall(wall) = input {
             self.revocations.wall(wall);
+            self.send_to_records(records::Input::Wall(wall));
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
             self.receive(now, message);
@@ -421,6 +462,8 @@ impl Machine for Node {
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
         if !matches!(self.lifecycle, Lifecycle::Over) {
+            self.records.tick(now);
+            self.pump_records();
             self.pump();
             self.settle_claims();
         }
@@ -456,7 +499,7 @@ impl Machine for Node {
         let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
         let balance = self.balance.deadline().filter(|_| balances);
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
-        let own = own.into_iter().chain(waiting);
+        let own = own.into_iter().chain(waiting).chain(self.records.deadline());
         own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
     }
 }

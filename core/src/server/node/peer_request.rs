@@ -4,7 +4,7 @@ use crate::gossip::CONSULT_MAX;
 use crate::head::{Fields, RequestHead};
 use crate::host::{Fault, Interest};
 use crate::http1::client;
-use crate::id::{AskId, WorkerId};
+use crate::id::{AskId, Boot, WorkerId};
 use crate::limits::Limits;
 use crate::machine::Machine as _;
 use crate::note::Missing;
@@ -39,6 +39,8 @@ pub(super) struct PeerRequest {
 pub(super) enum Purpose {
     /// A gossip sync request with this body.
     Gossip(AskId, Bytes),
+    /// A request for the records of this instance, with this body.
+    Records(Boot, Bytes),
     /// An operator's status query: the requesting worker, the query ID and the request target.
     Status(WorkerId, AskId, String),
 }
@@ -73,7 +75,7 @@ impl PeerRequest {
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
         let room = match &self.purpose {
-            Purpose::Gossip(_, query) => {
+            Purpose::Gossip(_, query) | Purpose::Records(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
                 let head = RequestHead::new(Method::POST, CONSULT_PATH.as_bytes(), fields);

@@ -1,12 +1,14 @@
-//! Revocations by operators. Every node republishes each revocation in its own gossip directory, so
-//! a revocation survives as long as any node is running.
+//! Revocations by operators. Each revocation is a replicated record, whose key is the revocation's
+//! [entry](Revocation::entry) and whose value is empty.
 
-use super::{Lifecycle, Node};
+use super::Node;
+use super::legacy_revocations::LegacyEntries;
 use crate::auth::{Revocation, Revoked};
-use crate::gossip;
 use crate::host::Action;
 use crate::note::Note;
 use crate::reason::Reason;
+use crate::records::{Kind, Record};
+use crate::routing::EndpointId;
 use crate::server::message::{ToVerifier, ToWorker};
 use crate::server::status::{Listing, Paging, listing};
 use crate::wall::Wall;
@@ -15,13 +17,16 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// The revocations that the node retains.
+/// The revocations that the node enforces, decoded from its records.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
     all: Arc<BTreeSet<Revocation>>,
     /// Whether the set has changed since it was last sent to the verifier.
     changed: bool,
     wall: Option<Wall>,
+    /// The time at which expired revocations were last removed.
+    swept: Option<Wall>,
+    legacy: LegacyEntries,
 }
 
 impl Revocations {
@@ -45,48 +50,81 @@ impl Revocations {
 }
 
 impl Node {
-    /// Removes expired revocations. This happens only when the list is full, so that a briefly
-    /// wrong clock cannot make revoked tokens valid again.
-    fn forget_revocations(&mut self) {
-        let revocations = &self.revocations;
-        let over = revocations.all.iter().filter(|one| revocations.is_over(one));
-        for one in over.cloned().collect::<Vec<_>>() {
-            Arc::make_mut(&mut self.revocations.all).remove(&one);
-            self.revocations.changed = true;
-            self.send_to_gossip(gossip::Input::Serve { endpoint: one.entry(), upstreams: 0 });
-        }
-    }
-
-    /// Applies a revocation from an operator of this node, from another node, or from an earlier
-    /// run.
+    /// Writes the revocation that an operator of this node has requested.
     pub(super) fn revoke(&mut self, revocation: &Revocation) -> Result<(), Reason> {
         let known = &self.revocations;
         if known.is_over(revocation) || known.all.contains(revocation) {
             return Ok(());
         }
-        if known.all.len() >= REVOCATIONS_MAX {
-            self.forget_revocations();
-        }
-        let revocations = &mut self.revocations;
-        if revocations.all.len() >= REVOCATIONS_MAX {
+        self.forget_expired_revocations();
+        if self.revocations.all.len() >= REVOCATIONS_MAX {
             return Err(Reason::Overloaded);
         }
-        Arc::make_mut(&mut revocations.all).insert(revocation.clone());
-        revocations.changed = true;
-        self.send_to_gossip(gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 });
-        let (what, name) = (revocation.of.word(), revocation.name.text());
-        // A node that is still joining the cluster has nothing to close: all its connections were
-        // opened after the revocation was issued.
-        if matches!(self.lifecycle, Lifecycle::Joining) {
-            return Ok(());
+        let (entry, expires) = (revocation.entry(), Wall::from_unix(revocation.until.into()));
+        let written = self.records.put(Kind::REVOCATION, entry.as_str().as_bytes(), &[], expires);
+        self.pump_records();
+        written.map(drop).map_err(|_| Reason::Overloaded)
+    }
+
+    /// Adds a revocation from another node's gossip directory or from the revocations file.
+    pub(super) fn import_revocation(&mut self, revocation: &Revocation) {
+        if self.revocations.is_over(revocation) {
+            return;
         }
+        let (entry, expires) = (revocation.entry(), Wall::from_unix(revocation.until.into()));
+        // Ignore a full list here: the node that received the operator's request reports it.
+        _ = self.records.import(Kind::REVOCATION, entry.as_str().as_bytes(), &[], expires);
+        self.pump_records();
+    }
+
+    /// Enforces or lifts the revocation in a changed record. If the change `is_new`, also closes
+    /// the affected tunnels and calls.
+    pub(super) fn apply_revocation(&mut self, record: &Record, is_new: bool) {
+        let entry = EndpointId::parse(&record.key).ok();
+        let Some(revocation) = entry.as_ref().and_then(Revocation::read) else { return };
+        if record.value.is_none() {
+            return self.forget_revocation(&revocation);
+        }
+        if self.revocations.is_over(&revocation) || self.revocations.all.contains(&revocation) {
+            return;
+        }
+        self.forget_expired_revocations();
+        Arc::make_mut(&mut self.revocations.all).insert(revocation.clone());
+        self.revocations.changed = true;
+        if let Some(input) = self.revocations.legacy.publish(&revocation) {
+            self.send_to_gossip(input);
+        }
+        if !is_new {
+            return;
+        }
+        let (what, name) = (revocation.of.word(), revocation.name.text());
         if revocation.of != Revoked::Tunnels {
-            self.broadcast(&ToWorker::Revoked(revocation.clone()));
+            self.broadcast(&ToWorker::Revoked(revocation));
         } else if let Ok(endpoint) = name.parse() {
             self.broadcast(&ToWorker::Disconnect(endpoint));
         }
         self.actions.push_back(Action::Note(Note::Revoked { what, name }));
-        Ok(())
+    }
+
+    /// Removes expired revocations, but only if the list is full, so that a briefly wrong clock
+    /// cannot make revoked tokens valid again.
+    fn forget_expired_revocations(&mut self) {
+        let revocations = &mut self.revocations;
+        if revocations.all.len() < REVOCATIONS_MAX || revocations.swept == revocations.wall {
+            return;
+        }
+        revocations.swept = revocations.wall;
+        let over = revocations.all.iter().filter(|one| revocations.is_over(one));
+        for one in over.cloned().collect::<Vec<_>>() {
+            self.forget_revocation(&one);
+        }
+    }
+
+    fn forget_revocation(&mut self, revocation: &Revocation) {
+        self.revocations.changed |= Arc::make_mut(&mut self.revocations.all).remove(revocation);
+        if let Some(input) = self.revocations.legacy.withdraw(revocation) {
+            self.send_to_gossip(input);
+        }
     }
 
     /// Sends the revocations to the verifier if they have changed. There is no verifier if no port
@@ -99,5 +137,5 @@ impl Node {
     }
 }
 
-/// The maximum number of revocations. Every node also stores each other node's copy of the list.
+/// The number of revocations at which operators cannot add more. Older nodes hold no more than this.
 const REVOCATIONS_MAX: usize = 4_096;

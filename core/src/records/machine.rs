@@ -1,0 +1,335 @@
+//! The state machine that holds, replicates and stores a node's records.
+
+use super::pulls::Pulls;
+use super::record::{Kind, Record, VERSION_END};
+use super::set::{Merged, Set};
+use super::storage::{Batch, Storage};
+use super::wire::{Page, Request, Summary};
+use crate::id::Boot;
+use crate::time::{Instant, Monotonic};
+use crate::wall::Wall;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use thiserror::Error;
+
+/// The settings of a [`Machine`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// This node's instance ID.
+    pub boot: Boot,
+    /// Whether traffic between nodes is encrypted. If not, records of secret kinds stay on this
+    /// node.
+    pub share_secrets: bool,
+    /// The limit on the total [cost](Record::cost) of one kind, for writes on this node. Records of
+    /// other nodes are accepted up to twice the limit, so that concurrent writes still converge.
+    pub kind_bytes: usize,
+}
+
+impl Options {
+    /// Returns the default settings for the instance `boot`.
+    pub const fn new(boot: Boot) -> Self {
+        Self { boot, share_secrets: false, kind_bytes: 64 << 20 }
+    }
+}
+
+/// An input to the [`Machine`].
+#[derive(Debug)]
+pub enum Input {
+    /// The current wall-clock time.
+    Wall(Wall),
+    /// A live peer advertises this summary.
+    Advertised(Boot, Summary),
+    /// A peer has died or left.
+    PeerGone(Boot),
+    /// The response body for an [`Action::Pull`] to this peer, or `None` if the request failed.
+    Pulled(Boot, Option<Bytes>),
+    /// The records of an earlier run, in the order in which they were stored.
+    Restore(Vec<Record>),
+    /// Whether the batch of the last [`Action::Store`] is now durable.
+    Stored(bool),
+}
+
+/// An output of the [`Machine`].
+#[derive(PartialEq, Eq, Debug)]
+pub enum Action {
+    /// A record was added, replaced or deleted. The record may have expired already.
+    Changed(Record),
+    /// Advertise a new summary to the other nodes.
+    Advertise {
+        /// The summary to withdraw.
+        old: Option<Summary>,
+        /// The summary to advertise.
+        new: Summary,
+    },
+    /// Send this request, and report its result or timeout with [`Input::Pulled`].
+    Pull(Request),
+    /// Write this batch, and report the result with [`Input::Stored`].
+    Store(Batch),
+    /// A write to storage has finished. A failed write is retried.
+    Stored {
+        /// The sequence number up to which the write covered all changes.
+        through: u64,
+        /// Whether those changes are durable.
+        success: bool,
+    },
+}
+
+/// The reason why a record cannot be written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum WriteError {
+    /// The key is empty, or the key or value is too large.
+    #[error("a record needs a key of 1 to 1,024 bytes and a value of at most 64 KiB")]
+    Size,
+    /// The kind has reached its limit, and none of its records has expired.
+    #[error("the size limit for this kind of record has been reached")]
+    Full,
+    /// The key already has the highest possible version, which only a forged record can cause.
+    #[error("the record has the highest possible version and cannot be replaced")]
+    VersionExhausted,
+}
+
+/// A node's records. Without records of its own or of a peer, the machine has no actions or timers.
+#[derive(Debug)]
+pub struct Machine {
+    options: Options,
+    set: Set,
+    pulls: Pulls,
+    storage: Option<Storage>,
+    advertised: Option<Summary>,
+    wall: Wall,
+    clock: Monotonic,
+    actions: VecDeque<Action>,
+}
+
+impl Machine {
+    /// Creates a machine without records.
+    pub fn new(options: Options) -> Self {
+        Self {
+            options,
+            set: Set::new(options.share_secrets, options.kind_bytes),
+            pulls: Pulls::default(),
+            storage: None,
+            advertised: None,
+            wall: Wall::from_unix(0),
+            clock: Monotonic::default(),
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Makes the machine emit [`Action::Store`] for its changes.
+    pub fn enable_storage(&mut self) {
+        self.storage.get_or_insert_default();
+    }
+
+    /// Returns the value of a record, unless the record was deleted or has expired.
+    pub fn get(&self, kind: Kind, key: &[u8]) -> Option<&[u8]> {
+        self.set.get(kind, key).filter(|record| record.expires > self.wall)?.value.as_deref()
+    }
+
+    /// Iterates over the records of one kind, sorted by key, including tombstones and expired
+    /// records.
+    pub fn iter(&self, kind: Kind) -> impl Iterator<Item = &Record> {
+        self.set.of_kind(kind)
+    }
+
+    /// Returns the current sequence number and digest.
+    pub const fn summary(&self) -> Summary {
+        self.set.summary()
+    }
+
+    /// Returns whether this node has caught up at least once with every peer that advertises
+    /// records.
+    pub fn is_synced(&self) -> bool {
+        self.pulls.is_synced()
+    }
+
+    /// Writes a new version of a record. Returns a sequence number: the record is durable once a
+    /// successful [`Action::Stored`] covers that number.
+    pub fn put(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: &[u8],
+        expires: Wall,
+    ) -> Result<u64, WriteError> {
+        self.write(kind, key, Some(value.into()), expires)
+    }
+
+    /// Deletes a record, if it exists. Returns a sequence number like [`Self::put`].
+    pub fn delete(&mut self, kind: Kind, key: &[u8]) -> Result<u64, WriteError> {
+        match self.set.get(kind, key) {
+            // The tombstone must last as long as a copy of the record could.
+            Some(old) if old.value.is_some() => self.write(kind, key, None, old.expires),
+            Some(_) | None => Ok(self.summary().sequence),
+        }
+    }
+
+    fn write(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: Option<Arc<[u8]>>,
+        expires: Wall,
+    ) -> Result<u64, WriteError> {
+        let next = self.set.get(kind, key).map_or(0, |old| old.version + 1);
+        let version = next.max(self.wall.as_unix() * 1_000);
+        if version >= VERSION_END {
+            return Err(WriteError::VersionExhausted);
+        }
+        let record = Record { kind, key: key.into(), version, expires, value };
+        self.merge_local(record, self.options.kind_bytes)
+    }
+
+    /// Adds a record that exists outside of replication, as version 0. Every write or deletion of
+    /// the key supersedes it, so importing it again has no effect.
+    pub fn import(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        value: &[u8],
+        expires: Wall,
+    ) -> Result<u64, WriteError> {
+        let record =
+            Record { kind, key: key.into(), version: 0, expires, value: Some(value.into()) };
+        self.merge_local(record, self.replica_limit())
+    }
+
+    fn merge_local(&mut self, record: Record, limit: usize) -> Result<u64, WriteError> {
+        if !record.has_valid_size() {
+            return Err(WriteError::Size);
+        }
+        match self.merge(record, limit) {
+            Merged::Changed | Merged::Unchanged => Ok(self.summary().sequence),
+            Merged::Full => Err(WriteError::Full),
+        }
+    }
+
+    fn merge(&mut self, record: Record, limit: usize) -> Merged {
+        let merged = self.set.merge(&record, self.wall, limit);
+        if merged == Merged::Changed {
+            self.actions.push_back(Action::Changed(record));
+        }
+        merged
+    }
+
+    const fn replica_limit(&self) -> usize {
+        self.options.kind_bytes.saturating_mul(2)
+    }
+
+    /// Returns the response body for another node's [`Request`]. The body is empty if the request
+    /// is malformed or meant for another instance.
+    pub fn respond(&self, request: &[u8]) -> Bytes {
+        let from = self.options.boot;
+        let Some(request) = Request::decode(request).ok().filter(|request| request.to == from)
+        else {
+            return Bytes::new();
+        };
+        let mut page =
+            Page { from, through: self.summary().sequence, last: true, records: Vec::new() };
+        let mut cost = 0;
+        let changes = self.set.after(request.after);
+        for (sequence, record) in changes.filter(|(_, record)| self.set.is_shared(record.kind)) {
+            cost += record.cost();
+            if cost > PAGE_COST_MAX {
+                (page.through, page.last) = (sequence - 1, false);
+                break;
+            }
+            page.records.push(record.clone());
+        }
+        page.encode()
+    }
+
+    /// Returns the changes that storage still lacks, even if a write is in flight. Call this only
+    /// as the last step before exiting.
+    pub fn final_batch(&mut self) -> Option<Batch> {
+        self.storage.as_mut()?.flush(&self.set)
+    }
+
+    fn receive_page(&mut self, now: Instant, peer: Boot, body: Option<&[u8]>) {
+        let page = body.and_then(|body| Page::decode(body).ok());
+        let valid = self.pulls.complete(now, peer, page.as_ref());
+        for record in page.filter(|_| valid).into_iter().flat_map(|page| page.records) {
+            if self.set.is_shared(record.kind)
+                && self.merge(record, self.replica_limit()) == Merged::Full
+            {
+                self.pulls.restart_later(now);
+            }
+        }
+    }
+
+    fn restore(&mut self, records: Vec<Record>) {
+        let was_empty = self.summary().sequence == 0;
+        let cost = records.iter().map(Record::cost).sum();
+        for record in records {
+            // No limit applies, because dropping a stored record would lose it at the next
+            // compaction.
+            self.set.merge(&record, self.wall, usize::MAX);
+        }
+        // Report only the winning versions, so that a deleted record does not take effect briefly.
+        self.actions.extend(self.set.after(0).map(|(_, record)| Action::Changed(record.clone())));
+        if let Some(storage) = self.storage.as_mut().filter(|_| was_empty) {
+            *storage = Storage::restored(self.set.summary().sequence, cost);
+        }
+    }
+
+    fn start_pulls(&mut self, now: Instant) {
+        let requests = self.pulls.start(now, self.options.boot, self.set.summary().digest);
+        self.actions.extend(requests.into_iter().map(Action::Pull));
+    }
+
+    fn advertise(&mut self) -> Option<Action> {
+        let new = self.summary();
+        let changed = new.digest != self.advertised.unwrap_or_default().digest;
+        changed.then(|| Action::Advertise { old: self.advertised.replace(new), new })
+    }
+}
+
+impl crate::Machine for Machine {
+    type Input = Input;
+    type Action = Action;
+
+    fn handle(&mut self, now: Instant, input: Input) {
+        let now = self.clock.advance(now);
+        match input {
+            Input::Wall(wall) => self.wall = wall,
+            Input::Advertised(peer, summary) => self.pulls.update_peer(peer, summary),
+            Input::PeerGone(peer) => self.pulls.remove_peer(peer),
+            Input::Pulled(peer, body) => self.receive_page(now, peer, body.as_deref()),
+            Input::Restore(records) => self.restore(records),
+            Input::Stored(success) => {
+                debug_assert!(self.storage.is_some(), "storage is not enabled");
+                let through = self.storage.as_mut().map(|storage| storage.complete(now, success));
+                self.actions.extend(through.map(|through| Action::Stored { through, success }));
+            }
+        }
+        self.start_pulls(now);
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let now = self.clock.advance(now);
+        if let Some(storage) = &mut self.storage {
+            storage.tick(now);
+        }
+        if self.pulls.deadline().is_some_and(|due| due <= now) {
+            self.start_pulls(now);
+        }
+    }
+
+    fn poll(&mut self) -> Option<Action> {
+        let action = crate::machine::next_action(&mut self.actions, true);
+        let action = action.or_else(|| self.advertise());
+        action.or_else(|| self.storage.as_mut()?.next(&self.set).map(Action::Store))
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let storage = self.storage.as_ref().and_then(Storage::deadline);
+        storage.into_iter().chain(self.pulls.deadline()).min()
+    }
+}
+
+/// The maximum total cost of the records in a page. A page fits the largest record, and is small
+/// enough to arrive within the timeout of a sync request on a slow link.
+const PAGE_COST_MAX: usize = 256 << 10;

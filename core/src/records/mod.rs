@@ -1,0 +1,22 @@
+//! Replicated records: small values that all nodes of a cluster share (`spec/records.md`).
+//!
+//! The records form a last-writer-wins map, so any node can write any record, and nodes converge
+//! regardless of the order in which they receive changes. Each node numbers the changes to its own
+//! copy and advertises a [`Summary`] through gossip. A node whose digest differs pulls the changes
+//! that follow the last sequence number it has seen from that peer.
+//!
+//! Storage follows the same numbering: the [`Machine`] hands out a [`Batch`] of the changes that
+//! follow the last stored sequence number.
+
+mod machine;
+mod pulls;
+mod record;
+mod set;
+mod storage;
+mod wire;
+
+pub use machine::{Action, Input, Machine, Options, WriteError};
+pub use pulls::PULLS_MAX;
+pub use record::{KEY_MAX, Kind, NEVER, Record, VALUE_MAX};
+pub use storage::Batch;
+pub use wire::{Page, Request, Summary};

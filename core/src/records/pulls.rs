@@ -1,0 +1,149 @@
+//! Decides when to pull changes, and from which peers.
+
+use super::wire::{Page, Request, Summary};
+use crate::id::Boot;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The progress of replication from each peer that advertises records.
+#[derive(Debug, Default)]
+pub(super) struct Pulls {
+    peers: BTreeMap<Boot, Peer>,
+    /// The peers that may have changes that this node lacks.
+    ahead: BTreeSet<Boot>,
+    in_flight: BTreeMap<Boot, Pull>,
+    /// When to pull all records again, because some did not fit.
+    restart_at: Option<Instant>,
+    /// When the next delayed pull can start.
+    next_start: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    summary: Summary,
+    /// The peer's sequence number up to which this node has all changes.
+    cursor: u64,
+    /// Whether this node has caught up with the peer at least once.
+    synced: bool,
+    /// The number of consecutive failed requests.
+    failures: u32,
+    retry_at: Option<Instant>,
+}
+
+/// A request in flight.
+#[derive(Debug)]
+struct Pull {
+    after: u64,
+    /// The peer's summary when the request was sent.
+    summary: Summary,
+    /// When other peers with the same digest may be asked too.
+    hedge_at: Instant,
+}
+
+impl Pulls {
+    pub(super) fn update_peer(&mut self, boot: Boot, summary: Summary) {
+        self.peers.entry(boot).or_default().summary = summary;
+        self.ahead.insert(boot);
+    }
+
+    pub(super) fn remove_peer(&mut self, boot: Boot) {
+        self.peers.remove(&boot);
+        self.ahead.remove(&boot);
+    }
+
+    /// Returns whether this node has caught up with every peer at least once.
+    pub(super) fn is_synced(&self) -> bool {
+        self.peers.values().all(|peer| peer.synced)
+    }
+
+    /// Records the result of the request to `boot`. Returns whether `page` is a valid response.
+    pub(super) fn complete(&mut self, now: Instant, boot: Boot, page: Option<&Page>) -> bool {
+        let Some(pull) = self.in_flight.remove(&boot) else {
+            debug_assert!(false, "no request to {boot:?} is in flight");
+            return false;
+        };
+        let page =
+            page.filter(|page| page.from == boot && (page.last || page.through > pull.after));
+        // Keep the cursor if it was reset while the request was in flight.
+        let peer = self.peers.get_mut(&boot).filter(|peer| peer.cursor == pull.after);
+        match (peer, page) {
+            (Some(peer), Some(page)) => {
+                (peer.cursor, peer.failures, peer.retry_at) = (page.through, 0, None);
+                peer.synced |= page.last;
+                if page.last && peer.summary == pull.summary {
+                    self.ahead.remove(&boot);
+                }
+            }
+            (Some(peer), None) => {
+                let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(peer.failures));
+                peer.retry_at = Some(now + backoff.min(RETRY_MAX));
+                peer.failures = peer.failures.saturating_add(1);
+            }
+            (None, _) => {}
+        }
+        page.is_some()
+    }
+
+    /// Arranges to pull all records again later, when there may be space for those that were
+    /// dropped.
+    pub(super) fn restart_later(&mut self, now: Instant) {
+        self.restart_at.get_or_insert(now + RESTART_DELAY);
+    }
+
+    /// Returns the requests to send now. `me` and `digest` are this node's instance ID and digest.
+    pub(super) fn start(&mut self, now: Instant, me: Boot, digest: u64) -> Vec<Request> {
+        if self.restart_at.take_if(|at| *at <= now).is_some() {
+            self.peers.values_mut().for_each(|peer| peer.cursor = 0);
+            self.ahead.extend(self.peers.keys());
+        }
+        let mut candidates = Vec::new();
+        self.ahead.retain(|boot| {
+            let Some(peer) = self.peers.get_mut(boot) else { return false };
+            if peer.summary.digest == digest || peer.summary.sequence <= peer.cursor {
+                peer.cursor = peer.cursor.max(peer.summary.sequence);
+                peer.synced = true;
+                return false;
+            }
+            // Prefer reliable peers, then the shortest transfer, which continues one in progress.
+            // The XOR makes different nodes choose different peers.
+            let missing = peer.summary.sequence - peer.cursor;
+            candidates.push(((peer.failures, missing, boot.0 ^ me.0), *boot));
+            true
+        });
+        candidates.sort_unstable();
+        self.next_start = None;
+        candidates.into_iter().filter_map(|(_, boot)| self.try_start(now, boot)).collect()
+    }
+
+    fn try_start(&mut self, now: Instant, boot: Boot) -> Option<Request> {
+        if self.in_flight.len() >= PULLS_MAX || self.in_flight.contains_key(&boot) {
+            return None;
+        }
+        let &Peer { summary, cursor, retry_at, .. } = self.peers.get(&boot)?;
+        // Peers with the same digest have the same records, so ask only one unless it is slow.
+        let same = self.in_flight.values().filter(|pull| pull.summary.digest == summary.digest);
+        let start = same.map(|pull| pull.hedge_at).chain(retry_at).max();
+        if let Some(start) = start.filter(|start| *start > now) {
+            self.next_start = Some(self.next_start.map_or(start, |next| next.min(start)));
+            return None;
+        }
+        self.in_flight.insert(boot, Pull { after: cursor, summary, hedge_at: now + HEDGE_DELAY });
+        Some(Request { to: boot, after: cursor })
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.next_start.into_iter().chain(self.restart_at).min()
+    }
+}
+
+/// The maximum number of requests in flight.
+pub const PULLS_MAX: usize = 3;
+/// How long a request may take before another peer with the same records is asked too.
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
+/// The delay after a failed request. It doubles with each further failure, up to `RETRY_MAX`.
+const RETRY_MIN: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The delay before all records are pulled again. It is long because the transfer can be large.
+const RESTART_DELAY: Duration = Duration::from_mins(10);

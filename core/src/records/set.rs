@@ -1,0 +1,131 @@
+//! A node's copy of the records, indexed by key, by sequence number and by expiry time.
+
+use super::record::{Kind, Record};
+use super::wire::Summary;
+use crate::wall::Wall;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use core::ops::Bound;
+
+/// The winning version of every record, including tombstones and expired records.
+#[derive(Debug)]
+pub(super) struct Set {
+    /// The records, by the sequence number of their latest change.
+    log: BTreeMap<u64, Record>,
+    kinds: BTreeMap<Kind, Index>,
+    summary: Summary,
+    share_secrets: bool,
+    /// The total cost of one kind above which its expired records are evicted.
+    kind_bytes: usize,
+}
+
+/// The sequence numbers of the records of one kind.
+#[derive(Debug, Default)]
+struct Index {
+    by_key: BTreeMap<Arc<[u8]>, u64>,
+    by_expiry: BTreeSet<(Wall, Arc<[u8]>)>,
+    cost: usize,
+}
+
+/// The result of merging a record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Merged {
+    Changed,
+    /// The set already has this version or a better one.
+    Unchanged,
+    /// The record does not fit within the limit of its kind.
+    Full,
+}
+
+impl Set {
+    pub(super) fn new(share_secrets: bool, kind_bytes: usize) -> Self {
+        let (log, kinds) = (BTreeMap::new(), BTreeMap::new());
+        Self { log, kinds, summary: Summary::default(), share_secrets, kind_bytes }
+    }
+
+    pub(super) const fn summary(&self) -> Summary {
+        self.summary
+    }
+
+    /// Returns whether records of this kind are exchanged with other nodes.
+    pub(super) const fn is_shared(&self, kind: Kind) -> bool {
+        self.share_secrets || !kind.is_secret()
+    }
+
+    pub(super) fn get(&self, kind: Kind, key: &[u8]) -> Option<&Record> {
+        self.log.get(self.kinds.get(&kind)?.by_key.get(key)?)
+    }
+
+    /// Iterates over the records of one kind, sorted by key.
+    pub(super) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Record> {
+        let sequences = self.kinds.get(&kind).into_iter().flat_map(|index| index.by_key.values());
+        sequences.filter_map(|sequence| self.log.get(sequence))
+    }
+
+    /// Iterates over the records that changed after `sequence`, with their sequence numbers.
+    pub(super) fn after(&self, sequence: u64) -> impl Iterator<Item = (u64, &Record)> {
+        let range = self.log.range((Bound::Excluded(sequence), Bound::Unbounded));
+        range.map(|(sequence, record)| (*sequence, record))
+    }
+
+    pub(super) fn cost(&self, kind: Kind) -> usize {
+        self.kinds.get(&kind).map_or(0, |index| index.cost)
+    }
+
+    pub(super) fn total_cost(&self) -> usize {
+        self.kinds.values().map(|index| index.cost).sum()
+    }
+
+    /// Stores `record` if it supersedes the current version, unless the cost of its kind would grow
+    /// beyond `limit`.
+    pub(super) fn merge(&mut self, record: &Record, wall: Wall, limit: usize) -> Merged {
+        let (kind, key) = (record.kind, &record.key);
+        if self.get(kind, key).is_some_and(|old| !record.supersedes(old)) {
+            return Merged::Unchanged;
+        }
+        let growth =
+            |set: &Self| record.cost().saturating_sub(set.get(kind, key).map_or(0, Record::cost));
+        // Evict only when space is needed, so that a wrong clock normally loses nothing. All nodes
+        // evict in the same order, so their digests still match.
+        while self.cost(kind) + growth(self) > self.kind_bytes {
+            let first = self.kinds.get(&kind).and_then(|index| index.by_expiry.first());
+            let expired = first.filter(|(expires, _)| *expires <= wall).cloned();
+            let is_next =
+                expired.as_ref().is_none_or(|first| (record.expires, key) < (first.0, &first.1));
+            if record.expires <= wall && is_next && self.get(kind, key).is_none() {
+                return Merged::Unchanged;
+            }
+            let Some((_, expired)) = expired else { break };
+            self.remove(kind, &expired);
+        }
+        if growth(self) > limit.saturating_sub(self.cost(kind)) {
+            return Merged::Full;
+        }
+        self.remove(kind, key);
+        self.insert(record.clone());
+        Merged::Changed
+    }
+
+    fn insert(&mut self, record: Record) {
+        self.summary.sequence += 1;
+        if self.is_shared(record.kind) {
+            self.summary.digest = self.summary.digest.wrapping_add(record.hash());
+        }
+        let index = self.kinds.entry(record.kind).or_default();
+        index.by_key.insert(Arc::clone(&record.key), self.summary.sequence);
+        index.by_expiry.insert((record.expires, Arc::clone(&record.key)));
+        index.cost += record.cost();
+        self.log.insert(self.summary.sequence, record);
+    }
+
+    fn remove(&mut self, kind: Kind, key: &[u8]) {
+        let Some(index) = self.kinds.get_mut(&kind) else { return };
+        let Some(sequence) = index.by_key.remove(key) else { return };
+        let record = self.log.remove(&sequence).expect("the index refers to records in the log");
+        index.by_expiry.remove(&(record.expires, Arc::clone(&record.key)));
+        index.cost -= record.cost();
+        if self.is_shared(kind) {
+            self.summary.digest = self.summary.digest.wrapping_sub(record.hash());
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Decides what to write to the state directory, and when to compact or retry.
+
+use super::record::Record;
+use super::set::Set;
+use crate::time::Instant;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// Records to write to durable storage.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Batch {
+    /// Add these records to the stored ones.
+    Append(Vec<Record>),
+    /// Atomically replace the stored records with these.
+    Replace(Vec<Record>),
+}
+
+/// The progress of storing the set. One batch is in flight at a time, so changes that arrive during
+/// a write share the next one.
+#[derive(Debug, Default)]
+pub(super) struct Storage {
+    /// The sequence number up to which all changes have been handed out in batches.
+    sent: u64,
+    writing: bool,
+    /// The total cost of the stored records, including superseded versions.
+    cost: usize,
+    /// The number of consecutive failed writes.
+    failures: u32,
+    retry_at: Option<Instant>,
+}
+
+impl Storage {
+    /// Creates the state for storage that holds all changes up to `sequence`, at a total of `cost`.
+    pub(super) fn restored(sequence: u64, cost: usize) -> Self {
+        Self { sent: sequence, cost, ..Self::default() }
+    }
+
+    /// Returns the next batch, unless a write is in flight or waits for its retry.
+    pub(super) fn next(&mut self, set: &Set) -> Option<Batch> {
+        if self.writing || self.retry_at.is_some() { None } else { self.flush(set) }
+    }
+
+    /// Returns a batch with all changes that have not been handed out, or whose write failed.
+    pub(super) fn flush(&mut self, set: &Set) -> Option<Batch> {
+        let sequence = set.summary().sequence;
+        if self.sent == sequence && self.failures == 0 {
+            return None;
+        }
+        // A failed write leaves the file in an unknown state. Compacting only when most of the file
+        // is obsolete keeps the amortized cost of a change constant.
+        let replace = self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK;
+        if replace {
+            (self.sent, self.cost) = (0, 0);
+        }
+        let records: Vec<Record> = set.after(self.sent).map(|(_, record)| record.clone()).collect();
+        self.cost += records.iter().map(Record::cost).sum::<usize>();
+        (self.sent, self.writing) = (sequence, true);
+        Some(if replace { Batch::Replace(records) } else { Batch::Append(records) })
+    }
+
+    /// Records the result of the write in flight. Returns the last sequence number that it covered.
+    pub(super) fn complete(&mut self, now: Instant, success: bool) -> u64 {
+        debug_assert!(self.writing, "no write is in flight");
+        self.writing = false;
+        if success {
+            self.failures = 0;
+        } else {
+            let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(self.failures));
+            self.retry_at = Some(now + backoff.min(RETRY_MAX));
+            self.failures = self.failures.saturating_add(1);
+        }
+        self.sent
+    }
+
+    pub(super) fn tick(&mut self, now: Instant) {
+        self.retry_at.take_if(|at| *at <= now);
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+}
+
+/// The cost of obsolete records that is tolerated in any case, so that a small file is not
+/// rewritten often.
+const COMPACTION_SLACK: usize = 1 << 20;
+/// The delay after a failed write. It doubles with each further failure, up to `RETRY_MAX`.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(30);

@@ -1,0 +1,117 @@
+//! The messages that replicate records (`spec/records.md`).
+
+use super::record::Record;
+use crate::gossip::Malformed;
+use crate::id::Boot;
+use crate::routing::EndpointId;
+use crate::varint::{self, Cursor};
+use alloc::format;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// The state of a node's records, which the node advertises in its gossip directory.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Summary {
+    /// The sequence number of the node's latest change.
+    pub sequence: u64,
+    /// A hash of the node's replicated records, independent of their order.
+    pub digest: u64,
+}
+
+impl Summary {
+    /// Encodes the summary as a gossip directory entry.
+    pub fn entry(self) -> EndpointId {
+        let text = format!("{PREFIX}{:016x}.{:016x}", self.sequence, self.digest);
+        EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
+    }
+
+    /// Decodes a gossip directory entry. Returns `None` if the entry is not a summary.
+    pub fn read(entry: &EndpointId) -> Option<Self> {
+        let (sequence, digest) = entry.as_str().strip_prefix(PREFIX)?.split_once('.')?;
+        let hex =
+            |digits: &str| u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16);
+        let sequence = hex(sequence).filter(|sequence| *sequence < varint::END)?;
+        Some(Self { sequence, digest: hex(digest)? })
+    }
+}
+
+/// A request for the records that a node has changed after a sequence number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Request {
+    /// The instance whose sequence numbers `after` refers to.
+    pub to: Boot,
+    /// The sequence number up to which the requester has all changes.
+    pub after: u64,
+}
+
+impl Request {
+    /// Returns whether the body of a sync request is meant for records rather than for gossip.
+    pub fn matches(body: &[u8]) -> bool {
+        body.first() == Some(&TAG)
+    }
+
+    /// Encodes the request as the body of a sync request.
+    pub fn encode(self) -> Bytes {
+        encode_header(self.to, self.after).into()
+    }
+
+    /// Decodes the body of a sync request.
+    pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
+        let (to, after, rest) = decode_header(body)?;
+        rest.finish()?;
+        Ok(Self { to, after })
+    }
+}
+
+/// The response to a [`Request`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Page {
+    /// The instance that responds.
+    pub from: Boot,
+    /// The sequence number up to which the page contains all requested changes.
+    pub through: u64,
+    /// Whether the responder has no later changes.
+    pub last: bool,
+    /// The changed records.
+    pub records: Vec<Record>,
+}
+
+impl Page {
+    /// Encodes the page as the body of a sync response.
+    pub fn encode(&self) -> Bytes {
+        let mut out = encode_header(self.from, self.through);
+        out.push(u8::from(self.last));
+        self.records.iter().for_each(|record| record.encode(&mut out));
+        out.into()
+    }
+
+    /// Decodes the body of a sync response.
+    pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
+        let (from, through, mut rest) = decode_header(body)?;
+        let last = match rest.byte()? {
+            0 => false,
+            1 => true,
+            _ => return Err(Malformed),
+        };
+        Ok(Self { from, through, last, records: Record::decode_rest(rest)? })
+    }
+}
+
+fn encode_header(instance: Boot, sequence: u64) -> Vec<u8> {
+    let mut out = Vec::from([TAG]);
+    out.extend(instance.0.to_be_bytes());
+    varint::put(&mut out, sequence);
+    out
+}
+
+fn decode_header(body: &[u8]) -> Result<(Boot, u64, Cursor<'_>), Malformed> {
+    let body = body.strip_prefix(&[TAG]).ok_or(Malformed)?;
+    let (instance, rest) = body.split_first_chunk().ok_or(Malformed)?;
+    let mut rest = Cursor::new(rest);
+    Ok((Boot(u64::from_be_bytes(*instance)), rest.number()?, rest))
+}
+
+/// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.
+const TAG: u8 = 3;
+/// The prefix that marks a gossip directory entry as a summary.
+const PREFIX: &str = "~records.";

@@ -1,0 +1,56 @@
+//! Connects the node's records to the cluster, to storage, and to the features that use them.
+
+use super::{Lifecycle, Node};
+use crate::gossip;
+use crate::machine::Machine as _;
+use crate::records::{Action, Input, Kind, Record};
+use alloc::vec::Vec;
+
+impl Node {
+    pub(super) fn send_to_records(&mut self, input: Input) {
+        self.records.handle(self.clock.now(), input);
+        self.pump_records();
+    }
+
+    /// Restores the records of an earlier run, without reporting them as new.
+    pub(super) fn restore(&mut self, records: Vec<Record>) {
+        self.records.handle(self.clock.now(), Input::Restore(records));
+        self.perform_record_actions(false);
+    }
+
+    /// Performs the actions of the records state machine.
+    pub(super) fn pump_records(&mut self) {
+        // A node that is still joining the cluster receives records that predate its connections.
+        self.perform_record_actions(!matches!(self.lifecycle, Lifecycle::Joining));
+    }
+
+    fn perform_record_actions(&mut self, changes_are_new: bool) {
+        while let Some(action) = self.records.poll() {
+            match action {
+                Action::Changed(record) if record.kind == Kind::REVOCATION => {
+                    self.apply_revocation(&record, changes_are_new);
+                }
+                Action::Advertise { old, new } => {
+                    for (summary, upstreams) in
+                        old.map(|old| (old, 0)).into_iter().chain([(new, 1)])
+                    {
+                        let endpoint = summary.entry();
+                        self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams });
+                    }
+                }
+                Action::Pull(request) => {
+                    let now = self.clock.now();
+                    if !self.cluster.as_mut().is_some_and(|cluster| cluster.pull(now, request)) {
+                        self.records.handle(now, Input::Pulled(request.to, None));
+                    }
+                }
+                Action::Store(batch) => self.actions.push_back(batch.send()),
+                // Records of unknown kinds are only relayed, and storage logs its own failures.
+                Action::Changed(_) | Action::Stored { .. } => {}
+            }
+        }
+        if let Some(cluster) = &mut self.cluster {
+            self.actions.append(&mut cluster.actions);
+        }
+    }
+}

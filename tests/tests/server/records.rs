@@ -1,0 +1,301 @@
+//! The state machine for replicated records (`spec/records.md`).
+#![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
+
+use pico_core::id::Boot;
+use pico_core::internal::records::{
+    Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, Page, Record, Request, Summary,
+    VALUE_MAX, WriteError,
+};
+use pico_core::{Dice, Instant, Machine as _, Seed, Wall};
+use pico_sim::table;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+const KIND: Kind = Kind::new(1).unwrap();
+const OTHER: Kind = Kind::new(2).unwrap();
+const SECRET: Kind = Kind::new(8).unwrap();
+
+/// Several machines that exchange summaries and pages.
+struct Net {
+    nodes: Vec<Machine>,
+    now: Instant,
+    /// The undelivered summaries, by sender and recipient. A newer summary replaces an older one.
+    summaries: BTreeMap<(usize, usize), Summary>,
+    /// The undelivered requests, each with its sender.
+    requests: VecDeque<(usize, Request)>,
+    /// The number of records that all pages have carried.
+    transferred: usize,
+}
+
+fn boot(node: usize) -> Boot {
+    Boot(node as u64 + 1)
+}
+
+impl Net {
+    fn new(count: usize, configure: impl Fn(&mut Options)) -> Self {
+        let node = |node| {
+            let mut options = Options::new(boot(node));
+            configure(&mut options);
+            Machine::new(options)
+        };
+        let (summaries, requests) = Default::default();
+        let nodes = (0..count).map(node).collect();
+        Self { nodes, now: Instant::ZERO, summaries, requests, transferred: 0 }
+    }
+
+    fn poll(&mut self) {
+        let count = self.nodes.len();
+        for (from, node) in self.nodes.iter_mut().enumerate() {
+            node.tick(self.now);
+            while let Some(action) = node.poll() {
+                if let Action::Pull(request) = action {
+                    self.requests.push_back((from, request));
+                } else if let Action::Advertise { new, .. } = action {
+                    let others = (0..count).filter(|to| *to != from);
+                    self.summaries.extend(others.map(|to| ((from, to), new)));
+                }
+            }
+        }
+    }
+
+    fn deliver_summary(&mut self, from: usize, to: usize) {
+        if let Some(summary) = self.summaries.remove(&(from, to)) {
+            self.nodes[to].handle(self.now, Input::Advertised(boot(from), summary));
+        }
+    }
+
+    fn deliver_request(&mut self, success: bool) {
+        let Some((from, request)) = self.requests.pop_front() else { return };
+        let to = &self.nodes[usize::try_from(request.to.0).unwrap() - 1];
+        let body = success.then(|| to.respond(&request.encode()));
+        self.transferred += body.as_ref().map_or(0, |it| Page::decode(it).unwrap().records.len());
+        self.nodes[from].handle(self.now, Input::Pulled(request.to, body));
+    }
+
+    /// Delivers everything, and advances time by at most `span` while nodes wait for timers.
+    fn settle(&mut self, span: Duration) {
+        let until = self.now + span;
+        loop {
+            self.poll();
+            let due = self.nodes.iter().filter_map(Machine::deadline).min();
+            if let Some(&(from, to)) = self.summaries.keys().next() {
+                self.deliver_summary(from, to);
+            } else if !self.requests.is_empty() {
+                self.deliver_request(true);
+            } else if let Some(due) = due.filter(|due| *due <= until) {
+                self.now = due;
+            } else {
+                return;
+            }
+        }
+    }
+
+    fn set_wall(&mut self, node: usize, seconds: u64) {
+        self.nodes[node].handle(self.now, Input::Wall(Wall::from_unix(seconds)));
+    }
+
+    fn records(&self, node: usize) -> Vec<Record> {
+        [KIND, OTHER].into_iter().flat_map(|kind| self.nodes[node].iter(kind)).cloned().collect()
+    }
+}
+
+const MINUTE: Duration = Duration::from_mins(1);
+
+fn below(rng: &mut Dice, bound: usize) -> usize {
+    usize::try_from(rng.below(bound as u64)).unwrap()
+}
+
+#[test]
+fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
+    for seed in 0..200 {
+        let mut rng = Seed::from_u64(seed).roll();
+        let count = 2 + below(&mut rng, 5);
+        let mut net = Net::new(count, |_| ());
+        let mut winners: BTreeMap<_, Record> = BTreeMap::new();
+        for _ in 0..150 {
+            let (node, other) = (below(&mut rng, count), below(&mut rng, count));
+            let (kind, key) = ([KIND, OTHER][other % 2], rng.below(6).to_be_bytes());
+            let expires = Wall::from_unix(rng.below(5));
+            // Some values are so large that a transfer takes several pages.
+            let value = vec![rng.word().to_be_bytes()[0]; [1, 1, 1, VALUE_MAX][below(&mut rng, 4)]];
+            match rng.below(10) {
+                0 | 1 => _ = net.nodes[node].put(kind, &key, &value, expires).unwrap(),
+                2 => _ = net.nodes[node].delete(kind, &key).unwrap(),
+                3 => net.set_wall(node, rng.below(4)),
+                4..=6 => net.deliver_summary(other, node),
+                7 | 8 => net.deliver_request(rng.below(3) > 0),
+                _ => net.now = net.now + Duration::from_millis(rng.below(500)),
+            }
+            for record in net.records(node) {
+                let winner =
+                    winners.entry((record.kind, record.key.clone())).or_insert(record.clone());
+                if record.supersedes(winner) {
+                    *winner = record;
+                }
+            }
+            net.poll();
+        }
+        net.settle(MINUTE);
+        let expected: Vec<Record> = winners.into_values().collect();
+        for node in 0..count {
+            assert_eq!(net.records(node), expected, "seed {seed}");
+            assert_eq!(net.nodes[node].summary().digest, net.nodes[0].summary().digest);
+            assert_eq!(net.nodes[node].deadline(), None, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn each_of_100_000_records_is_transferred_once_and_a_change_alone() {
+    let mut net = Net::new(3, |_| ());
+    for number in 0..100_000 {
+        net.nodes[0].put(KIND, format!("{number:0128}").as_bytes(), b"", NEVER).unwrap();
+    }
+    net.settle(MINUTE);
+    assert_eq!(net.nodes[2].iter(KIND).count(), 100_000);
+    // Both receivers advertise their progress, so they may also exchange a few pages.
+    assert!(net.transferred < 250_000, "{}", net.transferred);
+    net.transferred = 0;
+    net.nodes[1].put(KIND, b"new", b"value", NEVER).unwrap();
+    net.settle(MINUTE);
+    assert_eq!(net.nodes[0].get(KIND, b"new"), Some(&b"value"[..]));
+    assert_eq!(net.transferred, 2);
+}
+
+#[test]
+fn a_write_replaces_a_version_from_a_later_clock_and_an_import_does_not() {
+    let mut net = Net::new(2, |_| ());
+    net.set_wall(0, 1_000);
+    net.nodes[0].put(KIND, b"a", b"first", NEVER).unwrap();
+    net.settle(MINUTE);
+    net.nodes[1].delete(KIND, b"a").unwrap();
+    net.settle(MINUTE);
+    net.nodes[0].import(KIND, b"a", b"imported", NEVER).unwrap();
+    assert_eq!(net.nodes[0].get(KIND, b"a"), None);
+}
+
+#[test]
+fn a_full_kind_rejects_writes_until_records_expire_and_does_not_affect_other_kinds() {
+    let mut net = Net::new(1, |options| options.kind_bytes = 600);
+    let soon = Wall::from_unix(10);
+    net.nodes[0].put(KIND, b"a", b"", soon).unwrap();
+    net.nodes[0].put(KIND, b"b", b"", NEVER).unwrap();
+    assert_eq!(net.nodes[0].put(KIND, b"c", b"", NEVER), Err(WriteError::Full));
+    net.nodes[0].put(OTHER, b"c", b"", NEVER).unwrap();
+    net.set_wall(0, 10);
+    assert_eq!(net.nodes[0].get(KIND, b"a"), None);
+    net.set_wall(0, 9);
+    assert!(net.nodes[0].get(KIND, b"a").is_some(), "a wrong clock must not destroy a record");
+    net.set_wall(0, 10);
+    net.nodes[0].put(KIND, b"c", b"", NEVER).unwrap();
+    assert_eq!(net.nodes[0].iter(KIND).count(), 2);
+}
+
+#[test]
+fn records_that_did_not_fit_are_pulled_again() {
+    let mut net = Net::new(3, |options| options.kind_bytes = 300);
+    net.nodes[0].put(KIND, b"a", b"", Wall::from_unix(10)).unwrap();
+    net.nodes[1].put(KIND, b"b", b"", NEVER).unwrap();
+    net.nodes[2].put(KIND, b"c", b"", NEVER).unwrap();
+    net.settle(MINUTE);
+    assert_eq!(net.records(0).len(), 2);
+    (0..3).for_each(|node| net.set_wall(node, 10));
+    net.settle(MINUTE * 30);
+    for node in &net.nodes {
+        assert!(node.get(KIND, b"b").is_some() && node.get(KIND, b"c").is_some());
+    }
+}
+
+#[test]
+fn oversized_keys_and_values_are_rejected() {
+    let mut node = Machine::new(Options::new(boot(0)));
+    for (key, value) in [(0, 0), (KEY_MAX + 1, 0), (1, VALUE_MAX + 1)] {
+        assert_eq!(node.put(KIND, &vec![0; key], &vec![0; value], NEVER), Err(WriteError::Size));
+    }
+    node.put(KIND, &vec![0; KEY_MAX], &vec![0; VALUE_MAX], NEVER).unwrap();
+}
+
+#[test]
+fn secret_records_are_replicated_only_with_cluster_keys() {
+    for keys in [false, true] {
+        let mut net = Net::new(2, |options| options.share_secrets = keys);
+        net.nodes[0].put(SECRET, b"key", b"private", NEVER).unwrap();
+        net.nodes[0].put(KIND, b"key", b"public", NEVER).unwrap();
+        net.settle(MINUTE);
+        assert_eq!(net.nodes[1].get(SECRET, b"key").is_some(), keys);
+        assert_eq!(net.transferred, 1 + usize::from(keys));
+        assert_eq!(net.nodes[0].summary().digest, net.nodes[1].summary().digest);
+    }
+}
+
+/// Returns the machine's pending actions that concern storage.
+fn storage_actions(node: &mut Machine) -> Vec<Action> {
+    let is_storage = |action: &Action| matches!(action, Action::Store(_) | Action::Stored { .. });
+    std::iter::from_fn(|| node.poll()).filter(is_storage).collect()
+}
+
+#[test]
+fn a_failed_write_is_reported_and_retried_with_all_records() {
+    let mut node = Machine::new(Options::new(boot(0)));
+    node.enable_storage();
+    let old = Record { kind: KIND, key: [0].into(), version: 1, expires: NEVER, value: None };
+    node.handle(Instant::ZERO, Input::Restore(vec![old]));
+    assert_eq!(storage_actions(&mut node), []);
+    let through = node.put(KIND, b"a", b"", NEVER).unwrap();
+    let all: Vec<Record> = node.iter(KIND).cloned().collect();
+    assert_eq!(storage_actions(&mut node), [Action::Store(Batch::Append(all[1..].to_vec()))]);
+    node.handle(Instant::ZERO, Input::Stored(false));
+    assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: false }]);
+    let retry = node.deadline().unwrap();
+    node.tick(retry);
+    assert_eq!(storage_actions(&mut node), [Action::Store(Batch::Replace(all))]);
+    node.handle(retry, Input::Stored(true));
+    assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: true }]);
+    assert_eq!((node.deadline(), node.final_batch()), (None, None));
+}
+
+#[test]
+fn storage_is_compacted_when_most_of_it_is_obsolete() {
+    let mut node = Machine::new(Options::new(boot(0)));
+    node.enable_storage();
+    let mut compactions = 0;
+    for _ in 0..100 {
+        node.put(KIND, b"a", &vec![0; VALUE_MAX], NEVER).unwrap();
+        let last = storage_actions(&mut node).pop();
+        compactions += usize::from(matches!(last, Some(Action::Store(Batch::Replace(_)))));
+        node.handle(Instant::ZERO, Input::Stored(true));
+    }
+    assert_eq!(compactions, 5);
+}
+
+fn unhex(hex: &str) -> Vec<u8> {
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+#[test]
+fn the_test_vectors_match_the_codec() {
+    let page = table::page("records.md");
+    let (records, messages) = (table::rows(&page, "record kind"), table::rows(&page, "message"));
+    assert!(records.len() >= 3 && messages.len() >= 12);
+    for row in records {
+        let record = Record {
+            kind: Kind::new(row[0].parse().unwrap()).unwrap(),
+            key: row[1].as_bytes().into(),
+            version: row[2].parse().unwrap(),
+            expires: Wall::from_unix(row[3].parse().unwrap()),
+            value: (row[4] != "deleted").then(|| row[4].replace("empty", "").as_bytes().into()),
+        };
+        assert_eq!(Record::decode_all(&unhex(&row[5])), Ok(vec![record.clone()]));
+        let mut net = Net::new(1, |options| options.share_secrets = true);
+        net.nodes[0].handle(net.now, Input::Restore(vec![record]));
+        let entry = net.nodes[0].summary().entry();
+        assert_eq!(entry.as_str(), format!("~records.0000000000000001.{}", row[6]));
+    }
+    for row in messages {
+        let bytes = unhex(&row[1]);
+        let request = Request::decode(&bytes).ok().map(|request| request.encode().to_vec());
+        let page = Page::decode(&bytes).ok().map(|page| page.encode().to_vec());
+        let expected = ["request", "page"].map(|kind| (row[0] == kind).then(|| bytes.clone()));
+        assert_eq!([request, page], expected, "{row:?}");
+    }
+}

@@ -1,0 +1,256 @@
+//! Records and revocations between the control planes of several nodes, including nodes that
+//! predate records.
+#![allow(
+    clippy::unwrap_used,
+    clippy::wildcard_enum_match_arm,
+    reason = "what a test does not expect fails it"
+)]
+
+use crate::revocations::request;
+use bytes::{Bytes, BytesMut};
+use pico_core::auth::{Revocation, Revoked, RevokedName};
+use pico_core::gossip::{self, NodeId, Pace};
+use pico_core::host::{Action, Fault, Host as _, Input, Port};
+use pico_core::id::{Boot, ConnId, WorkerId};
+use pico_core::internal::records::{Kind, Record, Request};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::server::{Membership, Settings};
+use pico_core::{Instant, Machine as _, Seed, Wall};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Nodes on a network without delay. A node's number is its port and its instance ID.
+#[derive(Default)]
+struct Net {
+    nodes: BTreeMap<u16, Node>,
+    /// A node that runs only gossip, like the versions that predate records. Its number is `OLD`.
+    old: Option<gossip::Machine>,
+    elapsed: Duration,
+    /// The destination of each node's open connections.
+    dialed: BTreeMap<(u16, ConnId), u16>,
+    /// The revocations that each node last sent to its verifier.
+    enforced: BTreeMap<u16, Arc<BTreeSet<Revocation>>>,
+    /// The number of revocations that each node enforced when it became ready.
+    ready: BTreeMap<u16, usize>,
+    /// Whether requests for records fail.
+    block_records: bool,
+}
+
+const OLD: u16 = 9;
+const SECOND: Duration = Duration::from_secs(1);
+
+fn addr(node: u16) -> SocketAddr {
+    ([10, 0, 0, 1], node).into()
+}
+
+fn gossip_settings(node: u16) -> gossip::Settings {
+    gossip::Settings {
+        keys: gossip::Ring::default(),
+        cluster: "pico".into(),
+        boot: Boot(node.into()),
+        generation: 1,
+        id: NodeId::parse(format!("n{node}").as_bytes()).unwrap(),
+        addr: addr(node),
+        notes: Vec::new(),
+        pace: Pace::default(),
+    }
+}
+
+fn revocation(name: &str) -> Revocation {
+    Revocation { of: Revoked::Subject, name: RevokedName::new(name), at: 1, until: 1_000 }
+}
+
+fn record(name: &str, value: Option<&[u8]>) -> Record {
+    let key = revocation(name).entry().as_str().as_bytes().into();
+    let expires = Wall::from_unix(1_000);
+    Record { kind: Kind::REVOCATION, key, version: 1, expires, value: value.map(Into::into) }
+}
+
+impl Net {
+    fn now(&self) -> Instant {
+        Instant::ZERO + self.elapsed
+    }
+
+    fn start(&mut self, node: u16, seed: Option<u16>) {
+        let join = seed.map(|seed| ("10.0.0.1".into(), seed)).into_iter().collect();
+        let membership = Membership { gossip: gossip_settings(node), join, abort: false };
+        let settings = Arc::new(Settings { tokens: vec![Port::Proxy], ..Settings::default() });
+        let rng = Seed::from_u64(node.into());
+        self.nodes.insert(node, Node::clustered(self.now(), 1, settings, membership, &rng));
+    }
+
+    fn handle(&mut self, node: u16, input: Input<Message>) {
+        let now = self.now();
+        self.nodes.get_mut(&node).unwrap().handle(now, input);
+    }
+
+    fn send(&mut self, node: u16, message: ToNode) {
+        self.handle(node, Input::Letter(Message::Node(message)));
+    }
+
+    fn send_to_old(&mut self, input: gossip::Input) {
+        let now = self.now();
+        self.old.as_mut().unwrap().handle(now, input);
+    }
+
+    fn datagram(&mut self, from: u16, to: SocketAddr, bytes: &[u8]) {
+        let (from, bytes) = (addr(from), BytesMut::from(bytes));
+        if to.port() == OLD {
+            self.send_to_old(gossip::Input::Datagram { from, bytes });
+        } else if self.nodes.contains_key(&to.port()) {
+            self.handle(to.port(), Input::Datagram { from, bytes });
+        }
+    }
+
+    fn act(&mut self, node: u16, action: Action<Message>) {
+        match action {
+            Action::Datagram { to, bytes } => self.datagram(node, to, &bytes),
+            Action::Resolve { ask, port, .. } => {
+                self.handle(node, Input::Resolved { ask, result: Ok(vec![addr(port)]) });
+            }
+            Action::Dial { conn, to, .. } if self.nodes.contains_key(&to.port()) => {
+                self.dialed.insert((node, conn), to.port());
+                self.handle(node, Input::Connected { conn, peer: to });
+            }
+            Action::Dial { conn, .. } => {
+                self.handle(node, Input::Unreachable { conn, fault: Fault::Refused });
+            }
+            Action::Write(conn) => self.exchange(node, conn),
+            Action::Letter { letter: Message::Verifier(ToVerifier::Revocations(all)), .. } => {
+                self.enforced.insert(node, all);
+            }
+            Action::Letter { letter: Message::Worker(ToWorker::Ready(true)), .. } => {
+                self.ready.insert(node, self.enforced.get(&node).map_or(0, |all| all.len()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Delivers the request that `node` has written to `conn`, and its response.
+    fn exchange(&mut self, node: u16, conn: ConnId) {
+        let Some(to) = self.dialed.remove(&(node, conn)) else { return };
+        let written = self.nodes[&node].outbox(conn).unwrap().pieces().collect::<Vec<_>>().concat();
+        self.handle(node, Input::Sent { conn, count: written.len() });
+        let start = written.windows(4).position(|end| end == b"\r\n\r\n").unwrap() + 4;
+        let bytes = Bytes::copy_from_slice(&written[start..]);
+        if self.block_records && Request::matches(&bytes) {
+            return self.handle(node, Input::Lost { conn, fault: Fault::Reset });
+        }
+        self.send(to, ToNode::SyncRequest { worker: WorkerId(0), conn, bytes });
+        let body = loop {
+            match self.nodes.get_mut(&to).unwrap().poll().unwrap() {
+                Action::Letter {
+                    letter: Message::Worker(ToWorker::SyncResponse { bytes, .. }),
+                    ..
+                } => {
+                    break bytes;
+                }
+                other => self.act(to, other),
+            }
+        };
+        let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
+        for bytes in [head.as_bytes(), &body].concat().chunks(4_096) {
+            self.handle(node, Input::Received { conn, bytes: bytes.into() });
+            while let Some(action) = self.nodes.get_mut(&node).unwrap().poll() {
+                self.act(node, action);
+            }
+        }
+    }
+
+    fn pass(&mut self, span: Duration) {
+        let until = self.elapsed + span;
+        while self.elapsed < until {
+            self.elapsed += Duration::from_millis(10);
+            let now = self.now();
+            for node in self.nodes.keys().copied().collect::<Vec<_>>() {
+                self.nodes.get_mut(&node).unwrap().tick(now);
+                while let Some(action) = self.nodes.get_mut(&node).unwrap().poll() {
+                    self.act(node, action);
+                }
+            }
+            self.old.iter_mut().for_each(|old| old.tick(now));
+            while let Some(action) = self.old.as_mut().and_then(gossip::Machine::poll) {
+                if let gossip::Action::Datagram { to, bytes } = action {
+                    self.datagram(OLD, to, &bytes);
+                }
+            }
+        }
+    }
+
+    fn start_old(&mut self, seed: u16) {
+        self.old = Some(gossip::Machine::new(self.now(), gossip_settings(OLD), &Seed::from_u64(0)));
+        self.send_to_old(gossip::Input::Seeds(vec![addr(seed)]));
+    }
+
+    /// Returns the revocations that the old node has received from `node`.
+    fn seen_by_old(&self, node: u16) -> Vec<Revocation> {
+        let directory = self.old.as_ref().unwrap().directory(Boot(node.into())).unwrap();
+        directory.iter().filter_map(|(entry, _)| Revocation::read(entry)).collect()
+    }
+}
+
+#[test]
+fn a_joining_node_has_all_revocations_when_it_becomes_ready_even_after_the_writer_died() {
+    let mut net = Net::default();
+    net.start(1, None);
+    // This is more than the gossip directory carries.
+    let records = (0..5_000).map(|number| record(&number.to_string(), Some(b"")));
+    net.send(1, ToNode::Restore(records.collect()));
+    net.pass(SECOND);
+    net.start(2, Some(1));
+    net.pass(SECOND * 3);
+    assert_eq!(net.ready[&2], 5_000);
+    net.nodes.remove(&1);
+    net.start(3, Some(2));
+    net.pass(SECOND * 11);
+    assert_eq!(net.ready[&3], 5_000);
+}
+
+#[test]
+fn a_node_that_cannot_pull_records_becomes_ready_when_the_join_times_out() {
+    let mut net = Net { block_records: true, ..Net::default() };
+    net.start(1, None);
+    net.send(1, ToNode::Restore(vec![record("deleted", None)]));
+    net.pass(SECOND);
+    net.start(2, Some(1));
+    net.pass(SECOND * 9);
+    assert!(!net.ready.contains_key(&2));
+    net.pass(SECOND * 2);
+    assert!(net.ready.contains_key(&2));
+    net.block_records = false;
+    net.pass(SECOND * 6);
+    assert_eq!(net.nodes[&2].records().iter(Kind::REVOCATION).count(), 1);
+}
+
+#[test]
+fn revocations_are_exchanged_with_an_older_node_that_joins_later() {
+    let mut net = Net::default();
+    net.start(1, None);
+    net.handle(1, request(revocation("new")));
+    net.pass(SECOND);
+    net.start_old(1);
+    net.send_to_old(gossip::Input::Serve { endpoint: revocation("old").entry(), upstreams: 1 });
+    net.pass(SECOND * 3);
+    let both = [revocation("new"), revocation("old")];
+    assert_eq!(net.seen_by_old(1), both);
+    assert_eq!(*net.enforced[&1], both.into());
+}
+
+#[test]
+fn an_older_node_does_not_bring_back_a_deleted_revocation() {
+    let mut net = Net::default();
+    net.start(1, None);
+    net.start_old(1);
+    net.send_to_old(gossip::Input::Serve { endpoint: revocation("a").entry(), upstreams: 1 });
+    net.pass(SECOND * 3);
+    assert_eq!(net.enforced[&1].len(), 1);
+    net.send(1, ToNode::Restore(vec![record("a", None)]));
+    net.start(2, Some(1));
+    net.pass(SECOND * 3);
+    for node in [1, 2] {
+        assert!(net.enforced.get(&node).is_none_or(|all| all.is_empty()));
+        assert_eq!(net.seen_by_old(node), []);
+    }
+}
