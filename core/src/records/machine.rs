@@ -276,12 +276,14 @@ impl Machine {
     }
 
     fn start_pulls(&mut self, now: Instant) {
-        let requests = self.pulls.start(now, self.options.boot, self.set.summary().digest);
+        self.pulls.record_digest(self.summary().digest);
+        let requests = self.pulls.start(now, self.options.boot);
         self.actions.extend(requests.into_iter().map(Action::Pull));
     }
 
     fn advertise(&mut self) -> Option<Action> {
         let new = self.summary();
+        self.pulls.record_digest(new.digest);
         let changed = new.digest != self.advertised.unwrap_or_default().digest;
         changed.then(|| Action::Advertise { old: self.advertised.replace(new), new })
     }

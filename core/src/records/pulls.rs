@@ -3,7 +3,7 @@
 use super::wire::{Page, Request, Summary};
 use crate::id::Boot;
 use crate::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -14,6 +14,8 @@ pub(super) struct Pulls {
     /// The peers that may have changes that this node lacks.
     ahead: BTreeSet<Boot>,
     in_flight: BTreeMap<Boot, Pull>,
+    /// This node's latest digests. A peer with one of them has nothing that this node lacks.
+    digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
     restart_at: Option<Instant>,
     /// When the next delayed pull can start.
@@ -46,6 +48,14 @@ impl Pulls {
     pub(super) fn update_peer(&mut self, boot: Boot, summary: Summary) {
         self.peers.entry(boot).or_default().summary = summary;
         self.ahead.insert(boot);
+    }
+
+    /// Remembers this node's current digest.
+    pub(super) fn record_digest(&mut self, digest: u64) {
+        if self.digests.front() != Some(&digest) {
+            self.digests.truncate(DIGESTS_MAX - 1);
+            self.digests.push_front(digest);
+        }
     }
 
     pub(super) fn remove_peer(&mut self, boot: Boot) {
@@ -92,8 +102,8 @@ impl Pulls {
         self.restart_at.get_or_insert(now + RESTART_DELAY);
     }
 
-    /// Returns the requests to send now. `me` and `digest` are this node's instance ID and digest.
-    pub(super) fn start(&mut self, now: Instant, me: Boot, digest: u64) -> Vec<Request> {
+    /// Returns the requests to send now. `me` is this node's instance ID.
+    pub(super) fn start(&mut self, now: Instant, me: Boot) -> Vec<Request> {
         if self.restart_at.take_if(|at| *at <= now).is_some() {
             self.peers.values_mut().for_each(|peer| peer.cursor = 0);
             self.ahead.extend(self.peers.keys());
@@ -101,7 +111,7 @@ impl Pulls {
         let mut candidates = Vec::new();
         self.ahead.retain(|boot| {
             let Some(peer) = self.peers.get_mut(boot) else { return false };
-            if peer.summary.digest == digest || peer.summary.sequence <= peer.cursor {
+            if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
                 peer.synced = true;
                 return false;
@@ -140,6 +150,8 @@ impl Pulls {
 
 /// The maximum number of requests in flight.
 pub const PULLS_MAX: usize = 3;
+/// The number of own digests to remember: more than the pages of 100,000 small records.
+const DIGESTS_MAX: usize = 256;
 /// How long a request may take before another peer with the same records is asked too.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// The delay after a failed request. It doubles with each further failure, up to `RETRY_MAX`.
