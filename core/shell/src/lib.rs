@@ -28,6 +28,8 @@ pub mod driver;
 
 mod http_client;
 
+mod state;
+
 #[doc(hidden)]
 pub mod auth;
 

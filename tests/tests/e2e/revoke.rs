@@ -10,7 +10,11 @@ pico_sim::on_each_pair!(
     closed_tunnels_are_opened_anew,
 );
 
-pico_sim::once!(what_was_revoked_is_refused_after_a_restart, whoever_has_no_token_ends_nothing,);
+pico_sim::once!(
+    what_was_revoked_is_refused_after_a_restart,
+    revocations_survive_a_restart_of_all_nodes_with_a_state_dir,
+    whoever_has_no_token_ends_nothing,
+);
 
 /// Returns a token for the endpoint `a` whose issue time is `issued` seconds from now.
 fn token(audience: &str, issued: i64) -> String {
@@ -118,6 +122,41 @@ fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
     let ended = operate(on, &server, &folder, &["revoke", "token", "T1"]);
     assert!(ended.status.success(), "{ended:?}");
     until("refusal of the token", || ask(&server, 100) == "unauthenticated");
+}
+
+fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {
+    let folder = Folder::new();
+    let keys = folder.write("keys", KEY);
+    let file = folder.write("revoked", "~.s.00000001.ffffffff.from-file\n");
+    let start = |name: &str, more: &[&str]| {
+        let dir = format!("{keys}.{name}");
+        let auth = ["--proxy.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
+        Server::start(on, &[&auth[..], &["--state-dir", &dir], more].concat())
+    };
+    let stop = |server: Server| {
+        server.process.terminate();
+        assert!(server.process.wait().status.success());
+    };
+    let mut first = start("first", &["--cluster.revocations-file", &file]);
+    wait_for(&mut first.process, "ready");
+    let mut second = start("second", &["--cluster.join", &first.gossip.to_string()]);
+    wait_for(&mut second.process, "ready");
+    let old =
+        sign(&json!({"aud": "pico-proxy", "jti": "T2", "exp": now() + 600, "endpoints": ["a"]}));
+    let ended = operate(on, &first, &folder, &["revoke", "token", "T2"]);
+    assert!(ended.status.success(), "{ended:?}");
+    wait_for(&mut second.process, "T2");
+    stop(first);
+    stop(second);
+    // Each node starts alone and without the file, so its directory is the only source.
+    for name in ["first", "second"] {
+        let server = start(name, &[]);
+        let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {old}\r\n\r\n");
+        let answer = closing_answer(server.proxy, head.as_bytes());
+        assert!(answer.starts_with(b"HTTP/1.1 401"), "{}", answer.escape_ascii());
+        let listed = operate(on, &server, &folder, &["status", "revocations"]).stdout.join("\n");
+        assert!(listed.contains("T2") && listed.contains("from-file"), "{listed}");
+    }
 }
 
 fn whoever_has_no_token_ends_nothing(on: &Runtime) {

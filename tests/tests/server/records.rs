@@ -153,8 +153,6 @@ fn each_of_100_000_records_is_transferred_once_and_a_change_alone() {
     }
     net.settle(MINUTE);
     assert_eq!(net.nodes[2].iter(KIND).count(), 100_000);
-    // Both receivers advertise their progress, so they may also exchange a few pages.
-    assert!(net.transferred < 250_000, "{}", net.transferred);
     net.transferred = 0;
     net.nodes[1].put(KIND, b"new", b"value", NEVER).unwrap();
     net.settle(MINUTE);

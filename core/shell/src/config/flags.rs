@@ -38,6 +38,7 @@ impl<S> Key<S> {
     fn flag(&self) -> Arg {
         let hint = match self.placeholder() {
             "FILE" => clap::ValueHint::FilePath,
+            "DIR" => clap::ValueHint::DirPath,
             "URL" => clap::ValueHint::Url,
             _ => clap::ValueHint::Other,
         };

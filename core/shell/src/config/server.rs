@@ -62,6 +62,8 @@ pub struct Server {
     keys_file: Option<PathBuf>,
     tls: Tls,
     auth: Auth,
+    /// The directory in which the node keeps its records.
+    pub(crate) state_dir: Option<PathBuf>,
     revocations_file: Option<PathBuf>,
     /// The revocations file and the revocations loaded from it.
     pub(crate) revocations: Option<(Saved, BTreeSet<Revocation>)>,
@@ -224,6 +226,7 @@ impl Default for Server {
             keys_file: None,
             tls: Tls::default(),
             auth: Auth::default(),
+            state_dir: None,
             revocations_file: None,
             revocations: None,
             tls_ports: Vec::new(),

@@ -188,6 +188,18 @@ pub(crate) fn revocations_unsaved(why: &str) {
     tracing::warn!(target: PROCESS, why, hint, "what was revoked is not kept for the next start");
 }
 
+/// Logs that a write to the state directory failed.
+pub(crate) fn state_unsaved(why: &str) {
+    let hint = "a restart may lose recent changes, such as revocations; make sure that state-dir \
+        is writable and the disk has free space";
+    tracing::error!(target: PROCESS, why, hint, "cannot save state");
+}
+
+/// Logs that a write to the state directory succeeded after a failure.
+pub(crate) fn state_saved() {
+    tracing::info!(target: PROCESS, "saved state after an earlier failure");
+}
+
 /// Logs that the endpoints file was reloaded.
 pub(crate) fn endpoints_reloaded() {
     let hint = "reloaded the endpoint rules";

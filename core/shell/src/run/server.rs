@@ -7,6 +7,7 @@ use crate::config::{Refusal, Server};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, Notes, Wiring};
+use crate::state::{StateDir, StoringNode};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
 use crate::sys::hangup;
@@ -14,13 +15,14 @@ use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
 use crate::{admin, log};
-use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
-use pico_core::host::{Address, Port};
+use pico_core::host::{Address, Input, Port};
 use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::records::Record;
 use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
 use pico_core::server::Membership;
+use pico_core::{Machine as _, Seed, Wall};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
@@ -40,6 +42,8 @@ pub struct Plan {
     /// other nodes, and a UDP socket for gossip datagrams.
     gossip: (TcpListener, UdpSocket),
     membership: Membership,
+    /// The state directory and the records that were found in it.
+    state: Option<(StateDir, Vec<Record>)>,
 }
 
 /// Binds a port. The error is a single line that starts with the configuration key of the address.
@@ -96,6 +100,8 @@ impl Plan {
             server.node.node_id = format!("pico-{:08x}", boot.0 >> 32);
         }
         let membership = membership(&server, gossip.0.local_addr()?)?;
+        let state = server.state_dir.as_deref().map(StateDir::open).transpose();
+        let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         // Write the revocations file now, so that an unwritable file fails at startup and not at
         // the first revocation.
         if let Some((saved, kept)) = &server.revocations {
@@ -114,6 +120,7 @@ impl Plan {
             admin,
             gossip,
             membership,
+            state,
         })
     }
 
@@ -176,16 +183,10 @@ impl Plan {
         let others = (1..self.server.workers).map(WorkerId);
         let others = others.map(|id| Ok((id, self.wiring(Address::Worker(id))?, self.worker(id))));
         let others = others.collect::<io::Result<Vec<_>>>()?;
-        let settings = Arc::new(self.server.node.clone());
-        let membership = self.membership.clone();
-        let (now, workers) = (self.clock.now(), self.server.workers);
-        let node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
+        let node = self.control_plane()?;
         let datagrams = Some(self.gossip.1.try_clone()?);
         let node = (node, Wiring { datagrams, ..self.wiring(Address::Node)? });
         let verifier = self.verifier::<P>()?;
-        for revocation in self.server.revocations.iter().flat_map(|(_, kept)| kept).cloned() {
-            self.post.to_node(ToNode::Revoked(revocation));
-        }
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
         let watcher = node_files::watch(&self.server, self.post.clone())?;
@@ -214,6 +215,32 @@ impl Plan {
         drop(watcher);
         post.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
+    }
+
+    /// Creates the control plane, and restores the state of the previous run.
+    fn control_plane(&mut self) -> io::Result<StoringNode> {
+        let settings = Arc::new(self.server.node.clone());
+        let membership = self.membership.clone();
+        let (now, workers) = (self.clock.now(), self.server.workers);
+        let mut node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
+        let (dir, records) = self.state.take().unzip();
+        if dir.is_some() {
+            node = node.with_storage();
+        }
+        node.handle(now, Input::Wall(Wall::from_unix(Clock::milliseconds_since_1970() / 1_000)));
+        let from_file = self.server.revocations.iter().flat_map(|(_, kept)| kept).cloned();
+        for message in
+            records.map(ToNode::Restore).into_iter().chain(from_file.map(ToNode::Revoked))
+        {
+            node.handle(now, Input::Letter(Message::Node(message)));
+        }
+        // The verifier must have the revocations before any worker can send it a token.
+        let revocations = node.revocations();
+        if !revocations.is_empty() && !self.server.auth_ports.is_empty() {
+            self.post.to_verifier(ToVerifier::Revocations(revocations));
+        }
+        let post = self.post.clone();
+        StoringNode::new(node, dir, move |success| post.to_node(ToNode::Stored(success)))
     }
 
     /// Starts the token verifier thread, if any port requires tokens.

@@ -216,7 +216,7 @@ impl Node {
                 }
             }
             ToNode::Revoked(revocation) => self.import_revocation(&revocation),
-            ToNode::Restore(records) => self.restore(records),
+            ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }

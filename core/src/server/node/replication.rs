@@ -1,10 +1,9 @@
 //! Connects the node's records to the cluster, to storage, and to the features that use them.
 
-use super::{Lifecycle, Node};
+use super::Node;
 use crate::gossip;
 use crate::machine::Machine as _;
-use crate::records::{Action, Input, Kind, Record};
-use alloc::vec::Vec;
+use crate::records::{Action, Input, Kind};
 
 impl Node {
     pub(super) fn send_to_records(&mut self, input: Input) {
@@ -12,23 +11,12 @@ impl Node {
         self.pump_records();
     }
 
-    /// Restores the records of an earlier run, without reporting them as new.
-    pub(super) fn restore(&mut self, records: Vec<Record>) {
-        self.records.handle(self.clock.now(), Input::Restore(records));
-        self.perform_record_actions(false);
-    }
-
     /// Performs the actions of the records state machine.
     pub(super) fn pump_records(&mut self) {
-        // A node that is still joining the cluster receives records that predate its connections.
-        self.perform_record_actions(!matches!(self.lifecycle, Lifecycle::Joining));
-    }
-
-    fn perform_record_actions(&mut self, changes_are_new: bool) {
         while let Some(action) = self.records.poll() {
             match action {
                 Action::Changed(record) if record.kind == Kind::REVOCATION => {
-                    self.apply_revocation(&record, changes_are_new);
+                    self.apply_revocation(&record);
                 }
                 Action::Advertise { old, new } => {
                     for (summary, upstreams) in

@@ -1,8 +1,8 @@
 //! Revocations by operators. Each revocation is a replicated record, whose key is the revocation's
 //! [entry](Revocation::entry) and whose value is empty.
 
-use super::Node;
 use super::legacy_revocations::LegacyEntries;
+use super::{Lifecycle, Node};
 use crate::auth::{Revocation, Revoked};
 use crate::host::Action;
 use crate::note::Note;
@@ -50,6 +50,11 @@ impl Revocations {
 }
 
 impl Node {
+    /// Returns the revocations that the node enforces.
+    pub fn revocations(&self) -> Arc<BTreeSet<Revocation>> {
+        Arc::clone(&self.revocations.all)
+    }
+
     /// Writes the revocation that an operator of this node has requested.
     pub(super) fn revoke(&mut self, revocation: &Revocation) -> Result<(), Reason> {
         let known = &self.revocations;
@@ -77,9 +82,8 @@ impl Node {
         self.pump_records();
     }
 
-    /// Enforces or lifts the revocation in a changed record. If the change `is_new`, also closes
-    /// the affected tunnels and calls.
-    pub(super) fn apply_revocation(&mut self, record: &Record, is_new: bool) {
+    /// Enforces or lifts the revocation in a changed record.
+    pub(super) fn apply_revocation(&mut self, record: &Record) {
         let entry = EndpointId::parse(&record.key).ok();
         let Some(revocation) = entry.as_ref().and_then(Revocation::read) else { return };
         if record.value.is_none() {
@@ -94,7 +98,9 @@ impl Node {
         if let Some(input) = self.revocations.legacy.publish(&revocation) {
             self.send_to_gossip(input);
         }
-        if !is_new {
+        // A node that is still joining the cluster has nothing to close: all its connections were
+        // opened after the revocation was issued.
+        if matches!(self.lifecycle, Lifecycle::Joining) {
             return;
         }
         let (what, name) = (revocation.of.word(), revocation.name.text());

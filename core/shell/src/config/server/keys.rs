@@ -34,6 +34,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("Admin authentication", port_auth!("admin.auth", auth.admin)),
         ("Cluster", GOSSIP),
         ("Cluster", CLUSTER),
+        ("State", STATE),
         ("Shutdown and workers", PROCESS),
         ("Logging", LOGGING),
     ],
@@ -485,6 +486,16 @@ const CLUSTER: &[Key<Server>] = &[
         set: |s, text| flag(text).map(|found| s.insecure = found),
     },
 ];
+
+/// Storage that outlasts a restart.
+const STATE: &[Key<Server>] = &[Key {
+    name: "state-dir",
+    value: "DIR",
+    default: "",
+    help: "Directory in which the node keeps cluster state, such as token revocations, across \
+           restarts. It is created if necessary. Each node needs its own",
+    set: |s, text| tls::file(&mut s.state_dir, text),
+}];
 
 /// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[

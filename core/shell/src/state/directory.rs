@@ -1,0 +1,304 @@
+//! The files in the state directory.
+
+use pico_core::internal::records::{Batch, Record};
+use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
+#[cfg(unix)]
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// A state directory that this process has locked.
+#[derive(Debug)]
+pub(crate) struct StateDir {
+    path: PathBuf,
+    /// The records file and its header, or `None` after a failed write, which leaves the contents
+    /// on disk unknown.
+    file: Option<(File, Header)>,
+    _lock: File,
+}
+
+/// The committed part of the records file. Bytes beyond it belong to an interrupted write.
+#[derive(Clone, Copy, Debug)]
+struct Header {
+    length: u64,
+    checksum: u64,
+}
+
+impl StateDir {
+    /// Locks the directory at `path`, creating it if necessary, and reads its records.
+    pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), String> {
+        let shown = path.display();
+        let unwritable = |error: io::Error| {
+            format!(
+                "cannot write to {shown}: {error}; choose a directory that this user can write to"
+            )
+        };
+        create_dir(path).map_err(unwritable)?;
+        let lock = options().create(true).open(path.join("lock")).map_err(unwritable)?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                format!("{shown} is in use by another process; give each node its own directory")
+            }
+            TryLockError::Error(error) => format!("cannot lock {shown}: {error}"),
+        })?;
+        let mut dir = Self { path: path.into(), file: None, _lock: lock };
+        let file = path.join(FILE);
+        let bytes = match fs::read(&file) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                dir.replace(&[]).map_err(unwritable)?;
+                return Ok((dir, Vec::new()));
+            }
+            Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
+        };
+        let (header, records) =
+            decode(&bytes).map_err(|why| format!("{} {why}", file.display()))?;
+        // Compaction needs to create files, so check that now. This also removes the remains of an
+        // interrupted compaction.
+        let new = path.join(NEW_FILE);
+        options()
+            .create(true)
+            .open(&new)
+            .and_then(|_| fs::remove_file(&new))
+            .map_err(unwritable)?;
+        dir.file = Some((options().open(&file).map_err(unwritable)?, header));
+        Ok((dir, records))
+    }
+
+    /// Writes a batch, and returns when it is durable.
+    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
+        let written = match batch {
+            Batch::Append(records) => self.append(records),
+            Batch::Replace(records) => self.replace(records),
+        };
+        written.map_err(|error| format!("cannot write {}: {error}", self.path.join(FILE).display()))
+    }
+
+    fn append(&mut self, records: &[Record]) -> io::Result<()> {
+        let (mut file, header) =
+            self.file.take().ok_or_else(|| io::Error::other("the previous write failed"))?;
+        // A write to a deleted file would succeed, but be lost at the next start.
+        fs::metadata(self.path.join(FILE))?;
+        let body = encode(records);
+        file.seek(SeekFrom::Start(HEADER_LEN + header.length))?;
+        file.write_all(&body)?;
+        file.sync_data()?;
+        // The header lies within one disk sector, so it is replaced atomically.
+        let header = header.extend(&body);
+        file.rewind()?;
+        file.write_all(&header.encode())?;
+        file.sync_data()?;
+        self.file = Some((file, header));
+        Ok(())
+    }
+
+    fn replace(&mut self, records: &[Record]) -> io::Result<()> {
+        self.file = None;
+        let (new, body) = (self.path.join(NEW_FILE), encode(records));
+        let header = Header::EMPTY.extend(&body);
+        let mut file = options().create(true).truncate(true).open(&new)?;
+        file.write_all(&header.encode())?;
+        file.write_all(&body)?;
+        file.sync_all()?;
+        fs::rename(&new, self.path.join(FILE))?;
+        sync_dir(&self.path)?;
+        self.file = Some((file, header));
+        Ok(())
+    }
+}
+
+impl Header {
+    /// The checksum starts at the offset basis of 64-bit FNV-1a.
+    const EMPTY: Self = Self { length: 0, checksum: 0xcbf2_9ce4_8422_2325 };
+
+    fn extend(self, bytes: &[u8]) -> Self {
+        let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        let checksum = bytes.iter().fold(self.checksum, step);
+        Self { length: self.length + bytes.len() as u64, checksum }
+    }
+
+    fn encode(self) -> Vec<u8> {
+        [MAGIC, &FORMAT.to_be_bytes(), &self.length.to_be_bytes(), &self.checksum.to_be_bytes()]
+            .concat()
+    }
+}
+
+fn encode(records: &[Record]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for record in records {
+        record.encode(&mut bytes);
+    }
+    bytes
+}
+
+/// Decodes the records file. The error continues a sentence that starts with the file's path.
+fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
+    let damaged = |why: &str| {
+        format!(
+            "is damaged ({why}); restore it from a backup, or move it away to start with only the \
+             records of the other nodes"
+        )
+    };
+    let truncated = || damaged("it is truncated");
+    let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| damaged("it has no valid header"))?;
+    let (format, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+    let format = u32::from_be_bytes(*format);
+    if format != FORMAT {
+        return Err(format!(
+            "has format {format}, but this version of Pico reads only format {FORMAT}; run the \
+             version that wrote the file, or choose another directory"
+        ));
+    }
+    let (length, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+    let (checksum, rest) = rest.split_first_chunk().ok_or_else(truncated)?;
+    let length = usize::try_from(u64::from_be_bytes(*length)).ok();
+    let body = length.and_then(|length| rest.get(..length)).ok_or_else(truncated)?;
+    let header = Header::EMPTY.extend(body);
+    if header.checksum != u64::from_be_bytes(*checksum) {
+        return Err(damaged("its checksum is wrong"));
+    }
+    Ok((header, Record::decode_all(body).map_err(|_| damaged("it has an invalid record"))?))
+}
+
+/// Returns the options to open a file for writing that only its owner can access.
+fn options() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true);
+    #[cfg(unix)]
+    options.mode(0o600);
+    options
+}
+
+fn create_dir(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    builder.mode(0o700);
+    builder.recursive(true).create(path)?;
+    sync_dir(&path.join(".."))
+}
+
+/// Makes the entries of a directory durable. Only Unix can open a directory for this.
+fn sync_dir(path: &Path) -> io::Result<()> {
+    if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
+}
+
+const FILE: &str = "records";
+const NEW_FILE: &str = "records.new";
+const MAGIC: &[u8] = b"pico-records";
+const FORMAT: u32 = 1;
+const HEADER_LEN: u64 = 32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::Wall;
+    use pico_core::internal::records::Kind;
+
+    /// A file that was written in format 1. It must stay readable.
+    const SAMPLE: &[u8] = include_bytes!("format-1.bin");
+
+    /// A path that does not exist yet, and is removed on drop.
+    struct Scratch(PathBuf);
+
+    impl Scratch {
+        fn new(name: &str) -> Self {
+            Self(std::env::temp_dir().join(format!("pico-state-{}-{name}", std::process::id())))
+        }
+
+        fn with_file(name: &str, bytes: &[u8]) -> Self {
+            let scratch = Self::new(name);
+            fs::create_dir_all(&scratch.0).unwrap();
+            fs::write(scratch.0.join(FILE), bytes).unwrap();
+            scratch
+        }
+    }
+
+    impl Drop for Scratch {
+        fn drop(&mut self) {
+            _ = fs::remove_dir_all(&self.0);
+        }
+    }
+
+    fn sample_records() -> Vec<Record> {
+        let record = |kind, key: &str, version, value: Option<&[u8]>| Record {
+            kind: Kind::new(kind).unwrap(),
+            key: key.as_bytes().into(),
+            version,
+            expires: Wall::from_unix(0xf486_5700),
+            value: value.map(Into::into),
+        };
+        vec![
+            record(0, "~.s.694a5880.f4865700.ci", 1_766_480_000_000, Some(b"")),
+            record(9, "a", 1, Some(b"value")),
+            record(9, "a", 2, None),
+        ]
+    }
+
+    #[test]
+    fn format_1_is_read_and_written() {
+        let records = sample_records();
+        assert_eq!(decode(SAMPLE).unwrap().1, records);
+        let scratch = Scratch::new("format");
+        let (mut dir, found) = StateDir::open(&scratch.0).unwrap();
+        assert_eq!(found, []);
+        dir.write(&Batch::Append(records.clone())).unwrap();
+        dir.write(&Batch::Replace(records[..1].to_vec())).unwrap();
+        dir.write(&Batch::Append(records[1..].to_vec())).unwrap();
+        assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
+        #[cfg(unix)]
+        for (name, mode) in [(".", 0o700), (FILE, 0o600), ("lock", 0o600)] {
+            use std::os::unix::fs::MetadataExt as _;
+            assert_eq!(fs::metadata(scratch.0.join(name)).unwrap().mode() & 0o777, mode);
+        }
+    }
+
+    #[test]
+    fn an_interrupted_append_is_discarded() {
+        let scratch = Scratch::with_file("torn", &[SAMPLE, &[0xff; 500]].concat());
+        let (mut dir, found) = StateDir::open(&scratch.0).unwrap();
+        assert_eq!(found, sample_records());
+        dir.write(&Batch::Append(found)).unwrap();
+        assert_eq!(decode(&fs::read(scratch.0.join(FILE)).unwrap()).unwrap().1.len(), 6);
+    }
+
+    #[test]
+    fn every_truncation_and_changed_byte_is_detected() {
+        for at in 0..SAMPLE.len() {
+            assert!(decode(&SAMPLE[..at]).is_err(), "truncated at {at}");
+            let mut changed = SAMPLE.to_vec();
+            changed[at] ^= 1;
+            assert!(decode(&changed).is_err(), "changed at {at}");
+        }
+    }
+
+    #[test]
+    fn a_newer_or_damaged_file_is_rejected_and_left_unchanged() {
+        let newer = [MAGIC, &[0, 0, 0, 2]].concat();
+        for (bytes, cause) in [(&newer[..], "format 2"), (&SAMPLE[..40], "damaged")] {
+            let scratch = Scratch::with_file("rejected", bytes);
+            assert!(StateDir::open(&scratch.0).unwrap_err().contains(cause));
+            assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), bytes);
+        }
+    }
+
+    #[test]
+    fn a_locked_or_unusable_directory_is_rejected() {
+        let scratch = Scratch::new("locked");
+        let _first = StateDir::open(&scratch.0).unwrap();
+        assert!(StateDir::open(&scratch.0).unwrap_err().contains("in use"));
+        assert!(StateDir::open(&scratch.0.join(FILE)).unwrap_err().contains("cannot write"));
+    }
+
+    #[test]
+    fn a_deleted_file_fails_the_append_and_is_written_again() {
+        let scratch = Scratch::new("deleted");
+        let (mut dir, _) = StateDir::open(&scratch.0).unwrap();
+        fs::remove_file(scratch.0.join(FILE)).unwrap();
+        dir.write(&Batch::Append(sample_records())).unwrap_err();
+        dir.write(&Batch::Replace(sample_records())).unwrap();
+        assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
+    }
+}

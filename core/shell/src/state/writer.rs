@@ -1,0 +1,101 @@
+//! Writes a node's records on a thread of their own, so that a slow disk delays no requests.
+
+use super::StateDir;
+use crate::log;
+use pico_core::event::Event;
+use pico_core::host::{Action, Host, Input};
+use pico_core::id::ConnId;
+use pico_core::internal::records::Batch;
+use pico_core::internal::server::{Message, Node};
+use pico_core::{Instant, Machine, Outbox};
+use std::io;
+use std::sync::mpsc::{self, Sender};
+use std::thread::{self, JoinHandle};
+
+/// A control plane whose messages to storage go to the state directory, if there is one. Dropping
+/// it waits for the pending writes.
+pub(crate) struct StoringNode {
+    node: Node,
+    /// The channel needs no limit, because the node waits for the result of each batch.
+    writer: Option<(Sender<Batch>, JoinHandle<()>)>,
+}
+
+impl StoringNode {
+    /// Starts the thread that writes to `dir`. It calls `report` with the success of each write.
+    pub(crate) fn new(
+        node: Node,
+        dir: Option<StateDir>,
+        report: impl Fn(bool) + Send + 'static,
+    ) -> io::Result<Self> {
+        let Some(mut dir) = dir else { return Ok(Self { node, writer: None }) };
+        let (sender, batches) = mpsc::channel();
+        let thread = thread::Builder::new().name("pico-state".into()).spawn(move || {
+            let mut failing = false;
+            for batch in batches {
+                let written = dir.write(&batch);
+                match &written {
+                    Err(why) => log::state_unsaved(why),
+                    Ok(()) if failing => log::state_saved(),
+                    Ok(()) => {}
+                }
+                log::flush();
+                failing = written.is_err();
+                report(!failing);
+            }
+        })?;
+        Ok(Self { node, writer: Some((sender, thread)) })
+    }
+}
+
+impl Machine for StoringNode {
+    type Input = Input<Message>;
+    type Action = Action<Message>;
+
+    fn handle(&mut self, now: Instant, input: Self::Input) {
+        self.node.handle(now, input);
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.node.tick(now);
+    }
+
+    fn poll(&mut self) -> Option<Self::Action> {
+        loop {
+            match (self.node.poll()?, &self.writer) {
+                (Action::Letter { letter: Message::Storage(batch), .. }, Some((sender, _))) => {
+                    sender.send(batch).expect("the writer runs until the channel closes");
+                }
+                (action, _) => return Some(action),
+            }
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.node.deadline()
+    }
+}
+
+impl Host for StoringNode {
+    type Letter = Message;
+
+    fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
+        self.node.outbox(conn)
+    }
+
+    fn room(&self, conn: ConnId) -> usize {
+        self.node.room(conn)
+    }
+
+    fn poll_event(&mut self) -> Option<Event> {
+        self.node.poll_event()
+    }
+}
+
+impl Drop for StoringNode {
+    fn drop(&mut self) {
+        if let Some((sender, thread)) = self.writer.take() {
+            drop(sender);
+            _ = thread.join();
+        }
+    }
+}
