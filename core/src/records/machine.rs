@@ -99,6 +99,8 @@ pub struct Machine {
     pulls: Pulls,
     storage: Option<Storage>,
     advertised: Option<Summary>,
+    /// Whether this node has written a record since it last advertised a summary.
+    has_written: bool,
     wall: Wall,
     clock: Monotonic,
     actions: VecDeque<Action>,
@@ -113,6 +115,7 @@ impl Machine {
             pulls: Pulls::default(),
             storage: None,
             advertised: None,
+            has_written: false,
             wall: Wall::from_unix(0),
             clock: Monotonic::default(),
             actions: VecDeque::new(),
@@ -180,6 +183,7 @@ impl Machine {
             return Err(WriteError::VersionExhausted);
         }
         let record = Record { kind, key: key.into(), version, expires, value };
+        self.has_written = true;
         self.merge_local(record, self.options.kind_bytes)
     }
 
@@ -285,7 +289,10 @@ impl Machine {
         let new = self.summary();
         self.pulls.record_digest(new.digest);
         let changed = new.digest != self.advertised.unwrap_or_default().digest;
-        changed.then(|| Action::Advertise { old: self.advertised.replace(new), new })
+        // Peers would pull a partial copy back, because they do not recognize its digest.
+        let is_due = changed && (self.has_written || !self.pulls.is_transferring());
+        self.has_written = false;
+        is_due.then(|| Action::Advertise { old: self.advertised.replace(new), new })
     }
 }
 

@@ -29,6 +29,8 @@ struct Peer {
     cursor: u64,
     /// Whether this node has caught up with the peer at least once.
     synced: bool,
+    /// Whether the last response was a page that further pages follow.
+    has_more: bool,
     /// The number of consecutive failed requests.
     failures: u32,
     retry_at: Option<Instant>,
@@ -68,6 +70,11 @@ impl Pulls {
         self.peers.values().all(|peer| peer.synced)
     }
 
+    /// Returns whether a transfer of several pages is in progress.
+    pub(super) fn is_transferring(&self) -> bool {
+        self.ahead.iter().any(|boot| self.peers.get(boot).is_some_and(|peer| peer.has_more))
+    }
+
     /// Records the result of the request to `boot`. Returns whether `page` is a valid response.
     pub(super) fn complete(&mut self, now: Instant, boot: Boot, page: Option<&Page>) -> bool {
         let Some(pull) = self.in_flight.remove(&boot) else {
@@ -82,6 +89,7 @@ impl Pulls {
             (Some(peer), Some(page)) => {
                 (peer.cursor, peer.failures, peer.retry_at) = (page.through, 0, None);
                 peer.synced |= page.last;
+                peer.has_more = !page.last;
                 if page.last && peer.summary == pull.summary {
                     self.ahead.remove(&boot);
                 }
@@ -89,6 +97,7 @@ impl Pulls {
             (Some(peer), None) => {
                 let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(peer.failures));
                 peer.retry_at = Some(now + backoff.min(RETRY_MAX));
+                peer.has_more = false;
                 peer.failures = peer.failures.saturating_add(1);
             }
             (None, _) => {}
@@ -113,7 +122,7 @@ impl Pulls {
             let Some(peer) = self.peers.get_mut(boot) else { return false };
             if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
-                peer.synced = true;
+                (peer.synced, peer.has_more) = (true, false);
                 return false;
             }
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.
@@ -150,7 +159,7 @@ impl Pulls {
 
 /// The maximum number of requests in flight.
 pub const PULLS_MAX: usize = 3;
-/// The number of own digests to remember: more than the pages of 100,000 small records.
+/// The number of own digests to remember, so that a peer may lag by that many changes.
 const DIGESTS_MAX: usize = 256;
 /// How long a request may take before another peer with the same records is asked too.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);

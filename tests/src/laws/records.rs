@@ -201,7 +201,9 @@ impl Subject for Records {
     }
 
     fn drained(&mut self, machine: &mut Machine, _: Instant, _: &mut Seen) {
-        assert_eq!(self.advertised.unwrap_or_default().digest, machine.summary().digest);
+        if self.pulls.is_empty() {
+            assert_eq!(self.advertised.unwrap_or_default().digest, machine.summary().digest);
+        }
         if self.writing.is_none() && !self.failed {
             for record in kinds().into_iter().flat_map(|kind| machine.iter(kind)) {
                 assert_eq!(self.stored.get(&(record.kind, record.key.to_vec())), Some(record));

@@ -153,7 +153,7 @@ fn each_of_100_000_records_is_transferred_once_and_a_change_alone() {
     }
     net.settle(MINUTE);
     assert_eq!(net.nodes[2].iter(KIND).count(), 100_000);
-    net.transferred = 0;
+    assert_eq!(std::mem::take(&mut net.transferred), 200_000);
     net.nodes[1].put(KIND, b"new", b"value", NEVER).unwrap();
     net.settle(MINUTE);
     assert_eq!(net.nodes[0].get(KIND, b"new"), Some(&b"value"[..]));
