@@ -2,6 +2,9 @@
 //!
 //! Nothing else in this crate uses them. Each item is re-exported at its released path.
 
+#[cfg(feature = "cli")]
+mod bench;
+mod noise;
 pub(crate) mod paths;
 mod plain_http;
 mod post;

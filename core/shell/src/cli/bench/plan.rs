@@ -48,27 +48,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns a plan that sends GET requests to one endpoint on one connection for one second.
-    pub fn with(rate: Option<u64>) -> Self {
-        Self {
-            host: "localhost".into(),
-            port: 8001,
-            tls: None,
-            target: "/".into(),
-            method: Method::GET,
-            fields: Vec::new(),
-            endpoints: vec!["shop".into()],
-            body: 0,
-            connections: 1,
-            streams: 0,
-            rate,
-            duration: Duration::from_secs(1),
-            timeout: Duration::from_secs(30),
-            workers: 1,
-            json: false,
-        }
-    }
-
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, Refusal> {
         let word = |name: &str| matches.get_one::<String>(name).map_or("", String::as_str);
         let flag_error = |name: &'static str| move |why| Refusal(format!("--{name}: {why}"));
