@@ -2,10 +2,10 @@
 
 use crate::driver::Notes;
 use pico_core::note::Note;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Returns one event sink per worker, each forwarding to `notes`.
+/// Returns one event sink per worker, each forwarding to `notes`. Dropping a sink marks its worker
+/// as exited.
 ///
 /// A single `Draining` event is emitted once every worker is draining or has exited, and a single
 /// `Drained` event once every worker has exited.
@@ -13,77 +13,56 @@ pub(super) fn merged_notes(workers: u16, notes: &Notes) -> Vec<Notes> {
     if workers == 1 {
         return vec![Arc::clone(notes)];
     }
-    let progress = Progress { serving: workers, running: workers, calls: None, cut: None };
-    let merger = Arc::new(NoteMerger { notes: Arc::clone(notes), progress: Mutex::new(progress) });
+    let total = |note| Arc::new(Total { notes: Arc::clone(notes), note, sum: Mutex::new(None) });
+    let draining = total(|calls| Note::Draining { calls });
+    let drained = total(|cut| Note::Drained { cut });
     let worker = |_| -> Notes {
-        let worker = WorkerNotes { merger: Arc::clone(&merger), drains: AtomicBool::new(false) };
+        let draining = Mutex::new(Some(Arc::clone(&draining)));
+        let worker = WorkerNotes { draining, drained: Arc::clone(&drained) };
         Arc::new(move |note| worker.forward(note))
     };
     (0..workers).map(worker).collect()
 }
 
-/// The shutdown state shared by all workers, and the sink for the merged events.
-struct NoteMerger {
+/// The sum of a count that workers report. It is emitted when the last worker drops its reference,
+/// unless no worker has reported a count.
+struct Total {
     notes: Notes,
-    progress: Mutex<Progress>,
+    note: fn(usize) -> Note,
+    sum: Mutex<Option<usize>>,
 }
 
-/// Worker counts, and the shutdown totals that have not been reported yet.
-struct Progress {
-    /// The number of workers that are neither draining nor exited.
-    serving: u16,
-    /// The number of workers that have not exited.
-    running: u16,
-    /// The total number of calls in flight when the workers started draining.
-    calls: Option<usize>,
-    /// The total number of calls aborted during shutdown.
-    cut: Option<usize>,
-}
-
-impl NoteMerger {
-    /// Updates the shared shutdown state with `step`. Then emits `Draining` or `Drained` if the
-    /// last worker has just reached that stage.
-    fn take(&self, step: impl FnOnce(&mut Progress)) {
-        let (draining, drained) = {
-            let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
-            step(&mut progress);
-            let calls = if progress.serving == 0 { progress.calls.take() } else { None };
-            let cut = if progress.running == 0 { progress.cut.take() } else { None };
-            (calls.map(|calls| Note::Draining { calls }), cut.map(|cut| Note::Drained { cut }))
-        };
-        draining.into_iter().chain(drained).for_each(|note| (self.notes)(note));
+impl Total {
+    fn add(&self, count: usize) {
+        *self.sum.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(0) += count;
     }
 }
 
-/// The event sink of one worker. Dropping the sink marks the worker as exited.
+impl Drop for Total {
+    fn drop(&mut self) {
+        if let Ok(Some(sum)) = self.sum.get_mut() {
+            (self.notes)((self.note)(*sum));
+        }
+    }
+}
+
+/// The event sink of one worker. The fields are dropped, and so emitted, in this order.
 struct WorkerNotes {
-    merger: Arc<NoteMerger>,
-    drains: AtomicBool,
+    /// Released when the worker starts draining.
+    draining: Mutex<Option<Arc<Total>>>,
+    drained: Arc<Total>,
 }
 
 impl WorkerNotes {
     fn forward(&self, note: Note) {
         if let Note::Draining { calls } = note {
-            let first = !self.drains.swap(true, Ordering::Relaxed);
-            self.merger.take(|progress| {
-                progress.serving -= u16::from(first);
-                *progress.calls.get_or_insert(0) += calls;
-            });
+            let total = self.draining.lock().unwrap_or_else(PoisonError::into_inner).take();
+            total.inspect(|total| total.add(calls));
         } else if let Note::Drained { cut } = note {
-            self.merger.take(|progress| *progress.cut.get_or_insert(0) += cut);
+            self.drained.add(cut);
         } else {
-            (self.merger.notes)(note);
+            (self.drained.notes)(note);
         }
-    }
-}
-
-impl Drop for WorkerNotes {
-    fn drop(&mut self) {
-        let served = !*self.drains.get_mut();
-        self.merger.take(|progress| {
-            progress.serving -= u16::from(served);
-            progress.running -= 1;
-        });
     }
 }
 

@@ -42,22 +42,18 @@ struct Expiry(Option<(u64, u64)>);
 impl Expiry {
     /// Schedules expiration warnings for `token`, if it has an expiration time.
     fn of(token: &str) -> Self {
-        Self(auth::token_expiry(token, now()))
+        Self(auth::token_expiry(token, Clock::wall().as_unix()))
     }
 
     /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
     /// token expires.
     fn warn_if_due(&mut self, file: Option<&Path>) {
-        let now = now();
+        let now = Clock::wall().as_unix();
         let Some((expires, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
         log::token_expiring(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
         log::flush();
         self.0 = (now < expires).then_some((expires, expires.min(now + DAY)));
     }
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 /// The polling interval of the token file. It also bounds how long an agent whose token was

@@ -197,8 +197,7 @@ impl Agent {
     /// Processes the agent's events until it has `count` tunnels.
     pub(super) fn await_tunnels(&mut self, count: usize) -> io::Result<()> {
         while self.nodes.len() != count {
-            let note = self.notes.recv_timeout(TIMEOUT);
-            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+            self.await_event()?;
         }
         Ok(())
     }
@@ -206,15 +205,15 @@ impl Agent {
     /// Processes the agent's events until it has no tunnel to `node`.
     pub(super) fn await_loss(&mut self, node: &str) -> io::Result<()> {
         while self.nodes.iter().any(|at| at == node) {
-            let note = self.notes.recv_timeout(TIMEOUT);
-            self.handle_event(note.map_err(|_| io::Error::other(format!("{} waits", self.name)))?);
+            self.await_event()?;
         }
         Ok(())
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "only tunnel events matter here")]
-    fn handle_event(&mut self, note: Note) {
-        match note {
+    fn await_event(&mut self) -> io::Result<()> {
+        let late = |_| io::Error::other(format!("timed out waiting for {}", self.name));
+        match self.notes.recv_timeout(TIMEOUT).map_err(late)? {
             Note::Online { node, .. } => self.nodes = vec![node],
             Note::TunnelUp { node, .. } => self.nodes.push(node),
             Note::TunnelDown { node, .. } => {
@@ -225,6 +224,7 @@ impl Agent {
             Note::Offline { .. } => self.nodes.clear(),
             _ => {}
         }
+        Ok(())
     }
 
     /// Starts a graceful shutdown of the agent.

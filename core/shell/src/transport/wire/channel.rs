@@ -94,9 +94,11 @@ enum Reading {
     Discard,
 }
 
+/// The shutdown state of the write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Finish {
+pub(super) enum Finish {
     No,
+    /// The FIN is sent once all output has been written.
     Requested,
     /// The transport's closing record is queued, but the socket has not accepted it yet.
     Queued,

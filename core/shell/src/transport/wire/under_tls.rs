@@ -1,7 +1,7 @@
 //! The outer TLS layer of a connection to an HTTPS proxy (`spec/proxies.md`). It implements
 //! [`Socket`], so that any other transport can run on top of it.
 
-use super::channel::{Socket, Stop};
+use super::channel::{Finish, Socket, Stop};
 use super::{Event, Session as _, Tls};
 use bytes::BytesMut;
 use pico_core::Outbox;
@@ -18,15 +18,6 @@ pub(super) struct ProxyTls {
     /// Whether an [`Event::Expiring`] from this session still has to be passed to the state
     /// machine.
     pub(super) expires: bool,
-}
-
-/// The shutdown state of the write side.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Finish {
-    No,
-    /// The FIN is sent once all encrypted records have been written.
-    Requested,
-    Done,
 }
 
 /// A socket adapter that transparently encrypts and decrypts with the proxy's TLS session.
