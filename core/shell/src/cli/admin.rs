@@ -83,7 +83,7 @@ impl Session {
         let request = self.build(method, target).map_err(|why| self.failure(&why))?;
         match self.client.send(request) {
             Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
-            Err(Error::Connect(fault)) => Err(io::Error::other(format!(
+            Err(Error::Connect(fault) | Error::Transport(fault)) => Err(io::Error::other(format!(
                 "cannot connect to the admin port at {}: {fault}; check --url and that the node is \
                  running",
                 self.host

@@ -1,15 +1,15 @@
 //! Streaming HTTP exchanges with a known address, on a thread of their own.
 
-use super::machine;
+use super::{Error, machine};
 use crate::driver::process::MachineThread;
 use crate::sys::platform::Platform;
 use crate::transport::wire::{DialProfile, Wires};
 use bytes::BytesMut;
+use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, App, Fault, Input, Io, Wire};
 use pico_core::http1::client as http1;
 use pico_core::id::ConnId;
-use pico_core::{Limits, Reason};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,31 +19,27 @@ use std::time::Duration;
 /// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
 pub(crate) struct Handle {
     client: MachineThread<Command>,
-    events: Receiver<(u64, Event)>,
     count: u64,
 }
 
-/// A part of a response, or the failure of a request.
-#[derive(Debug)]
-pub(crate) enum Event {
-    /// The response status and headers.
-    Response(ResponseHead),
-    /// A chunk of the response body.
-    Data(BytesMut),
-    /// The response trailers.
-    Trailers(Fields),
-    /// The response is complete.
-    End,
-    /// The request failed after the TCP connection was established, with the I/O error if any.
-    Failed(Reason, Option<Fault>),
-    /// No TCP connection was established, so nothing was sent.
-    Unreachable(Fault),
+/// One request, and the part of its response that has been received so far.
+pub(crate) struct Exchange {
+    pub(crate) id: u64,
+    /// The latest head. The final response replaces any interim responses.
+    pub(crate) head: Option<ResponseHead>,
+    pub(crate) body: Vec<u8>,
+    pub(crate) trailers: Fields,
+    pub(crate) is_complete: bool,
+    events: Receiver<Event>,
 }
 
-/// A command for the client thread. The `u64` is the ID of the exchange (request and response).
+/// A part of a response, or the failure of a request.
+type Event = Result<http1::Action, Error>;
+
+/// A command for the client thread. The `u64` is the ID of the exchange.
 enum Command {
     /// Sends a request, with an optional body, on a new connection.
-    Send(u64, SocketAddr, RequestHead, Option<BytesMut>),
+    Send(u64, SocketAddr, RequestHead, Option<BytesMut>, Sender<Event>),
     /// Sends raw bytes on an upgraded connection, followed by a FIN if the flag is set.
     Raw(u64, BytesMut, bool),
     Stop,
@@ -51,35 +47,37 @@ enum Command {
 
 impl Handle {
     /// Starts the client thread. Connections use plain TCP unless `profile` is given.
+    /// `connect_timeout` includes any proxy and TLS handshakes.
     pub(crate) fn start<P: Platform>(
         profile: Option<DialProfile>,
         connect_timeout: Duration,
     ) -> io::Result<Self> {
-        let (sender, events) = channel();
         let wire = if profile.is_some() { Wire::Profile(0) } else { Wire::Plain };
         let wires = Wires::plain().dialling(profile.into_iter().collect());
         let limits = Arc::new(Limits { dial_timeout: connect_timeout, ..Limits::default() });
-        let client = Client { io: Io::default(), events: sender, limits, wire };
+        let client = Client { io: Io::default(), limits, wire };
         let client = MachineThread::start::<P, _>("pico-client", Vec::new(), wires, |_| client)?;
-        Ok(Self { client, events, count: 0 })
+        Ok(Self { client, count: 0 })
     }
 
-    /// Sends a request and returns its exchange ID. A request with an `Upgrade` header asks for a
-    /// protocol upgrade, and a gRPC request uses HTTP/2.
-    pub(crate) fn send(&mut self, to: SocketAddr, head: RequestHead, body: Option<&[u8]>) -> u64 {
+    /// Sends a request. A request with an `Upgrade` header asks for a protocol upgrade, and a gRPC
+    /// request uses HTTP/2.
+    pub(crate) fn send(
+        &mut self,
+        to: SocketAddr,
+        head: RequestHead,
+        body: Option<&[u8]>,
+    ) -> Exchange {
         self.count += 1;
-        self.client.send(Command::Send(self.count, to, head, body.map(BytesMut::from)));
-        self.count
+        let (id, (sender, events)) = (self.count, channel());
+        self.client.send(Command::Send(id, to, head, body.map(BytesMut::from), sender));
+        let (body, trailers) = (Vec::new(), Fields::new());
+        Exchange { id, head: None, body, trailers, is_complete: false, events }
     }
 
     /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
-    pub(crate) fn raw(&self, exchange: u64, bytes: &[u8], end: bool) {
-        self.client.send(Command::Raw(exchange, BytesMut::from(bytes), end));
-    }
-
-    /// Waits for the next event and returns it with its exchange ID, or `None` on timeout.
-    pub(crate) fn recv_timeout(&self, timeout: Duration) -> Option<(u64, Event)> {
-        self.events.recv_timeout(timeout).ok()
+    pub(crate) fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
+        self.client.send(Command::Raw(exchange.id, BytesMut::from(bytes), end));
     }
 }
 
@@ -89,32 +87,35 @@ impl Drop for Handle {
     }
 }
 
+impl Exchange {
+    /// Waits up to `timeout` for the next part of the response.
+    pub(crate) fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
+        let action = self.events.recv_timeout(timeout).map_err(|_| Error::TimedOut)??;
+        if let http1::Action::Response { head, end } = action {
+            (self.head, self.is_complete) = (Some(head), end);
+        } else if let http1::Action::Data { bytes, end } = action {
+            self.body.extend_from_slice(&bytes);
+            self.is_complete = end;
+        } else if let http1::Action::Trailers(fields) = action {
+            (self.trailers, self.is_complete) = (fields, true);
+        }
+        Ok(())
+    }
+}
+
 /// The client's state machine, which opens one connection per exchange.
 struct Client {
     io: Io<Self>,
-    events: Sender<(u64, Event)>,
     limits: Arc<Limits>,
     wire: Wire,
 }
 
-impl Client {
-    fn report(&mut self, exchange: u64, event: Event) {
-        // The receiver may have been dropped, which is not an error.
-        let _ = self.events.send((exchange, event));
-    }
-
-    fn end(&mut self, exchange: u64, end: bool) {
-        if end {
-            self.report(exchange, Event::End);
-        }
-    }
-}
-
 impl App for Client {
     type Machine = machine::Client;
-    /// The ID of the exchange that the connection carries.
-    type Own = u64;
-    /// Each connection has a timer for connecting.
+    /// The ID of the exchange that the connection carries, and the channel for its events. Sending
+    /// fails if the exchange has been dropped, which is not an error.
+    type Own = (u64, Sender<Event>);
+    /// A connection has a timer until it is established, including any handshakes.
     type Key = ConnId;
     type Letter = Command;
 
@@ -127,13 +128,13 @@ impl App for Client {
     }
 
     fn react(&mut self, input: Input<Command>) {
-        if let Input::Letter(Command::Send(exchange, to, head, body)) = input {
+        if let Input::Letter(Command::Send(exchange, to, head, body, events)) = input {
             let kind = head.fields.get("content-type").unwrap_or_default();
             let (http2, tls) = (kind.starts_with(b"application/grpc"), self.wire != Wire::Plain);
             let (now, limits) = (self.io.clock.now(), Arc::clone(&self.limits));
             let http = machine::Client::new(now, limits, http2, tls);
             let stream = http.next_stream().unwrap_or_default();
-            let conn = self.io.reserve(http, exchange);
+            let conn = self.io.reserve(http, (exchange, events));
             self.io.actions.push_back(Action::Dial { conn, to, wire: self.wire });
             self.io.timers.set(conn, now + self.limits.dial_timeout);
             let upgrade = head.fields.get("upgrade").is_some();
@@ -146,52 +147,83 @@ impl App for Client {
                 say(http1::Input::Data { bytes, end: true });
             }
         } else if let Input::Letter(Command::Raw(exchange, bytes, end)) = input {
-            let of = self.io.conns.iter().find(|(_, held)| held.own == exchange);
+            let of = self.io.conns.iter().find(|(_, held)| held.own.0 == exchange);
             if let Some(conn) = of.map(|(conn, _)| conn) {
                 self.io.say(conn, machine::Input(0, http1::Input::Data { bytes, end }));
                 self.run(conn);
             }
         } else if let Input::Letter(Command::Stop) = input {
             self.io.actions.push_back(Action::Done);
+        } else if let Input::Negotiated { conn, .. } = input {
+            self.io.timers.clear(conn);
+        } else if let (Input::Connected { conn, .. }, Wire::Plain) = (&input, self.wire) {
+            self.io.timers.clear(*conn);
         } else if let Input::Unreachable { conn, fault } = input
             && let Some(held) = self.io.forget(conn)
         {
-            self.report(held.own, Event::Unreachable(fault));
+            _ = held.own.1.send(Err(Error::Connect(fault)));
         }
     }
 
     fn fire(&mut self, conn: ConnId) {
-        if self.io.conns.get(conn).is_some_and(|held| !held.is_open())
-            && let Some(held) = self.close(conn)
-        {
-            self.report(held.own, Event::Unreachable(Fault::TimedOut));
+        if let Some(held) = self.close(conn) {
+            _ = held.own.1.send(Err(Error::Connect(Fault::TimedOut)));
         }
     }
 
-    fn act(&mut self, id: ConnId, machine::Action(stream, action): machine::Action) {
-        let Some(held) = self.io.conns.get(id) else { return };
-        let (exchange, fault) = (held.own, held.fault);
-        match action {
-            http1::Action::Response { head, end } => {
-                self.report(exchange, Event::Response(head));
-                self.end(exchange, end);
-            }
-            http1::Action::Data { bytes, end } => {
-                self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
-                self.report(exchange, Event::Data(bytes));
-                self.end(exchange, end);
-            }
-            http1::Action::Trailers(fields) => {
-                self.report(exchange, Event::Trailers(fields));
-                self.end(exchange, true);
-            }
-            http1::Action::Failed { reason, .. } => {
-                self.report(exchange, Event::Failed(reason, fault));
-            }
-            http1::Action::Idle | http1::Action::Closed(_) => {
-                self.close(id);
-            }
-            http1::Action::Finish | http1::Action::Taken(_) => {}
+    fn act(&mut self, conn: ConnId, machine::Action(stream, action): machine::Action) {
+        if let http1::Action::Data { bytes, .. } = &action {
+            self.io.say(conn, machine::Input(stream, http1::Input::Credit(bytes.len())));
         }
+        let Some(held) = self.io.conns.get(conn) else { return };
+        if let http1::Action::Failed { reason, .. } = action {
+            let is_connecting = self.io.timers.get(conn).is_some();
+            _ = held.own.1.send(Err(match held.fault {
+                fault if is_connecting => Error::Connect(fault.unwrap_or(Fault::Reset)),
+                Some(fault @ (Fault::Tls(_) | Fault::Proxy(_))) => Error::Transport(fault),
+                Some(_) | None => Error::Failed(reason),
+            }));
+        } else if let http1::Action::Idle | http1::Action::Closed(_) = action {
+            self.close(conn);
+        } else {
+            _ = held.own.1.send(Ok(action));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::note::TlsError;
+    use pico_core::{Instant, Machine as _};
+
+    /// Returns the error of a request whose TLS connection breaks with `fault`, or else is silent.
+    fn error(negotiated: bool, fault: Option<Fault>) -> Option<Error> {
+        let (now, peer) = (Instant::ZERO, SocketAddr::from(([127, 0, 0, 1], 1)));
+        let mut client =
+            Client { io: Io::default(), limits: Arc::default(), wire: Wire::Profile(0) };
+        let (sender, events) = channel();
+        let head = RequestHead::new(http::Method::POST, b"/", Fields::new());
+        client.handle(now, Input::Letter(Command::Send(1, peer, head, None, sender)));
+        let Some(Action::Dial { conn, .. }) = client.poll() else { panic!("expected a dial") };
+        client.handle(now, Input::Connected { conn, peer });
+        if negotiated {
+            client.handle(now, Input::Negotiated { conn, certificate: None });
+        }
+        match fault {
+            Some(fault) => client.handle(now, Input::Lost { conn, fault }),
+            None => client.tick(now + client.limits.dial_timeout),
+        }
+        events.try_iter().find_map(Result::err)
+    }
+
+    #[test]
+    fn only_a_failed_or_stalled_handshake_counts_as_a_failure_to_connect() {
+        let broken = Some(Fault::Tls(TlsError::Broken));
+        assert!(matches!(error(false, None), Some(Error::Connect(Fault::TimedOut))));
+        assert!(matches!(error(false, Some(Fault::Reset)), Some(Error::Connect(Fault::Reset))));
+        assert!(matches!(error(false, broken), Some(Error::Connect(Fault::Tls(_)))));
+        assert!(error(true, None).is_none());
+        assert!(matches!(error(true, broken), Some(Error::Transport(_))));
     }
 }

@@ -16,7 +16,7 @@ use crate::sys::platform::Platform;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::transport::wire::{ConnectRequest, DialProfile};
-use exchange::{Event, Handle};
+use exchange::{Exchange, Handle};
 use pico_core::head::ResponseHead;
 use pico_core::host::Fault;
 use pico_core::{Instant, Reason};
@@ -64,9 +64,12 @@ pub enum Error {
     /// A DNS lookup failed, or the process is out of resources.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The TCP connection, the proxy or TLS failed.
+    /// The TCP connection, the proxy or the TLS handshake failed, so the request was not sent.
     #[error("{0}")]
     Connect(Fault),
+    /// TLS failed after the handshake. That is how TLS 1.3 rejects a client certificate.
+    #[error("{0}")]
+    Transport(Fault),
     /// The response was invalid or incomplete.
     #[error("{0}")]
     Failed(Reason),
@@ -116,8 +119,8 @@ impl Client {
         Err(Error::Redirect(format!("the limit is {} redirects", self.redirects_max)))
     }
 
-    /// Sends a request to the first address that accepts a connection, so at most one server
-    /// receives the request.
+    /// Sends a request to the first address that accepts a connection and completes any TLS
+    /// handshake, so at most one server receives the request.
     fn send_once(
         &mut self,
         request: &Request,
@@ -133,36 +136,37 @@ impl Client {
         let addresses = resolved.recv_timeout(left()).map_err(|_| Error::TimedOut)??;
         // Divide the time among the addresses, because the first may be unreachable.
         let share = left() / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
-        let mut handle = (self.start)(profile, share)?;
+        let mut handle = (self.start)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
+        let body = Some(&*request.body).filter(|body| !body.is_empty());
         let mut fault = Fault::Unreachable;
         for address in addresses {
-            let body = Some(&*request.body).filter(|body| !body.is_empty());
-            handle.send(address, request.head(), body);
-            let (mut head, mut body) = (None, Vec::new());
-            fault = loop {
-                let timeout = Some(left()).filter(|left| !left.is_zero());
-                let next = timeout.and_then(|timeout| handle.recv_timeout(timeout));
-                match next.ok_or(Error::TimedOut)?.1 {
-                    // The final response replaces any interim responses.
-                    Event::Response(latest) => head = Some(latest),
-                    Event::Data(bytes) if body.len() + bytes.len() > self.body_max => {
-                        return Err(Error::TooLarge(self.body_max));
-                    }
-                    Event::Data(bytes) => body.extend_from_slice(&bytes),
-                    Event::Trailers(_) => {}
-                    Event::End => {
-                        let head = head.ok_or(Error::Failed(Reason::BadResponse))?;
-                        return Ok(Response { head, body });
-                    }
-                    Event::Failed(_, Some(fault @ (Fault::Tls(_) | Fault::Proxy(_)))) => {
-                        return Err(Error::Connect(fault));
-                    }
-                    Event::Failed(reason, _) => return Err(Error::Failed(reason)),
-                    Event::Unreachable(fault) => break fault,
-                }
-            };
+            match self.read(handle.send(address, request.head(), body), left) {
+                // The proxy's other addresses would refuse the same request and credentials.
+                error @ Err(Error::Connect(Fault::Proxy(_))) => return error,
+                // A TLS error is more useful than the failure of a later address.
+                Err(Error::Connect(_)) if matches!(fault, Fault::Tls(_)) => {}
+                Err(Error::Connect(latest)) => fault = latest,
+                result => return result,
+            }
         }
         Err(Error::Connect(fault))
+    }
+
+    /// Waits for the complete response.
+    fn read(
+        &self,
+        mut exchange: Exchange,
+        left: &impl Fn() -> Duration,
+    ) -> Result<Response, Error> {
+        while !exchange.is_complete {
+            exchange
+                .receive(Some(left()).filter(|left| !left.is_zero()).ok_or(Error::TimedOut)?)?;
+            if exchange.body.len() > self.body_max {
+                return Err(Error::TooLarge(self.body_max));
+            }
+        }
+        let head = exchange.head.ok_or(Error::Failed(Reason::BadResponse))?;
+        Ok(Response { head, body: exchange.body })
     }
 
     /// Returns the host and port to connect to, which may be a proxy's, and the transport to use.
@@ -198,3 +202,7 @@ impl Client {
         Ok(Profile { config, name: tls.name(host).map_err(Error::Tls)? })
     }
 }
+
+/// The least time allowed for connecting to one address, however many there are. Go's dialer uses
+/// the same value.
+const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(2);

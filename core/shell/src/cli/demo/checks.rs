@@ -1,7 +1,8 @@
 //! The demo's checks. Each check sends real requests and verifies the responses.
 
-use super::caller::{Caller, GRPC, Reply};
+use super::caller::{Caller, GRPC};
 use super::setup::Setup;
+use crate::http_client::exchange::Exchange;
 use crate::sys::clock::Clock;
 use http::Method;
 use pico_core::Instant;
@@ -64,8 +65,8 @@ fn pages(
         let text = reply.text();
         let agent = text.strip_prefix("hello via ").and_then(|rest| rest.strip_suffix('\n'));
         let known = agent.is_some_and(|agent| agents.contains(&agent));
-        expect(reply.status == 200 && known, || {
-            format!("from {}: {} {text:?}", node.name, reply.status)
+        expect(reply.status() == 200 && known, || {
+            format!("from {}: {} {text:?}", node.name, reply.status())
         })?;
         seen.push(node.name.clone());
     }
@@ -74,7 +75,9 @@ fn pages(
 
 /// Retries a request while it fails with `no_upstream`, until the node has a route to the endpoint
 /// or the timeout expires.
-fn retry_until_routed(mut ask: impl FnMut() -> Result<Reply, String>) -> Result<Reply, String> {
+fn retry_until_routed(
+    mut ask: impl FnMut() -> Result<Exchange, String>,
+) -> Result<Exchange, String> {
     let clock = Clock::start();
     loop {
         let reply = ask()?;
@@ -99,7 +102,7 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
     let body = pattern(1 << 20, 7);
     let reply = caller.ask("far", Method::POST, "/echo", Some(&body))?;
-    expect(reply.status == 200, || format!("status {}", reply.status))?;
+    expect(reply.status() == 200, || format!("status {}", reply.status()))?;
     expect(reply.body == body, || {
         format!("the echo ({} bytes) differs from the request", reply.body.len())
     })?;
@@ -107,15 +110,15 @@ fn echo(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 }
 
 fn concurrent_requests(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
-    let sent: Vec<(u64, Vec<u8>)> = (0..100_u8)
+    let sent: Vec<_> = (0..100_u8)
         .map(|i| {
             let body = pattern(100 + 40 * usize::from(i), i);
             (caller.send("demo", Method::POST, "/echo", Some(&body)), body)
         })
         .collect();
     for (exchange, body) in sent {
-        let reply = caller.finish(exchange)?;
-        expect(reply.body == body, || format!("response {exchange} does not match its request"))?;
+        let reply = exchange.finish()?;
+        expect(reply.body == body, || format!("response {} does not match its request", reply.id))?;
     }
     Ok("100 of 100".into())
 }
@@ -128,7 +131,7 @@ fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         sent.push(caller.send("demo", Method::GET, "/", None));
     }
     for exchange in sent {
-        let reply = caller.finish(exchange)?;
+        let reply = exchange.finish()?;
         let agent = reply.text().trim_end().rsplit(' ').next().unwrap_or_default().to_owned();
         *seen.entry(agent).or_default() += 1;
     }
@@ -141,23 +144,23 @@ fn share(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 }
 
 fn events(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
-    let stream = caller.send("demo", Method::GET, "/events", None);
-    caller.wait(stream, |reply| reply.text() == "data: first\n\n")?;
+    let mut stream = caller.send("demo", Method::GET, "/events", None);
+    stream.wait(|reply| reply.text() == "data: first\n\n")?;
     let released = caller.ask("demo", Method::POST, "/release", Some(b""))?;
-    expect(released.status == 200, || format!("status {}", released.status))?;
-    let reply = caller.finish(stream)?;
+    expect(released.status() == 200, || format!("status {}", released.status()))?;
+    let reply = stream.finish()?;
     expect(reply.text().ends_with("data: second\n\n"), || reply.text())?;
     Ok("event 1 arrived before event 2 was sent".into())
 }
 
 fn upgrade(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let route = use_other_node(caller, setup, 2)?;
-    let raw = caller.send("far", Method::GET, "/upgrade", None);
-    caller.wait(raw, |reply| reply.status == 101)?;
-    caller.raw(raw, b"ping", false);
-    caller.wait(raw, |reply| reply.body == b"ping")?;
-    caller.raw(raw, b"pong", true);
-    let reply = caller.finish(raw)?;
+    let mut raw = caller.send("far", Method::GET, "/upgrade", None);
+    raw.wait(|reply| reply.status() == 101)?;
+    caller.raw(&raw, b"ping", false);
+    raw.wait(|reply| reply.body == b"ping")?;
+    caller.raw(&raw, b"pong", true);
+    let reply = raw.finish()?;
     expect(reply.body == b"pingpong", || reply.text())?;
     Ok(format!("101, ping, pong, FIN, {route}"))
 }
@@ -174,8 +177,8 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 
 fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {
     let reply = caller.ask("nobody", Method::GET, "/", None)?;
-    let refused = reply.status == 502 && reply.text().contains("\"code\":\"no_upstream\"");
-    expect(refused, || format!("{} {}", reply.status, reply.text()))?;
+    let refused = reply.status() == 502 && reply.text().contains("\"code\":\"no_upstream\"");
+    expect(refused, || format!("{} {}", reply.status(), reply.text()))?;
     Ok("502 no_upstream".into())
 }
 
@@ -188,9 +191,9 @@ fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
         format!("expected 2 nodes besides {name}, found {}", proxies.len())
     })?;
     let send = |caller: &mut Caller| caller.send("demo", Method::GET, "/", None);
-    let verify = |exchange, reply: &Reply| {
-        let summary = || format!("request {exchange}: {} {}", reply.status, reply.text());
-        expect(reply.status == 200, summary)
+    let verify = |reply: &Exchange| {
+        let summary = || format!("request {}: {} {}", reply.id, reply.status(), reply.text());
+        expect(reply.status() == 200, summary)
     };
     under_load(caller, &proxies, send, || setup.kill(&name), verify)?;
     Ok(format!("{name} killed, 300 of 300 requests"))
@@ -201,9 +204,9 @@ fn kill(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
 fn under_load(
     caller: &mut Caller,
     proxies: &[SocketAddr],
-    send: impl Fn(&mut Caller) -> u64,
+    send: impl Fn(&mut Caller) -> Exchange,
     mut disrupt: impl FnMut(),
-    verify: impl Fn(u64, &Reply) -> Result<(), String>,
+    verify: impl Fn(&Exchange) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut sent = VecDeque::new();
     for (at, proxy) in proxies.iter().cycle().take(300).enumerate() {
@@ -215,10 +218,10 @@ fn under_load(
         if sent.len() >= 30
             && let Some(exchange) = sent.pop_front()
         {
-            verify(exchange, &caller.finish(exchange)?)?;
+            verify(&exchange.finish()?)?;
         }
     }
-    sent.into_iter().try_for_each(|exchange| verify(exchange, &caller.finish(exchange)?))
+    sent.into_iter().try_for_each(|exchange| verify(&exchange.finish()?))
 }
 
 /// Checks that the killed node's agent stays online, returns to two tunnels, and receives a
@@ -238,7 +241,7 @@ fn recovery(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let clock = Clock::start();
     loop {
         let reply = caller.ask("demo", Method::GET, "/", None)?;
-        expect(reply.status == 200, || format!("{} {}", reply.status, reply.text()))?;
+        expect(reply.status() == 200, || format!("{} {}", reply.status(), reply.text()))?;
         if reply.text().trim_end().ends_with(name) {
             return Ok(format!("{name} on {} after losing {old}", nodes.join(" and ")));
         }
@@ -257,10 +260,11 @@ fn leave(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let body = pattern(100_000, 3);
     let proxies: Vec<_> = setup.nodes.iter().map(|node| node.backend.proxy).collect();
     let send = |caller: &mut Caller| caller.send("demo", Method::POST, "/echo", Some(&body));
-    let verify = |exchange, reply: &Reply| {
-        expect(reply.status == 200 && reply.body == body, || {
+    let verify = |reply: &Exchange| {
+        expect(reply.status() == 200 && reply.body == body, || {
             let text: String = reply.text().chars().take(200).collect();
-            format!("request {exchange}: {} with {} bytes: {text}", reply.status, reply.body.len())
+            let (id, status) = (reply.id, reply.status());
+            format!("request {id}: {status} with {} bytes: {text}", reply.body.len())
         })
     };
     let agent = setup.agent(0).ok_or("there is no first agent")?;
