@@ -48,14 +48,6 @@ pub(super) enum Timer {
     Grace(Option<ListenerKey>),
 }
 
-/// The role of a connection, which determines the part of the agent that owns its protocol state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
-    Uplink,
-    Http1,
-    Http2,
-}
-
 /// Something that happened to a connection, other than the transfer of bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Change {
@@ -72,7 +64,6 @@ pub(super) enum Change {
 /// The scheduling and I/O state of a connection.
 #[derive(Debug)]
 struct Socket {
-    role: Role,
     /// Tracks whether the driver was last asked to read from and write to the socket.
     interest: Interest,
     /// Whether the connection is in the agent's queue of connections to poll.
@@ -176,9 +167,9 @@ impl Io {
     }
 
     /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
-    pub(super) fn dial(&mut self, conn: ConnId, role: Role, to: SocketAddr, wire: Wire) -> Instant {
+    pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: Wire) -> Instant {
         let (interest, plain) = (Interest::default(), wire == Wire::Plain);
-        let socket = Socket { role, interest, queued: false, wanted: None, lost: None, plain };
+        let socket = Socket { interest, queued: false, wanted: None, lost: None, plain };
         self.sockets.insert(conn, socket);
         self.actions.push_back(Action::Dial { conn, to, wire });
         self.mark(conn);
@@ -212,10 +203,6 @@ impl Io {
         self.sockets.ids().collect()
     }
 
-    pub(super) fn role(&self, conn: ConnId) -> Option<Role> {
-        self.sockets.get(conn).map(|socket| socket.role)
-    }
-
     /// Returns `true` if the connection is plain TCP, without a TLS or proxy handshake.
     pub(super) fn is_plain(&self, conn: ConnId) -> bool {
         self.sockets.get(conn).is_some_and(|socket| socket.plain)
@@ -236,12 +223,12 @@ impl Io {
     }
 
     /// Dequeues the next open connection that may have pending actions.
-    pub(super) fn next_dirty(&mut self) -> Option<(ConnId, Role)> {
+    pub(super) fn next_dirty(&mut self) -> Option<ConnId> {
         loop {
             let conn = self.dirty.pop_front()?;
             if let Some(socket) = self.sockets.get_mut(conn) {
                 socket.queued = false;
-                return Some((conn, socket.role));
+                return Some(conn);
             }
         }
     }

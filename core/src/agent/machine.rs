@@ -13,7 +13,7 @@
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
 use super::calls::{Callers, Calls};
-use super::io::{Change, Connection, Io, Role, Timer};
+use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
 use super::names::{Answer, Waiter};
@@ -189,11 +189,13 @@ impl Agent {
         loop {
             self.shortcuts.update(&mut self.io, &mut self.tunnels);
             match self.io.next_dirty() {
-                Some((conn, Role::Uplink)) => {
-                    self.poll_uplink(conn);
-                    self.io.settle(conn, self.tunnels.uplinks.get(conn));
-                }
-                Some((conn, role)) => self.serve(|services, cx| services.poll(cx, conn, role)),
+                Some(conn) => match self.tunnels.uplinks.registration(conn) {
+                    Some(at) => {
+                        self.poll_uplink(conn, at);
+                        self.io.settle(conn, self.tunnels.uplinks.get(conn));
+                    }
+                    None => self.serve(|services, cx| services.poll(cx, conn)),
+                },
                 None if !self.removed.is_empty() && self.free_removed() => {}
                 None => break,
             }
@@ -214,8 +216,7 @@ impl Agent {
 
     /// Handles all pending events of a connection to the server.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`dispatch` handles all other events")]
-    fn poll_uplink(&mut self, conn: ConnId) {
-        let Some(at) = self.tunnels.uplinks.registration(conn) else { return };
+    fn poll_uplink(&mut self, conn: ConnId, at: Slot) {
         while let Some(event) = self.tunnels.uplinks.poll(&mut self.io, conn) {
             match event {
                 UplinkEvent::Rpc(rpc::Action::Opened { stream, head, end }) => {
@@ -274,16 +275,12 @@ impl Agent {
         };
         let event = match change {
             Change::Connected if is_dialing => {
-                return self.tunnels.on_connected(
-                    &mut self.io,
-                    conn,
-                    at,
-                    self.shortcuts.headers(conn),
-                );
+                let headers = self.shortcuts.headers(conn);
+                return self.tunnels.on_connected(&mut self.io, conn, at, headers);
             }
             Change::Connected => None,
             Change::Lost(fault) => {
-                self.poll_uplink(conn);
+                self.poll_uplink(conn, at);
                 self.tunnels.uplinks.on_lost(&mut self.io, conn, fault)
             }
             Change::Expiring => Some(UplinkEvent::Replace),

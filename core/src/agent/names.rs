@@ -59,20 +59,11 @@ struct Name {
     /// The number of calls to [`Names::add`] that have not been released.
     users: usize,
     addresses: Vec<SocketAddr>,
-    /// When the cached addresses expire.
-    expiry: Expiry,
+    /// When the cached addresses expire, or `None` for an IP literal.
+    expires: Option<Instant>,
     /// The ID and deadline of the lookup in progress.
     pending: Option<(AskId, Instant)>,
     waiters: Vec<Waiter>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Expiry {
-    /// The name is an IP literal, which never expires.
-    Never,
-    Time(Instant),
-    /// No addresses are cached, or the cached addresses have been invalidated.
-    Expired,
 }
 
 impl Names {
@@ -91,7 +82,7 @@ impl Names {
             port,
             users: 0,
             addresses: literal.into_iter().map(|ip| SocketAddr::new(ip, port)).collect(),
-            expiry: if literal.is_some() { Expiry::Never } else { Expiry::Expired },
+            expires: literal.is_none().then_some(Instant::ZERO),
             pending: None,
             waiters: Vec::new(),
         });
@@ -114,11 +105,7 @@ impl Names {
 
     /// Returns `true` if the addresses of `id` are cached and have not expired.
     pub(super) fn is_cached(&self, now: Instant, id: NameId) -> bool {
-        match self.name(id).expiry {
-            Expiry::Never => true,
-            Expiry::Time(until) => now < until,
-            Expiry::Expired => false,
-        }
+        self.name(id).expires.is_none_or(|expires| now < expires)
     }
 
     /// Records `waiter` to be resumed when the lookup of `id` completes. If none is in progress,
@@ -149,9 +136,8 @@ impl Names {
     /// Invalidates the cached addresses of `id`. They are kept as a fallback and for comparison
     /// with the next lookup.
     pub(super) fn invalidate(&mut self, id: NameId) {
-        let name = self.name_mut(id);
-        if name.expiry != Expiry::Never {
-            name.expiry = Expiry::Expired;
+        if let Some(expires) = &mut self.name_mut(id).expires {
+            *expires = Instant::ZERO;
         }
     }
 
@@ -184,16 +170,11 @@ impl Names {
         let at = first.wrapping_add(nth) % addresses.len();
         // Keep the resolver's preferred address family first, and rotate randomly within that
         // family.
-        let alike = |other: &&SocketAddr| Some(other.is_ipv4()) == self.first_is_ipv4(id);
-        let alike = addresses.iter().take_while(alike).count();
+        let is_ipv4 = addresses.first()?.is_ipv4();
+        let alike = addresses.iter().take_while(|other| other.is_ipv4() == is_ipv4).count();
         let rotation = usize::try_from(self.rotation >> 32).unwrap_or_default();
         let at = if at < alike { at.wrapping_add(rotation) % alike } else { at };
         addresses.get(at).copied()
-    }
-
-    /// Returns whether the first address of a name is IPv4, or `None` if there are no addresses.
-    fn first_is_ipv4(&self, id: NameId) -> Option<bool> {
-        self.name(id).addresses.first().map(SocketAddr::is_ipv4)
     }
 
     /// Returns the deadline of the DNS lookup in progress for the name `id`.
@@ -219,7 +200,7 @@ impl Name {
                 addresses.truncate(ADDRESSES_MAX);
                 let changed = addresses != self.addresses;
                 self.addresses = addresses;
-                self.expiry = Expiry::Time(now + CACHE_TTL);
+                self.expires = Some(now + CACHE_TTL);
                 Ok(changed)
             }
             // Fall back to the stale addresses. They stay expired, so the next use starts a new

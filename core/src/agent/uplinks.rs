@@ -1,7 +1,7 @@
 //! Connections to the server: dialing, the WebSocket handshake, and the resulting tunnel.
 
 use super::calls::CallId;
-use super::io::{Connection, Io, Role, earliest};
+use super::io::{Connection, Io, earliest};
 use super::listeners::ListenerKey;
 use super::message::Token;
 use super::options::Options;
@@ -166,7 +166,7 @@ impl Uplinks {
         let conn = io.issue();
         let uplink = Uplink {
             registration: at,
-            due: Some(io.dial(conn, Role::Uplink, to, self.wire)),
+            due: Some(io.dial(conn, to, self.wire)),
             stage: Stage::Opening(Dial::Connecting(io.now())),
             boot: None,
             busy: None,

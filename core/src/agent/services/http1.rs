@@ -4,7 +4,7 @@ use super::persistence::Persistence;
 use super::pool::{Idle, Pool, keep_alive};
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{Call, CallId, Callers};
-use crate::agent::io::{Connection, Io, Role};
+use crate::agent::io::{Connection, Io, earliest};
 use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::agent::names::NameId;
 use crate::call::Response;
@@ -168,7 +168,7 @@ impl Http1 {
                 // the new one.
                 self.pools.entry(route.service).or_default().backlog.dialled(cx.io.now(), conn);
                 self.evict_idle(cx.io, route.service);
-                let due = cx.io.dial(conn, Role::Http1, to, route.wire);
+                let due = cx.io.dial(conn, to, route.wire);
                 self.conns.insert(conn, Box::new(Conn::new(route, id, due)));
             }
         }

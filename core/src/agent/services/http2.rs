@@ -10,7 +10,7 @@
 
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{CallId, Callers};
-use crate::agent::io::{Connection, Io, Role};
+use crate::agent::io::{Connection, Io, earliest};
 use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::host::{Action, Event, Fault};
 use crate::http1::{Cause, Defect};
@@ -179,7 +179,7 @@ impl Http2 {
         match next {
             Next::Wait => {}
             Next::Dial(conn, to) => {
-                let due = Some(cx.io.dial(conn, Role::Http2, to, route.wire));
+                let due = Some(cx.io.dial(conn, to, route.wire));
                 let shared =
                     Conn { listener, http: None, calls: BTreeMap::new(), used: false, due };
                 self.conns.insert(conn, Box::new(shared));

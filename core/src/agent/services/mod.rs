@@ -16,10 +16,7 @@ macro_rules! impl_connection {
             }
 
             fn deadline(&self) -> Option<Instant> {
-                crate::agent::io::earliest(
-                    self.due,
-                    self.http.as_ref().and_then(<$machine>::deadline),
-                )
+                earliest(self.due, self.http.as_ref().and_then(<$machine>::deadline))
             }
 
             fn outbox(&self) -> Option<&crate::Outbox> {
@@ -51,7 +48,7 @@ mod route;
 pub(super) use route::Route;
 
 use super::calls::{CallId, Callers};
-use super::io::{Change, Connection, Io, Role};
+use super::io::{Change, Connection, Io};
 use super::listeners::ListenerKey;
 use super::names::{NameId, Resolved, Waiter};
 use crate::host::Fault;
@@ -102,8 +99,7 @@ impl Services {
     }
 
     pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
-        let Some(role) = cx.io.role(conn) else { return };
-        match (change, role == Role::Http2) {
+        match (change, self.http2.connection(conn).is_some()) {
             (Change::Connected, false) => self.http1.on_connected(cx, conn),
             (Change::Connected, true) => self.http2.on_connected(cx, conn),
             (Change::Lost(fault), false) => self.http1.on_lost(cx, conn, fault),
@@ -130,8 +126,12 @@ impl Services {
     }
 
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
-    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId, role: Role) {
-        if role == Role::Http2 { self.http2.poll(cx, conn) } else { self.http1.poll(cx, conn) }
+    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        if self.http2.connection(conn).is_some() {
+            self.http2.poll(cx, conn);
+        } else {
+            self.http1.poll(cx, conn);
+        }
     }
 
     /// Assigns a new call to an existing connection, or opens a new one.

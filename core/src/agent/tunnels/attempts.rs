@@ -1,13 +1,14 @@
 //! A registration's attempts to connect: resolving, queueing, trying each address and backing off.
 
 use super::backoff::Served;
-use super::registration::{Counts, Registration, Stage};
+use super::registration::{Registration, Stage};
 use super::{Slot, Tunnels};
 use crate::agent::io::{Io, Timer};
 use crate::agent::names::{Resolved, Waiter};
 use crate::host::Fault;
 use crate::id::ConnId;
 use crate::note::{Note, Why};
+use crate::time::Instant;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use core::time::Duration;
@@ -40,14 +41,13 @@ impl Tunnels {
     pub(crate) fn on_timer(&mut self, io: &mut Io, at: Slot) {
         match self.get(at).stage {
             Stage::Online { .. } if self.get(at).extra => self.review_extra(io, at),
-            Stage::Waiting(until) | Stage::Trying { counts: Counts::Until(until), .. }
+            Stage::Waiting(until) | Stage::Trying { slow_at: Some(until), .. }
                 if until > io.now() =>
             {
                 io.timers.want(Timer::Registration(at), Some(until));
             }
-            Stage::Trying { conn, tried, counts: Counts::Until(_), retry_after } => {
-                let counts = Counts::No;
-                self.set_stage(io, at, Stage::Trying { conn, tried, counts, retry_after });
+            Stage::Trying { conn, tried, slow_at: Some(_), retry_after } => {
+                self.set_stage(io, at, Stage::Trying { conn, tried, slow_at: None, retry_after });
                 self.race(io, at, tried + 1);
             }
             Stage::Waiting(_) if self.group(at).is_surplus(at) => {
@@ -116,13 +116,20 @@ impl Tunnels {
             let trial = self.dials.is_trial();
             let until = now + if trial { io.limits.dial_timeout } else { io.limits.slow_dial };
             io.timers.want(Timer::Registration(at), Some(until));
-            self.dial_next(io, at, 0, Counts::Until(until), Fault::NoSuchHost.into());
+            self.dial_next(io, at, 0, Some(until), Fault::NoSuchHost.into());
         }
     }
 
     /// Dials the server's next address, or backs off if none is left. `failure` is the result of
     /// the previous address.
-    fn dial_next(&mut self, io: &mut Io, at: Slot, tried: usize, counts: Counts, failure: Failure) {
+    fn dial_next(
+        &mut self,
+        io: &mut Io,
+        at: Slot,
+        tried: usize,
+        slow_at: Option<Instant>,
+        failure: Failure,
+    ) {
         let Some(to) = io.names.address(self.server, self.get(at).first, tried) else {
             io.names.invalidate(self.server);
             return self.on_failure(io, at, failure);
@@ -131,7 +138,7 @@ impl Tunnels {
         let registration = self.get_mut(at);
         (registration.dialed, registration.nodes) = (Some(to), 1);
         let (conn, retry_after) = (self.uplinks.dial(io, at, to), failure.retry_after);
-        self.set_stage(io, at, Stage::Trying { conn, tried, counts, retry_after });
+        self.set_stage(io, at, Stage::Trying { conn, tried, slow_at, retry_after });
     }
 
     /// Handles a server address that was unreachable or rejected the tunnel, by trying the next
@@ -143,7 +150,9 @@ impl Tunnels {
         failed: ConnId,
         failure: Failure,
     ) {
-        let Stage::Trying { conn, tried, counts, retry_after } = self.get(at).stage else { return };
+        let Stage::Trying { conn, tried, slow_at, retry_after } = self.get(at).stage else {
+            return;
+        };
         if conn != failed {
             // The connection expired during its handshake, and has already been replaced.
             return;
@@ -154,7 +163,7 @@ impl Tunnels {
             return self.on_failure(io, at, failure);
         }
         let retry_after = retry_after.max(failure.retry_after);
-        self.dial_next(io, at, tried + 1, counts, Failure { retry_after, ..failure });
+        self.dial_next(io, at, tried + 1, slow_at, Failure { retry_after, ..failure });
     }
 
     /// Suspends dialing and returns `true` if a connection failed because a proxy rejected the

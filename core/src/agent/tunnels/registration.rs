@@ -56,27 +56,19 @@ pub(super) enum Stage {
     Queued,
     /// Connecting, from the dial to the first ping round trip. `tried` is the number of server
     /// addresses that have failed in this attempt, and `retry_after` is the longest `Retry-After`
-    /// delay that any of them sent.
-    Trying { conn: ConnId, tried: usize, counts: Counts, retry_after: Duration },
+    /// delay that any of them sent. The attempt counts toward the limit on concurrent attempts
+    /// until `slow_at`, which is then cleared so that a slow attempt does not block others.
+    Trying { conn: ConnId, tried: usize, slow_at: Option<Instant>, retry_after: Duration },
     /// The tunnel has completed a ping round trip.
     Online { conn: ConnId, since: Instant },
     /// Permanently rejected by the server, or shut down.
     Ended,
 }
 
-/// Whether a connection attempt counts toward the limit on concurrent attempts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Counts {
-    /// The attempt counts until this time at the latest.
-    Until(Instant),
-    /// The attempt is slow and no longer counts, so that it does not block other attempts.
-    No,
-}
-
 impl Stage {
     /// Returns `true` for an attempt that counts toward the limit on concurrent attempts.
     pub(super) const fn is_counted(self) -> bool {
-        matches!(self, Self::Trying { counts: Counts::Until(_), .. })
+        matches!(self, Self::Trying { slow_at: Some(_), .. })
     }
 }
 
