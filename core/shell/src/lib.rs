@@ -72,9 +72,14 @@ pub mod internal {
 
 #[cfg(feature = "cli")]
 pub use cli::main;
-pub use compat::paths::*;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use compat::paths::{balancer, bench};
+#[doc(hidden)]
+pub use compat::paths::{command, tls, wire};
 pub use driver::mail::Post;
 pub use driver::{Driver, Notes, Wiring};
 pub use sys::clock::Clock;
 pub use sys::platform::Platform;
+pub use sys::{clock, listen, platform};
 pub use transport::wire::Wires;

@@ -1,12 +1,9 @@
 //! The released module paths.
 
 #[cfg(feature = "cli")]
-#[doc(hidden)]
 pub use crate::cli::{bench, load_balancer as balancer};
-pub use crate::sys::{clock, listen, platform};
 
 /// The entry point of the `pico` program, and the former paths of the items in [`run`](crate::run).
-#[doc(hidden)]
 pub mod command {
     #[cfg(feature = "cli")]
     pub use crate::cli::main;
@@ -14,7 +11,6 @@ pub mod command {
 }
 
 /// TLS configuration: server certificates, client certificates and trusted CAs.
-#[doc(hidden)]
 pub mod tls {
     pub use crate::transport::tls::{ClientAuth, ClientTls, Files, Profile, TlsPort};
 
@@ -24,7 +20,6 @@ pub mod tls {
 }
 
 /// The transport layer between a state machine and its socket: plain TCP, Noise or TLS.
-#[doc(hidden)]
 pub mod wire {
     pub use crate::transport::wire::{
         Channel, Connect, ConnectRequest, DialProfile, Event, Event as Heard, Noise, Origin,
