@@ -72,7 +72,6 @@ impl RequestHead {
 
 /// An absolute-form request target (RFC 9112, section 3.2.2), without its scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Absolute<'a> {
     /// The host and optional port.
     pub authority: &'a [u8],

@@ -135,7 +135,6 @@ impl Quotas {
 
 /// The address, token or endpoint whose usage a quota counts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[doc(hidden)]
 pub enum Owner {
     /// An IPv4 address, or the /64 network of an IPv6 address.
     Address(IpAddr),
@@ -171,7 +170,6 @@ impl Owner {
 /// One unit of a quota, such as one connection or tunnel, counted against an address, token or
 /// endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[doc(hidden)]
 pub struct Claim {
     /// The quota that is claimed.
     pub quota: Quota,
@@ -181,7 +179,6 @@ pub struct Claim {
 
 /// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 pub enum Usage {
     /// The requests that the worker has counted against each rate limit since its last report. Each
     /// amount is expressed as the time that the token bucket needs to refill it.
@@ -196,7 +193,6 @@ pub enum Usage {
 /// A quota decision that the control plane sends to workers.
 #[derive(Clone, Debug)]
 #[doc(alias = "QuotaDecision")]
-#[doc(hidden)]
 pub enum Ruling {
     /// Rate limits that the workers have exceeded together. Each duration is the time until the
     /// token bucket is full again.
@@ -207,7 +203,6 @@ pub enum Ruling {
 
 /// The error for a claim that exceeds its quota.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Exceeded {
     /// The requested quota unit that was refused.
     pub claim: Claim,
