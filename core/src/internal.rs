@@ -11,6 +11,7 @@ pub mod agent {
 pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
+    pub use crate::server::options::Options;
     pub use crate::server::worker::Worker;
 }
 

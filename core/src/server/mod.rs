@@ -20,6 +20,7 @@ mod connection;
 mod counts;
 pub(crate) mod message;
 pub(crate) mod node;
+pub(crate) mod options;
 mod settings;
 mod shortcuts;
 #[doc(hidden)]

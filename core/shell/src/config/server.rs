@@ -18,6 +18,7 @@ use pico_core::Limits;
 use pico_core::auth::Revocation;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
+use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
 use std::collections::BTreeSet;
@@ -79,6 +80,7 @@ pub struct Server {
     pub logs: Logs,
     /// Settings for the node's state machines.
     pub node: Settings,
+    pub(crate) options: Options,
     limits: Limits,
 }
 
@@ -235,6 +237,7 @@ impl Default for Server {
             endpoints: None,
             logs: Logs::default(),
             node: Settings { via: false, ..Settings::default() },
+            options: Options::default(),
             limits: Limits::default(),
         }
     }

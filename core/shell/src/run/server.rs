@@ -260,7 +260,8 @@ impl Plan {
     fn worker(&self, id: WorkerId) -> impl FnOnce() -> Worker + Send + 'static {
         let (clock, seed) = (self.clock, self.seed.clone());
         let settings = Arc::new(self.server.node.clone());
-        move || Worker::new(clock.now(), id, settings, &seed)
+        let options = Arc::new(self.server.options.clone());
+        move || Worker::new(clock.now(), id, settings, &seed).with_options(options)
     }
 
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,

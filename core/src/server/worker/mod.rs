@@ -20,6 +20,7 @@ use super::answer;
 use super::client::{Client, http1::Http1Connection};
 use super::connection::{self, Entry, Kind, Role};
 use super::message::{Message, ToNode, ToWorker};
+use super::options::Options;
 use super::settings::Settings;
 use super::shortcuts::Shortcuts;
 use super::tally::Tally;
@@ -97,6 +98,7 @@ pub struct Worker {
     listening: bool,
     lifecycle: Lifecycle,
     settings: Arc<Settings>,
+    options: Arc<Options>,
 }
 
 impl Worker {
@@ -137,7 +139,14 @@ impl Worker {
             listening: true,
             lifecycle: Lifecycle::Serving,
             settings,
+            options: Arc::default(),
         }
+    }
+
+    /// Replaces the default options. Call this before the first input.
+    #[must_use]
+    pub fn with_options(self, options: Arc<Options>) -> Self {
+        Self { options, ..self }
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
