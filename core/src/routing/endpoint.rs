@@ -1,6 +1,7 @@
 //! Endpoint IDs, and how to determine the endpoint of a request.
 
 use super::hosts::Hosts;
+use super::public_url::PublicUrl;
 use crate::head::{Fields, RequestHead};
 use crate::reason::Reason;
 use alloc::sync::Arc;
@@ -74,11 +75,32 @@ pub fn endpoint_of(head: &RequestHead) -> Result<EndpointId, Reason> {
 /// Like [`endpoint_of`], but the custom domains in `hosts` take precedence over the first label of
 /// the host name.
 pub fn endpoint_among(hosts: &Hosts, head: &RequestHead) -> Result<EndpointId, Reason> {
-    if let Some(value) = only(&head.fields, HEADER) {
-        return EndpointId::parse(value?);
-    }
+    endpoint_by_header(&head.fields).unwrap_or_else(|| endpoint_by_host(hosts, None, head))
+}
+
+/// Returns the endpoint that the `x-pico-endpoint` header selects, if the header is present.
+pub(crate) fn endpoint_by_header(fields: &Fields) -> Option<Result<EndpointId, Reason>> {
+    only(fields, HEADER).map(|value| EndpointId::parse(value?))
+}
+
+/// Returns the endpoint that the request's host selects: by a custom domain, by the labels before
+/// the domain of `public`, or else by the first label.
+pub(crate) fn endpoint_by_host(
+    hosts: &Hosts,
+    public: Option<&PublicUrl>,
+    head: &RequestHead,
+) -> Result<EndpointId, Reason> {
     let host = host_of(head)?;
-    hosts.find(host).map_or_else(|| from_host(host), |endpoint| Ok(endpoint.clone()))
+    if let Some(endpoint) = hosts.find(host) {
+        return Ok(endpoint.clone());
+    }
+    let name = host_name(host).ok_or(Reason::MissingEndpoint)?;
+    if let Some(endpoint) = public.and_then(|public| public.endpoint(name)) {
+        return endpoint;
+    }
+    let dot = name.iter().position(|b| *b == b'.').ok_or(Reason::MissingEndpoint)?;
+    core::str::from_utf8(name).map_err(|_| Reason::InvalidEndpoint)?;
+    EndpointId::parse(name.get(..dot).unwrap_or_default())
 }
 
 /// Returns the value of the header `name`, or an error if the header is repeated.
@@ -90,22 +112,19 @@ fn only<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> 
 
 /// Returns the request's host: the authority of an absolute-form target (RFC 9112, section 3.2.2),
 /// or else the `Host` header.
-fn host_of(head: &RequestHead) -> Result<&[u8], Reason> {
+pub(crate) fn host_of(head: &RequestHead) -> Result<&[u8], Reason> {
     if let Some(absolute) = head.absolute()? {
         return Ok(absolute.authority);
     }
     only(&head.fields, "host").unwrap_or(Err(Reason::MissingEndpoint))
 }
 
-fn from_host(host: &[u8]) -> Result<EndpointId, Reason> {
-    let name = without_port(host).ok_or(Reason::MissingEndpoint)?;
+/// Returns a host without its port and trailing dot, or `None` if it is an IP address.
+pub(crate) fn host_name(host: &[u8]) -> Option<&[u8]> {
+    let name = without_port(host)?;
     let name = name.strip_suffix(b".").unwrap_or(name);
-    let dot = name.iter().position(|b| *b == b'.').ok_or(Reason::MissingEndpoint)?;
-    let text = core::str::from_utf8(name).map_err(|_| Reason::InvalidEndpoint)?;
-    if text.parse::<Ipv4Addr>().is_ok() {
-        return Err(Reason::MissingEndpoint);
-    }
-    EndpointId::parse(name.get(..dot).unwrap_or_default())
+    let is_address = core::str::from_utf8(name).is_ok_and(|text| text.parse::<Ipv4Addr>().is_ok());
+    (!is_address).then_some(name)
 }
 
 /// Strips the port from a host. Returns `None` for an IPv6 literal.

@@ -82,7 +82,7 @@ impl Hosts {
 }
 
 /// The maximum length of a host name, in bytes (RFC 1035, section 2.3.4).
-const NAME_MAX: usize = 253;
+pub(super) const NAME_MAX: usize = 253;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,8 @@
 //! The public URLs at which clients reach endpoints (`spec/routing.md`).
 
+use super::hosts::NAME_MAX;
 use super::{EndpointId, Hosts};
+use crate::reason::Reason;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,15 +34,30 @@ impl PublicUrl {
         is_fine.then_some(Self { scheme, domain, port })
     }
 
-    /// Returns the public URL of an endpoint, or `None` if its ID is not a valid DNS label.
+    /// Returns the public URL of an endpoint, or `None` if its ID is not valid in a host name.
     pub fn of(&self, endpoint: &EndpointId) -> Option<String> {
         let Self { scheme, domain, port } = self;
         let id = endpoint.as_str();
-        is_label(id).then(|| format!("{scheme}{id}{domain}{port}"))
+        let is_valid = id.split('.').all(is_label) && id.len() + domain.len() <= NAME_MAX;
+        is_valid.then(|| format!("{scheme}{id}{domain}{port}"))
     }
-}
 
-impl PublicUrl {
+    /// Returns the endpoint that a host name selects, or `None` if the name is outside the public
+    /// domain. `name` has no port and no trailing dot.
+    pub(super) fn endpoint(&self, name: &[u8]) -> Option<Result<EndpointId, Reason>> {
+        // A proxy in front could normalize such a name to one under the public domain, so it must
+        // not be routed by its first label.
+        if name.contains(&b'%') || name.ends_with(b".") || name.windows(2).any(|two| two == b"..") {
+            return Some(Err(Reason::InvalidEndpoint));
+        }
+        let domain = self.domain.as_bytes();
+        if domain.strip_prefix(b".").is_some_and(|bare| name.eq_ignore_ascii_case(bare)) {
+            return Some(Err(Reason::MissingEndpoint));
+        }
+        let (prefix, suffix) = name.split_at_checked(name.len().checked_sub(domain.len())?)?;
+        suffix.eq_ignore_ascii_case(domain).then(|| EndpointId::parse(prefix))
+    }
+
     /// Returns all public URLs of an endpoint: one per custom domain, and the one derived from its
     /// ID unless that host name is assigned to another endpoint.
     pub(crate) fn all(&self, endpoint: &EndpointId, hosts: &Hosts) -> Vec<String> {

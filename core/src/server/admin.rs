@@ -43,7 +43,12 @@ pub(super) struct AdminConnection {
 
 impl AdminConnection {
     /// Creates the state for a newly accepted connection.
-    pub(super) fn new(now: Instant, ready: bool, settings: Arc<Settings>) -> Self {
+    pub(super) fn new(
+        now: Instant,
+        ready: bool,
+        admission: Admission,
+        settings: Arc<Settings>,
+    ) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
         Self {
@@ -57,7 +62,7 @@ impl AdminConnection {
             pending: None,
             wall: None,
             closed: false,
-            admission: Admission::new(false, Arc::clone(&settings)),
+            admission,
             settings,
         }
     }
@@ -87,6 +92,12 @@ impl AdminConnection {
     /// Authorizes a request. Metrics, status and revocation require a token if the admin port is
     /// configured for tokens. Routes that expose no node data are always public.
     fn requested(&mut self, head: RequestHead) {
+        // Probes are exempt, because some load balancers send a name of their own as `Host`.
+        if !self.admission.allows_admin_host(&head)
+            && !matches!(route(&head), Ok(Route::Health | Route::Ready))
+        {
+            return self.answer(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
+        }
         let (is_protected, modifies) = match route(&head) {
             Ok(Route::Metrics(_) | Route::Status(..)) => (true, false),
             Ok(Route::Revoke(..)) => (true, true),
@@ -274,6 +285,10 @@ impl Connection for AdminConnection {
 /// The error message for a revoke or disconnect request to an admin port without authentication.
 const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has no authentication: \
     set admin.auth.keys-file or admin.auth.rules-file";
+
+/// The error message for a request to a host name that the admin port does not accept.
+const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
+    localhost, or add the name to admin.allowed-hosts";
 
 /// Builds an error response, with an `Allow` header if the method is not allowed.
 fn refusal(reason: Reason, request: &RequestHead) -> Reply {

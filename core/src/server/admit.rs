@@ -5,8 +5,10 @@
 //! the decision is made, so an asynchronous decision changes only the timing of the response.
 
 mod endpoint;
+mod host;
 
 use super::connection::Admitted;
+use super::options::Options;
 use super::settings::Settings;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
@@ -40,6 +42,7 @@ pub(super) struct Admission {
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
     settings: Arc<Settings>,
+    pub(super) options: Arc<Options>,
 }
 
 /// A one-off query from another node.
@@ -54,10 +57,10 @@ pub(super) enum PeerQuery {
 impl Admission {
     /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
     /// the connection limit.
-    pub(super) fn new(full: bool, settings: Arc<Settings>) -> Self {
+    pub(super) fn new(full: bool, settings: Arc<Settings>, options: Arc<Options>) -> Self {
         let endpoints = Arc::clone(&settings.endpoints);
         let full = full.then_some(Reason::Overloaded);
-        Self { full, draining: false, limit_reached: false, endpoints, settings }
+        Self { full, draining: false, limit_reached: false, endpoints, settings, options }
     }
 
     /// Marks the connection as exceeding the per-address connection quota.
@@ -93,7 +96,12 @@ impl Admission {
     pub(super) fn is_registration(&self, head: &RequestHead) -> bool {
         self.settings.agents_at_proxy
             && head.target().starts_with(LISTENER_PATH)
-            && head.fields.get(HEADER).is_none()
+            && !self.options.selects_by_header(&head.fields)
+    }
+
+    /// Returns whether the admin port accepts the host to which a request is addressed.
+    pub(super) fn allows_admin_host(&self, head: &RequestHead) -> bool {
+        self.options.admin_hosts.as_ref().is_none_or(|names| host::is_allowed(head, names))
     }
 
     /// Validates an agent's registration request. The token is checked separately.
@@ -157,7 +165,16 @@ impl Admission {
             PeerQuery::Status(asks.then(|| Bytes::copy_from_slice(target))?)
         };
         let limit_reached = self.full.is_some() || self.limit_reached;
-        let allowed = if limit_reached { Err(Reason::Overloaded) } else { Ok(query) };
+        // Nodes address each other by IP address and never send `Origin`, unlike a web page.
+        let is_browser = head.fields.get("origin").is_some()
+            || self.options.check_gossip_host && !host::is_allowed(head, &[]);
+        let allowed = if is_browser {
+            Err(Reason::Forbidden)
+        } else if limit_reached {
+            Err(Reason::Overloaded)
+        } else {
+            Ok(query)
+        };
         Some(allowed).filter(|_| !self.is_standalone())
     }
 

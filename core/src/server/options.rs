@@ -1,7 +1,27 @@
 //! Node settings that are not part of the stable API.
 
+use crate::head::Fields;
+use crate::routing::HEADER;
+use alloc::string::String;
+use alloc::vec::Vec;
+
 /// The settings of a node that [`Settings`](super::Settings) cannot hold, because that struct is
 /// released and cannot gain fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Options {}
+pub struct Options {
+    /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only.
+    pub ignore_endpoint_header: bool,
+    /// The host names that the admin port accepts besides IP addresses and `localhost`, without
+    /// trailing dots. `None` accepts every name.
+    pub admin_hosts: Option<Vec<String>>,
+    /// Whether the gossip port accepts only queries for an IP address or `localhost`.
+    pub check_gossip_host: bool,
+}
+
+impl Options {
+    /// Returns whether the `x-pico-endpoint` header selects the endpoint of a client request.
+    pub(super) fn selects_by_header(&self, fields: &Fields) -> bool {
+        !self.ignore_endpoint_header && fields.get(HEADER).is_some()
+    }
+}

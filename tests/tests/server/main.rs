@@ -23,6 +23,7 @@ mod records_cluster;
 mod redirect;
 mod register;
 mod revocations;
+mod selection;
 mod shed;
 mod shortcuts;
 mod silent_tunnels;

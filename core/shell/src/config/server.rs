@@ -39,6 +39,8 @@ pub struct Server {
     pub upstream: SocketAddr,
     /// Listen address of the admin port, for operators.
     pub admin: SocketAddr,
+    /// The host name in `admin.bind-addr`, if any.
+    admin_name: Option<String>,
     /// Listen address of the gossip port, for TCP connections and UDP datagrams from other nodes.
     pub gossip: SocketAddr,
     /// The gossip address advertised to other nodes, if it differs from the listen address.
@@ -119,6 +121,19 @@ impl Server {
             usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
         self.limits.connections = self.limits.connections.min(most);
         self.node.limits = Arc::new(self.limits.clone());
+    }
+
+    /// Protects the loopback ports against DNS rebinding, by restricting the host names that they
+    /// accept.
+    pub(crate) fn restrict_hosts(&mut self) {
+        let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+        if is_loopback(self.admin) && !self.node.tokens.contains(&Port::Admin) {
+            self.options.admin_hosts.get_or_insert_default();
+        }
+        if let Some(names) = &mut self.options.admin_hosts {
+            names.extend(self.admin_name.take());
+        }
+        self.options.check_gossip_host = is_loopback(self.gossip);
     }
 
     /// Loads the files that the configuration refers to, and validates constraints that involve
@@ -214,6 +229,7 @@ impl Default for Server {
             redirect: None,
             upstream: all(8002),
             admin: loopback(8003),
+            admin_name: None,
             gossip: loopback(8004),
             gossip_advertised: None,
             join: Vec::new(),

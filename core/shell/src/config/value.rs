@@ -222,6 +222,22 @@ pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     items(text).map(network).collect()
 }
 
+/// Parses a list of host names.
+pub(super) fn host_names(text: &str) -> Result<Vec<String>, String> {
+    items(text).map(host_name).collect()
+}
+
+/// Parses a host name without a port, and removes any trailing dot.
+pub(super) fn host_name(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let letter = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
+    if name.split('.').all(|label| !label.is_empty() && label.bytes().all(letter)) {
+        Ok(name.into())
+    } else {
+        Err(format!("expected a host name like pico.internal, without a port, not {text:?}"))
+    }
+}
+
 /// Parses a node or cluster name. The name must be valid unquoted in an HTTP header and short
 /// enough for gossip messages.
 pub(super) fn name(text: &str) -> Result<String, String> {

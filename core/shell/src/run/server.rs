@@ -94,6 +94,7 @@ impl Plan {
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let boot = Boot(seed.fork("boot").roll().long().max(1));
         server.node.boot = boot;
+        server.restrict_hosts();
         server.node.write = Some(admin::write);
         server.node.about.started_ms = Clock::milliseconds_since_1970();
         if !server.named {

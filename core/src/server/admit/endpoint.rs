@@ -10,7 +10,7 @@ use crate::host::Port;
 use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
-use crate::routing::{EndpointId, endpoint_among};
+use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
 use crate::server::answer;
 use alloc::format;
 use alloc::string::String;
@@ -66,7 +66,11 @@ impl Admission {
         peer: IpAddr,
         known: Option<&Token>,
     ) -> CheckedRequest {
-        let endpoint = endpoint_among(&self.endpoints.hosts, head);
+        let named =
+            endpoint_by_header(&head.fields).filter(|_| !self.options.ignore_endpoint_header);
+        let endpoint = named.unwrap_or_else(|| {
+            endpoint_by_host(&self.endpoints.hosts, self.settings.public_url.as_ref(), head)
+        });
         let rule = endpoint.as_ref().ok().and_then(|endpoint| self.endpoints.of(endpoint));
         let credentials = match (&endpoint, rule) {
             (Ok(endpoint), Some(rule)) => self.by_rule(rule, endpoint, head, peer, known),

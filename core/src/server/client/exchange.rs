@@ -3,6 +3,7 @@
 mod tokens;
 
 use super::forward::{self, RequestContext};
+use super::vary::Vary;
 use super::{Client, max_forwards, redirect};
 use crate::auth::Token;
 use crate::call::{self, Call, Caller, Placement, Record, Response};
@@ -25,7 +26,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt::Display;
 use core::net::IpAddr;
-use http::Version;
+use http::{Method, Version};
 use tokens::Operation;
 pub(super) use tokens::PresentedToken;
 
@@ -46,6 +47,10 @@ pub(super) struct Exchange {
     /// Whether a gRPC response is in progress and, if interrupted, can be ended with a
     /// `grpc-status` trailer instead of a reset.
     can_end_with_status: bool,
+    /// What the response must declare in `Vary`.
+    vary: Vary,
+    /// The response to send instead of proxying the request, once the request is authorized.
+    own_response: Option<Box<Reply>>,
     /// The request that is waiting for the per-address rate limit check.
     charged: Option<Box<PendingRequest>>,
     /// The token presented most recently, if the port requires tokens.
@@ -99,7 +104,12 @@ impl Exchange {
         while let Some(action) = next_action(&mut client.call_actions, false) {
             match action {
                 call::Action::ToCaller(Word::Reset(reset)) => return Some(self.cut(reset)),
-                call::Action::ToCaller(word) => return Some(word),
+                call::Action::ToCaller(mut word) => {
+                    if let Word::Response { head, .. } = &mut word {
+                        self.vary.apply(head);
+                    }
+                    return Some(word);
+                }
                 call::Action::Refuse(reason) => self.refuse(client, reason),
                 call::Action::Route { endpoint, tried, head, end } => {
                     self.serial += 1;
@@ -150,6 +160,7 @@ impl Exchange {
         }
         let Request { mut head, version, end, upgrade } = request;
         self.grpc = self.http2 && http2::is_grpc(&head.fields);
+        let vary = Vary::of(&head, &client.admission.options);
         let known = self.presented.as_ref().map(|presented| presented.token());
         let CheckedRequest { endpoint, credentials } =
             client.admission.check_request(&mut head, client.peer.ip(), known);
@@ -180,6 +191,7 @@ impl Exchange {
             head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
         }
         self.open(client, end, upgrade, record);
+        self.vary = vary;
         let (next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.mark_over_quota(client, Quota::ClientConnections);
@@ -191,9 +203,16 @@ impl Exchange {
             }
             // Close the connection, as for any other invalid request.
             (_, Err(reason)) => (PendingRequest::Refuse(reason), Reuse::Last),
-            (_, Ok(Some(answer))) => (PendingRequest::Answer(answer), Reuse::Allowed),
-            (Err(reason), Ok(None)) => (PendingRequest::Refuse(reason), Reuse::Allowed),
-            (Ok(endpoint), Ok(None)) => {
+            // OPTIONS may address the node itself, to which no endpoint rule applies.
+            (Err(Reason::MissingEndpoint), Ok(Some(answer)))
+                if head.method == Method::OPTIONS
+                    && matches!(credentials, Ok(Credentials::NotRequired)) =>
+            {
+                (PendingRequest::Answer(answer), Reuse::Allowed)
+            }
+            (Err(reason), Ok(_)) => (PendingRequest::Refuse(reason), Reuse::Allowed),
+            (Ok(endpoint), Ok(answer)) => {
+                self.own_response = answer.map(Box::new);
                 (PendingRequest::Call(endpoint, credentials, head, end), Reuse::Allowed)
             }
         };
@@ -303,6 +322,7 @@ impl Exchange {
     /// Creates and counts the call for a new request, which may be malformed.
     fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;
+        self.vary = Vary::Nothing;
         let limits = &client.settings.limits;
         let caller = Caller::Client(limits.response_timeout);
         self.call = Some(Box::new(Call::new(caller, end, upgrade, limits.replay_bytes, record)));

@@ -7,6 +7,7 @@ pub(super) mod http1;
 pub(super) mod http2;
 mod max_forwards;
 mod redirect;
+mod vary;
 
 use crate::call::{self, Record};
 use crate::head::RequestHead;
@@ -60,14 +61,13 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Creates the state for a newly connected client. `full` means that the connection exceeds the
-    /// connection limit.
+    /// Creates the state for a newly connected client.
     pub(super) fn new(
         now: Instant,
         me: (WorkerId, ConnId),
         peer: SocketAddr,
         salt: u64,
-        full: bool,
+        admission: Admission,
         settings: Arc<Settings>,
     ) -> Self {
         let mut clock = Monotonic::default();
@@ -81,7 +81,7 @@ impl Client {
             certificate: None,
             requests: 0,
             salt,
-            admission: Admission::new(full, Arc::clone(&settings)),
+            admission,
             redirect: None,
             connection_auth: false,
             leaving: false,

@@ -69,14 +69,13 @@ enum Waiting {
 }
 
 impl AgentConnection {
-    /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
-    /// the connection limit.
+    /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(
         now: Instant,
         number: u64,
         peer: SocketAddr,
         seed: Seed,
-        full: bool,
+        admission: Admission,
         settings: Arc<Settings>,
     ) -> Self {
         let mut clock = Monotonic::default();
@@ -92,7 +91,7 @@ impl AgentConnection {
             peer,
             kind: ShortcutKind::Direct,
             seed,
-            admission: Admission::new(full, Arc::clone(&settings)),
+            admission,
             settings,
         }
     }

@@ -54,14 +54,13 @@ pub(in crate::server) struct InboundLink {
 }
 
 impl InboundLink {
-    /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
-    /// the connection limit.
+    /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(
         now: Instant,
         me: (WorkerId, ConnId),
         peer: SocketAddr,
         seed: Seed,
-        full: bool,
+        admission: Admission,
         settings: Arc<Settings>,
     ) -> Self {
         let mut clock = Monotonic::default();
@@ -75,7 +74,7 @@ impl InboundLink {
             me,
             peer,
             seed,
-            admission: Admission::new(full, Arc::clone(&settings)),
+            admission,
             drained: false,
             entry_node: None,
             settings,
@@ -98,8 +97,10 @@ impl InboundLink {
         let header = request.head.fields.get(AGENT_ADDRESS);
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
-        let (full, settings) = (self.admission.is_full(), Arc::clone(&self.settings));
-        let mut agent = AgentConnection::new(now, self.me.1.number(), peer, seed, full, settings);
+        let (settings, options) = (Arc::clone(&self.settings), Arc::clone(&self.admission.options));
+        let admission = Admission::new(self.admission.is_full(), Arc::clone(&settings), options);
+        let number = self.me.1.number();
+        let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
         agent.take_over_splice(now, handshake, request);
         Some(agent)
     }

@@ -15,6 +15,7 @@ impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy
     /// port.
     pub(super) fn register(&mut self, conn: ConnId, admitted: Admitted) {
+        let admission = self.admission(false);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted += 1;
@@ -22,7 +23,7 @@ impl Worker {
         let (peer, http) = client.leave();
         let seed = self.seed.fork_at("upstream", self.accepted);
         let settings = Arc::clone(&self.settings);
-        let mut agent = AgentConnection::new(now, number, peer, seed, false, settings);
+        let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.count(conn);

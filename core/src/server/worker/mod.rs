@@ -15,7 +15,7 @@ mod status;
 mod tokens;
 
 use super::admin::AdminConnection;
-use super::admit;
+use super::admit::{self, Admission};
 use super::answer;
 use super::client::{Client, http1::Http1Connection};
 use super::connection::{self, Entry, Kind, Role};
@@ -143,10 +143,15 @@ impl Worker {
         }
     }
 
-    /// Replaces the default options. Call this before the first input.
+    /// Replaces the default options. Call this before the first connection.
     #[must_use]
     pub fn with_options(self, options: Arc<Options>) -> Self {
         Self { options, ..self }
+    }
+
+    /// Creates the admission state for a connection, which exceeds the connection limit if `full`.
+    fn admission(&self, full: bool) -> Admission {
+        Admission::new(full, Arc::clone(&self.settings), Arc::clone(&self.options))
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
@@ -165,12 +170,12 @@ impl Worker {
         let counted = self.tally.ports.of(port);
         counted.accepted += 1;
         counted.open += 1;
-        let settings = Arc::clone(&self.settings);
+        let (admission, settings) = (self.admission(full), Arc::clone(&self.settings));
         let me = (self.id, conn);
         let kind = match port {
             Port::Proxy | Port::Redirect => {
                 let (salt, redirect) = (self.dice.long(), settings.redirect);
-                let mut client = Client::new(now, me, peer, salt, full, settings);
+                let mut client = Client::new(now, me, peer, salt, admission, settings);
                 if port == Port::Redirect {
                     client.redirect(redirect.unwrap_or(443));
                 }
@@ -179,12 +184,16 @@ impl Worker {
             Port::Upstream => {
                 let seed = self.seed.fork_at("upstream", self.accepted);
                 let me = conn.number();
-                Kind::Agent(Box::new(AgentConnection::new(now, me, peer, seed, full, settings)))
+                Kind::Agent(Box::new(AgentConnection::new(
+                    now, me, peer, seed, admission, settings,
+                )))
             }
-            Port::Admin => Kind::Admin(Box::new(AdminConnection::new(now, self.ready, settings))),
+            Port::Admin => {
+                Kind::Admin(Box::new(AdminConnection::new(now, self.ready, admission, settings)))
+            }
             Port::Gossip => {
                 let seed = self.seed.fork_at("relay", self.accepted);
-                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, full, settings)))
+                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission, settings)))
             }
         };
         let mut entry = Entry::new(kind);

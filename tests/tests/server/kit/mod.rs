@@ -16,7 +16,7 @@ use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker, Worker};
+use pico_core::internal::server::{Message, Node, Options, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
 use pico_core::server::{Membership, Settings};
@@ -124,6 +124,14 @@ impl Rig {
         };
         rig.settle();
         rig
+    }
+
+    /// Gives `options` to the workers.
+    pub fn with_options(mut self, options: Options) -> Self {
+        let options = Arc::new(options);
+        let workers = self.workers.into_iter();
+        self.workers = workers.map(|worker| worker.with_options(Arc::clone(&options))).collect();
+        self
     }
 
     /// Accepts a connection on `port`.

@@ -5,8 +5,8 @@ use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    FOREVER, address, count, duration, flag, name, networks, or_off, permille, positive, reachable,
-    seed_nodes, size, timeout,
+    FOREVER, address, count, duration, flag, host_name, host_names, name, networks, or_off,
+    permille, positive, reachable, seed_nodes, size, timeout,
 };
 use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::keys;
@@ -103,8 +103,8 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.public-url",
         value: "https://*.DOMAIN",
         default: "",
-        help: "Public URL of the endpoints, where * stands for the endpoint name. The node sends \
-               the URL to agents",
+        help: "Public URL of the endpoints, where * stands for the whole endpoint name, including \
+               any dots. The node routes by this domain, and sends the URL to agents",
         set: |s, text| {
             let wrong = || format!("expected a URL like https://*.example.com, not {text:?}");
             let found = PublicUrl::parse(text);
@@ -236,6 +236,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         set: |s, text| tls::file(&mut s.endpoints_file, text),
     },
     Key {
+        name: "proxy.endpoint-header",
+        value: "true|false",
+        default: "true",
+        help: "Let clients select the endpoint with the x-pico-endpoint header. If false, the \
+               header is ignored and only the host name selects the endpoint",
+        set: |s, text| flag(text).map(|found| s.options.ignore_endpoint_header = !found),
+    },
+    Key {
         name: "proxy.via",
         value: "true|false",
         default: "false",
@@ -358,13 +366,35 @@ const REBALANCE: &[Key<Server>] = &[
 ];
 
 /// Keys for the admin port.
-const ADMIN: &[Key<Server>] = &[Key {
-    name: "admin.bind-addr",
-    value: "HOST:PORT",
-    default: "127.0.0.1:8003",
-    help: "Address to listen on for health checks, metrics and the status API",
-    set: |s, text| address(text).map(|found| s.admin = found),
-}];
+const ADMIN: &[Key<Server>] = &[
+    Key {
+        name: "admin.bind-addr",
+        value: "HOST:PORT",
+        default: "127.0.0.1:8003",
+        help: "Address to listen on for health checks, metrics and the status API",
+        set: |s, text| {
+            s.admin = address(text)?;
+            let host = text.rsplit_once(':').map(|(host, _)| host);
+            s.admin_name = host.and_then(|host| host_name(host).ok());
+            Ok(())
+        },
+    },
+    Key {
+        name: "admin.allowed-hosts",
+        value: "NAME...",
+        default: "",
+        help: "Host name that the admin port accepts besides IP addresses and localhost. If not \
+               set, the port rejects other names only if it is on loopback and requires no token",
+        set: |s, text| {
+            if text.is_empty() {
+                s.options.admin_hosts = None;
+                return Ok(());
+            }
+            host_names(text)
+                .map(|found| s.options.admin_hosts.get_or_insert_default().extend(found))
+        },
+    },
+];
 
 /// Keys for the gossip port, to which other nodes connect.
 const GOSSIP: &[Key<Server>] = &[

@@ -130,7 +130,10 @@ impl Exchange {
                     if client.settings.log_requests {
                         call.record.subject = subject.map(Into::into);
                     }
-                    call.begin(now, endpoint, head, end, &mut client.call_actions);
+                    match self.own_response.take() {
+                        Some(reply) => self.answer(client, *reply, None),
+                        None => call.begin(now, endpoint, head, end, &mut client.call_actions),
+                    }
                 }
             }
             (Operation::Call(..), Err(reason)) => self.refuse(client, reason),
@@ -155,6 +158,7 @@ impl Exchange {
     /// request was answered or canceled.
     pub(super) fn clear_pending(&mut self) {
         self.charged = None;
+        self.own_response = None;
         if let Some(presented) = &mut self.presented {
             presented.operation = None;
         }

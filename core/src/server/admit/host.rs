@@ -1,0 +1,22 @@
+//! Protects unauthenticated loopback ports against DNS rebinding (`spec/admin.md`).
+//!
+//! A web page can make its own host name resolve to a loopback address. Its requests then reach
+//! the port, but still carry the page's name in `Host`.
+
+use crate::head::RequestHead;
+use crate::reason::Reason;
+use crate::routing::{host_name, host_of};
+use alloc::string::String;
+
+/// Returns whether a request is addressed to an IP address, to `localhost` or to one of `names`.
+/// A request without a host is allowed, because browsers always send one.
+pub(super) fn is_allowed(head: &RequestHead, names: &[String]) -> bool {
+    let host = match host_of(head) {
+        Ok(host) => host,
+        Err(reason) => return reason == Reason::MissingEndpoint,
+    };
+    host_name(host).is_none_or(|name| {
+        let mut allowed = names.iter().map(String::as_str).chain(["localhost"]);
+        host.is_empty() || allowed.any(|allowed| name.eq_ignore_ascii_case(allowed.as_bytes()))
+    })
+}
