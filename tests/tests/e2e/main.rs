@@ -52,5 +52,6 @@ mod tls_switch;
 mod tokens;
 mod tokens_switch;
 mod transparent;
+mod untrusted;
 mod upgrade;
 mod wire;

@@ -32,8 +32,8 @@ pub(super) fn write(node: &str, report: &Report) -> Written {
 }
 
 fn text(value: &impl Serialize) -> Written {
-    let mut text = serde_json::to_string_pretty(value).expect("status types always serialize");
-    text.push('\n');
+    let text = serde_json::to_string_pretty(value).expect("status types always serialize");
+    let text = crate::log::escape_lines(&text).into_owned() + "\n";
     Written { kind: "application/json", bytes: text.into() }
 }
 

@@ -130,7 +130,7 @@ pub(crate) fn explain<P: Platform>(
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
         // missing.
-        fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::write_stderr(&why));
+        fetch::fetch_now::<P>(source).unwrap_or_else(|why| log::write_stderr(&log::escape(&why)));
     }
     policy.explain(token, now).ok_or_else(|| "expected exactly one JSON Web Token (JWT)".into())
 }

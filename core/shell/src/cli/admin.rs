@@ -3,6 +3,7 @@
 use super::tls;
 use crate::config::Refusal;
 use crate::http_client::{Client, Error, Request, Url};
+use crate::log::escape;
 use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::run::Failure;
@@ -122,7 +123,7 @@ impl Session {
                     && code == Reason::Unauthenticated.told().code
                     && !error.contains("admin.auth.");
                 let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
-                io::Error::new(kind, format!("{error} ({code}){hint}"))
+                io::Error::new(kind, format!("{} ({}){hint}", escape(&error), escape(&code)))
             }
             Err(_) => self.failure(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"

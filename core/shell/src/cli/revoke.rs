@@ -80,6 +80,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         "subject" => format!("all tokens issued so far to {name}"),
         _ => format!("access to {name} for all tokens issued so far"),
     };
+    let what = log::escape(&what);
     let closed = match tunnels {
         Some(0) => "no tunnels on this node".into(),
         Some(1) => "1 tunnel on this node".into(),
@@ -114,7 +115,8 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     session.post(&format!("/disconnect?endpoint={endpoint}"))?;
     let places = found.places.iter().map(|place| format!("{} on {}", place.upstreams, place.node));
     let places = places.collect::<Vec<_>>().join(", ");
-    log::write_stdout(&format!("Closed the tunnels of {}: {places}.\n", found.endpoint))?;
+    let line = format!("Closed the tunnels of {}: {places}.", found.endpoint);
+    log::write_stdout(&log::escape(&line))?;
     Ok(())
 }
 

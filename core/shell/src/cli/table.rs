@@ -1,5 +1,6 @@
 //! Plain text tables for terminal output.
 
+use crate::log::escape;
 use console::{Alignment, Term, measure_text_width, pad_str};
 use std::io::{self, IsTerminal as _};
 
@@ -21,9 +22,9 @@ impl Table {
         Self { spare, ..self }
     }
 
-    /// Adds a row, replacing any control characters in its cells.
+    /// Adds a row, and escapes its cells.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().map(|cell| sanitize(&cell)).collect());
+        self.rows.push(cells.into_iter().map(|cell| escape(&cell).into()).collect());
     }
 
     /// Returns the number of rows.
@@ -98,12 +99,6 @@ pub(crate) fn width() -> Option<usize> {
     io::stdout().is_terminal().then(columns)
 }
 
-/// Replaces control characters in text from another process, so that the text cannot control the
-/// terminal.
-pub(crate) fn sanitize(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
-}
-
 fn title(head: &str) -> &str {
     head.trim_end_matches('>')
 }
@@ -111,7 +106,7 @@ fn title(head: &str) -> &str {
 /// Formats name-value pairs, one per line, wrapping the values at `width`.
 pub(crate) fn entries(lines: &[(&str, String)], width: Option<usize>) -> String {
     let line = |(name, value): &(&str, String)| {
-        let line = format!("{name:<0$}{1}", NAME_WIDTH, sanitize(value));
+        let line = format!("{name:<0$}{1}", NAME_WIDTH, escape(value));
         wrapped(&line, NAME_WIDTH, width.unwrap_or(usize::MAX)) + "\n"
     };
     lines.iter().map(line).collect()
@@ -201,7 +196,10 @@ mod tests {
     }
 
     #[test]
-    fn no_name_moves_the_cursor() {
-        assert_eq!(sanitize("a\x1b[2Jb\n"), "a\u{fffd}[2Jb\u{fffd}");
+    fn cells_and_values_are_escaped() {
+        let mut table = Table::new(&["NAME"]);
+        table.row(["a\x1b[2J\nb".into()]);
+        assert_eq!(table.text(None), "NAME\na\\u001b[2J\\nb\n");
+        assert_eq!(entries(&[("node", "a\nb".into())], None), "node         a\\nb\n");
     }
 }

@@ -23,9 +23,9 @@ impl AccessFile {
         Ok(())
     }
 
-    /// Queues a line for the access log.
+    /// Escapes a line and queues it for the access log.
     pub(crate) fn add(line: &str) {
-        LINES.add(line);
+        LINES.add(&super::escape(line));
     }
 
     fn again() -> Self {

@@ -17,8 +17,7 @@ pub(crate) fn event(note: &Note) {
             info!(target: UPSTREAM, %endpoint, %peer, "upstream registered");
         }
         Note::RegisteredBy { endpoint, peer, subject } => {
-            // The subject comes from the token and may contain line breaks. Log it as a string
-            // field, which is escaped, so that it cannot split the log line.
+            // A string field is quoted, so the subject cannot imitate other fields.
             let subject = subject.as_str();
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
@@ -66,7 +65,7 @@ pub(crate) fn event(note: &Note) {
                 setting named in the quota field";
             warn!(target: PROCESS, quota, %owner, suppressed, hint, "a quota is used up");
         }
-        Note::Revoked { what, name } => info!(target: PROCESS, what, %name, "revoked"),
+        Note::Revoked { what, name } => info!(target: PROCESS, what, name, "revoked"),
         Note::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
         Note::NodeGone { node, why: Gone::Dead } => warn!(target: CLUSTER, %node, "node is dead"),
         Note::NodeGone { node, why: Gone::Left } => info!(target: CLUSTER, %node, "node has left"),

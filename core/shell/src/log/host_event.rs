@@ -8,7 +8,6 @@ use tracing::info;
 macro_rules! log_event {
     ($part:expr, $event:expr) => {
         match $event {
-            // Node names come from peers. Log them as string fields, which are escaped.
             Event::ShortcutOpened { shortcut: Shortcut { endpoint, node, kind, .. }, .. } => {
                 let (node, kind) = (node.as_str(), kind.name());
                 info!(target: $part.name(), %endpoint, node, kind, "shortcut opened");

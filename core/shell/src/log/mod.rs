@@ -3,8 +3,11 @@
 //!
 //! The message and the field names of a log event are a stable interface. Do not reword a message;
 //! explain it in the free-text `hint` field instead.
+//!
+//! All output is [escaped](escape()) here, so fields and lines may contain untrusted text.
 
 mod access;
+mod escape;
 mod event;
 mod host_event;
 mod levels;
@@ -12,6 +15,8 @@ pub(crate) mod outage;
 mod pending;
 
 pub(crate) use access::AccessFile;
+use escape::{EscapedFields, EscapedJson};
+pub(crate) use escape::{escape, escape_lines};
 use event::PROCESS;
 pub(crate) use event::event;
 pub use host_event::{agent_event, node_event};
@@ -41,8 +46,12 @@ pub fn start(logs: Logs) {
         Format::Json => true,
     };
     let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let lines = fmt::layer().with_writer(|| &ERRORS).with_ansi(colour);
-    let lines = if json { lines.json().flatten_event(true).boxed() } else { lines.boxed() };
+    let lines = fmt::layer().with_ansi(colour);
+    let lines = if json {
+        lines.json().flatten_event(true).with_writer(|| EscapedJson(&ERRORS)).boxed()
+    } else {
+        lines.fmt_fields(EscapedFields).with_writer(|| &ERRORS).boxed()
+    };
     // If the process already has a subscriber, keep that subscriber.
     let _ = registry().with(lines.with_filter(wanted)).try_init();
 }
@@ -312,9 +321,14 @@ pub fn events() -> Arc<dyn Fn(Note) + Send + Sync> {
     Arc::new(|note| event(&note))
 }
 
-/// Queues a line for standard output. Call [`flush`] to write it.
+/// Escapes a line and queues it for standard output. Call [`flush`] to write it.
 pub(crate) fn print(line: &str) {
-    LINES.add(line);
+    LINES.add(&escape(line));
+}
+
+/// Like [`print`], but for Pico's own text, which may have colors and several lines.
+pub(crate) fn print_unescaped(text: &str) {
+    LINES.add(text);
 }
 
 /// Wakes the writer threads to write all queued output. A driver calls this at the end of each
@@ -330,8 +344,14 @@ pub(crate) fn flush() {
 ///
 /// Returns `false` if the reader closed the pipe, which is not an error.
 pub(crate) fn write_stdout(text: &str) -> io::Result<bool> {
+    write_stdout_after("", text)
+}
+
+/// Like [`write_stdout`], but first writes a terminal control sequence.
+pub(crate) fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
-    let written = writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush());
+    let written =
+        writeln!(out, "{control}{}", escape_lines(text.trim_end())).and_then(|()| out.flush());
     match written {
         Ok(()) => Ok(true),
         Err(error) if is_broken_pipe(&error) => Ok(false),
@@ -343,7 +363,7 @@ pub(crate) fn write_stdout(text: &str) -> io::Result<bool> {
 pub(crate) fn write_stderr(text: &str) {
     let mut out = io::stderr().lock();
     for line in text.lines() {
-        let _ = writeln!(out, "pico: {line}");
+        let _ = writeln!(out, "pico: {}", escape(line));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Explains why an agent has no tunnel and, where possible, how to fix the problem.
 
+use super::escape;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::note::{ProxyError, TlsError, Why};
@@ -54,7 +55,7 @@ pub(crate) fn describe_fault(fault: Fault, prefix: &str) -> String {
 
 /// Describes the server's permanent rejection of `endpoint`.
 pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
-    let code = sanitize(code);
+    let code = escape(code);
     let is = |reason: Reason| code == reason.told().code;
     let hint = match () {
         () if is(Reason::MissingEndpoint) => PROXY_PORT.into(),
@@ -75,16 +76,11 @@ pub(crate) fn diagnose_token_with(diagnose: impl Fn(u16, &str) -> String + Send 
 
 /// Returns a suffix for the message about a refused token, which may be empty.
 fn diagnose_token(status: u16, endpoint: &str) -> String {
-    DIAGNOSE.get().map_or_else(String::new, |diagnose| diagnose(status, endpoint))
+    DIAGNOSE.get().map_or_else(String::new, |diagnose| escape(&diagnose(status, endpoint)).into())
 }
 
 pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Replaces control characters in text from a peer, so that the text cannot control the terminal.
-pub(crate) fn sanitize(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '?' } else { c }).collect()
 }
 
 type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;

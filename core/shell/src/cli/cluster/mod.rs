@@ -166,7 +166,7 @@ impl Supervisor<'_> {
         match Command::parse(line, self.nodes.len()) {
             Ok(None) => {}
             Ok(Some(Command::Quit)) => return true,
-            Ok(Some(Command::Help)) => log::print(HELP),
+            Ok(Some(Command::Help)) => log::print_unescaped(HELP),
             Ok(Some(Command::Status)) => self.status(),
             Ok(Some(Command::Kill(at))) => self.order(at, Node::kill),
             Ok(Some(Command::Pause(at))) => self.order(at, Node::pause),
@@ -197,7 +197,7 @@ impl Supervisor<'_> {
         for node in &self.nodes {
             table.row(node.row());
         }
-        log::print(table.text(width()).trim_end());
+        log::print_unescaped(table.text(width()).trim_end());
     }
 }
 
@@ -227,7 +227,7 @@ fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool
         ""
     };
     let (proxy, upstream) = (url(clients), url(agents));
-    log::print(&format!(
+    log::print_unescaped(&format!(
         "\nA cluster of {nodes} nodes is running behind a load balancer:\n\n  \
          clients at {proxy}\n  agents at {upstream}\n\n\
          Try it, in other terminals{of}:\n\n  \
@@ -256,7 +256,7 @@ fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
         let _ = signalled.send(Event::Stop);
     })?;
     if io::stdin().is_terminal() {
-        log::print("Press Ctrl-C to exit.\n");
+        log::print_unescaped("Press Ctrl-C to exit.\n");
         log::flush();
     }
     Ok(())

@@ -36,21 +36,27 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
         match seen {
             Ok(seen) => {
                 let ok = style("ok").green();
-                log::print(&format!("  {ok}      {:<width$}{gap}{seen}  ({took} ms)", check.name));
+                log::print_unescaped(&format!(
+                    "  {ok}      {:<width$}{gap}{seen}  ({took} ms)",
+                    check.name
+                ));
             }
             Err(why) => {
                 wrong += 1;
                 let failed = style("FAILED").red();
-                log::print(&format!("  {failed}  {:<width$}{gap}{why}  ({took} ms)", check.name));
+                log::print_unescaped(&format!(
+                    "  {failed}  {:<width$}{gap}{why}  ({took} ms)",
+                    check.name
+                ));
             }
         }
         log::flush();
     }
     drop(caller);
     let count = checks::CHECKS.len();
-    log::print(&format!("\n{} of {count} checks passed.", count - wrong));
+    log::print_unescaped(&format!("\n{} of {count} checks passed.", count - wrong));
     if wrong == 0 && !once && io::stdout().is_terminal() {
-        log::print(&format!(
+        log::print_unescaped(&format!(
             "\nTry it:  curl -H 'x-pico-endpoint: demo' http://{}/\n\
              Press Ctrl-C to exit. To experiment with node failures, run: pico cluster",
             setup.balancer.proxy

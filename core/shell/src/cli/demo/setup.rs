@@ -83,7 +83,7 @@ impl Setup {
 
     pub(super) fn announce(&self) {
         let Self { nodes, agents, balancer, .. } = self;
-        log::print(
+        log::print_unescaped(
             "Running three nodes, a load balancer, four agents and two services in one process.\n",
         );
         for Node { name, backend: Backend { proxy, .. }, gossip, .. } in nodes {

@@ -5,10 +5,10 @@
 mod tests;
 
 use super::{
-    Listed, Shared, append_size, describe_outage, millis, node_only_notes, plain, refusal,
-    sanitize, url,
+    Listed, Shared, append_size, describe_outage, millis, node_only_notes, plain, refusal, url,
 };
 use crate::cli::table::wrapped;
+use crate::log::escape;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
@@ -89,13 +89,13 @@ impl Block {
                 Some(self.request(request, viewport))
             }
             Note::Online { endpoint, service, node, rtt } => {
-                let nodes = vec![(sanitize(node), *rtt)];
+                let nodes = vec![(node.clone(), *rtt)];
                 self.set(endpoint, service, Status::Online { nodes });
                 None
             }
             Note::TunnelUp { endpoint, service, node, rtt } => {
                 if let Some(nodes) = self.nodes(endpoint, service) {
-                    nodes.push((sanitize(node), *rtt));
+                    nodes.push((node.clone(), *rtt));
                 }
                 None
             }
@@ -103,7 +103,7 @@ impl Block {
                 self.leave(endpoint, service, node);
                 // An empty node name means that a reconnection attempt failed, not that a tunnel
                 // was lost, so print nothing.
-                if node.is_empty() { None } else { plain::line(note, &self.shared) }
+                if node.is_empty() { None } else { self.line(note) }
             }
             Note::Offline { endpoint, service, server, why, retry } => {
                 let why = format!("{server}: {}", describe_outage(*why, endpoint));
@@ -121,25 +121,30 @@ impl Block {
                 }
                 // With several listeners, the status block has no space for their URLs, so print
                 // the URLs above it.
-                if self.rows.len() > 1 { plain::line(note, &self.shared) } else { None }
+                if self.rows.len() > 1 { self.line(note) } else { None }
             }
             Note::Rejected { endpoint, service, status, code } => {
                 self.set(endpoint, service, Status::Refused(refusal(*status, code, endpoint)));
-                plain::line(note, &self.shared)
+                self.line(note)
             }
             Note::Draining { .. } => {
                 self.stopping = true;
-                plain::line(note, &self.shared)
+                self.line(note)
             }
             Note::Moving { endpoint, service, node } => {
                 self.leave(endpoint, service, node);
-                plain::line(note, &self.shared)
+                self.line(note)
             }
             Note::ServiceUnreachable { .. } | Note::BadResponse { .. } | Note::Drained { .. } => {
-                plain::line(note, &self.shared)
+                self.line(note)
             }
             node_only_notes!() => None,
         }
+    }
+
+    /// Formats an event as a line for the terminal.
+    fn line(&self, note: &Note) -> Option<String> {
+        plain::line(note, &self.shared).map(|line| escape(&line).into())
     }
 
     /// Returns whether the status block shows a reconnection countdown and so needs periodic
@@ -184,7 +189,7 @@ impl Block {
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
             let public = plain::public(&row.urls, service);
-            return [vec![endpoint, public], status_lines].concat();
+            return [vec![endpoint, escape(&public).into()], status_lines].concat();
         }
         let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
         lines.extend(status_lines);
@@ -226,7 +231,8 @@ impl Block {
         let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
         let room = (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
         let room = room.clamp(PATH_MIN_WIDTH, 40);
-        let path = truncate_str(path, room, "…");
+        let path = escape(path);
+        let path = truncate_str(&path, room, "…");
         let pad = " ".repeat(room.saturating_sub(measure_text_width(&path)));
         let line =
             format!("{of}{method:<6} {path}{pad}  {status}  {:>6} ms   {end}", millis(*took));
@@ -244,9 +250,8 @@ impl Block {
     /// Removes one tunnel to `node` from the tunnels displayed for a listener. A listener's last
     /// tunnel stays displayed, because it serves requests until it is replaced.
     fn leave(&mut self, endpoint: &str, service: &str, node: &str) {
-        let node = sanitize(node);
         if let Some(nodes) = self.nodes(endpoint, service).filter(|nodes| nodes.len() > 1)
-            && let Some(at) = nodes.iter().position(|(other, _)| *other == node)
+            && let Some(at) = nodes.iter().position(|(other, _)| other == node)
         {
             nodes.remove(at);
         }
@@ -339,7 +344,7 @@ fn status(status: &Status, now: Instant, viewport: Viewport) -> String {
             let names: Vec<&str> = nodes.iter().map(|(node, _)| &**node).collect();
             let (word, names) = (paint(&good, "online", viewport), names.join(", "));
             let rtt = nodes.iter().map(|(_, rtt)| *rtt).min().unwrap_or_default();
-            format!("{word}   node {names}   rtt {} ms", millis(rtt))
+            format!("{word}   node {}   rtt {} ms", escape(&names), millis(rtt))
         }
     }
 }

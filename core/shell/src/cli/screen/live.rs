@@ -3,6 +3,7 @@
 
 use super::block::{Block, Viewport};
 use super::{is_foreground, keys};
+use crate::log::escape;
 use crate::sys::clock::Clock;
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::note::Note;
@@ -63,7 +64,7 @@ impl Live {
 
     /// Prints a timestamped line above the status block.
     pub(super) fn print_line(&self, line: &str) {
-        self.send(Event::Line(format!("  {}   {line}", Clock::time_of_day())));
+        self.send(Event::Line(format!("  {}   {}", Clock::time_of_day(), escape(line))));
     }
 
     /// Queues a message for the drawing thread. If the queue is full, the message is dropped and

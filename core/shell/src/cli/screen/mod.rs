@@ -9,7 +9,7 @@ mod outages;
 mod plain;
 
 use crate::log;
-use crate::log::outage::{describe_fault, describe_outage, millis, refusal, sanitize};
+use crate::log::outage::{describe_fault, describe_outage, millis, refusal};
 use crate::sys::clock::Clock;
 use live::Live;
 use outages::Outages;

@@ -2,7 +2,7 @@
 
 use super::{
     Listed, Shared, append_size, describe_fault, describe_outage, millis, node_only_notes, refusal,
-    sanitize, url,
+    url,
 };
 use pico_core::note::{Note, Request};
 
@@ -17,10 +17,10 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
         Note::Request(request) => self::request(String::new(), request, shared.many),
         Note::Online { endpoint, service, node, rtt } => {
             let name = shared.name(endpoint, service);
-            format!("Status     {name} online   node {}   rtt {} ms", sanitize(node), millis(*rtt))
+            format!("Status     {name} online   node {node}   rtt {} ms", millis(*rtt))
         }
         Note::Moving { endpoint, service, node } => {
-            let (name, node) = (shared.name(endpoint, service), sanitize(node));
+            let name = shared.name(endpoint, service);
             format!("Status     {name} moving   replacing the tunnel to node {node}")
         }
         Note::Offline { endpoint, service, server, why, retry } => {
@@ -29,14 +29,13 @@ pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
             format!("Status     {name} offline  {server}: {why}; next attempt in {retry} ms")
         }
         Note::TunnelUp { endpoint, service, node, rtt } => {
-            let (name, node, rtt) = (shared.name(endpoint, service), sanitize(node), millis(*rtt));
+            let (name, rtt) = (shared.name(endpoint, service), millis(*rtt));
             format!("Tunnel     {name} up       node {node}   rtt {rtt} ms")
         }
         Note::TunnelDown { endpoint, service, node, server, why, retry } => {
             let name = shared.name(endpoint, service);
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
-            let node = sanitize(node);
-            let node = if node.is_empty() { node } else { format!("node {node}   ") };
+            let node = if node.is_empty() { String::new() } else { format!("node {node}   ") };
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }
         Note::PublicUrls { endpoint, service, urls } if urls.is_empty() => {

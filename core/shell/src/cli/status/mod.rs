@@ -77,7 +77,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let clear = if terminal { "\x1b[H\x1b[2J" } else { "" };
     // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
-    while log::write_stdout(&format!("{clear}{text}"))? {
+    while log::write_stdout_after(clear, &text)? {
         let _ = clock.recv_timeout(WATCH_INTERVAL);
         // Measure the terminal again, because it may have been resized.
         let seen = query.fetch(&mut session, width());

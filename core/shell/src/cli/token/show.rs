@@ -2,9 +2,8 @@
 
 use super::{FILE, KEYS_FILE, RULES_FILE, now};
 use crate::auth::{self, Claims, date, token};
-use crate::cli::table::sanitize;
 use crate::config::Refusal;
-use crate::log;
+use crate::log::{self, escape};
 use crate::parse::cluster_keys::read_key_file;
 use crate::parse::secret::read_secret_line;
 use crate::run::Failure;
@@ -54,7 +53,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     log::write_stdout(&output)?;
     match flaw {
         None => Ok(()),
-        Some(why) => Err(io::Error::other(format!("the token is not valid: {why}")).into()),
+        Some(why) => {
+            Err(io::Error::other(format!("the token is not valid: {}", escape(&why))).into())
+        }
     }
 }
 
@@ -108,7 +109,7 @@ fn format_claims(claims: &Claims) -> String {
 }
 
 fn row(output: &mut String, label: &str, value: &str) {
-    let _ = writeln!(output, "{:<10} {}", sanitize(label), sanitize(value));
+    let _ = writeln!(output, "{:<10} {}", escape(label), escape(value));
 }
 
 /// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.

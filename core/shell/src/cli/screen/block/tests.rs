@@ -41,7 +41,7 @@ fn one_endpoint_has_a_line_for_each_fact() {
     assert_eq!(block.lines(at(0), WIDE)[..2], expected);
     assert_eq!(block.note(at(0), &online(&shops[0]), WIDE), None);
     let lines = block.lines(at(0), WIDE);
-    assert_eq!(lines[1], "  Status     online   node pico-1?[2J   rtt 12 ms");
+    assert_eq!(lines[1], "  Status     online   node pico-1\\u001b[2J   rtt 12 ms");
     let hint = "  Try it     curl -H 'x-pico-endpoint: shop-0' http://localhost:8001/";
     assert_eq!(lines[2..], [hint, "  Requests   0"]);
     let narrow = Viewport { width: 60, ..WIDE };
@@ -72,10 +72,10 @@ fn an_endpoint_is_shown_with_all_nodes_by_which_it_is_online() {
         let line = block.note(at(0), note, WIDE);
         (line, block.lines(at(0), WIDE)[1].clone())
     };
-    let both = "  Status     online   node pico-1?[2J, pico-2   rtt 9 ms";
+    let both = "  Status     online   node pico-1\\u001b[2J, pico-2   rtt 9 ms";
     assert_eq!(status(&up), (None, both.into()));
     let (line, one) = status(&down);
-    assert_eq!(one, "  Status     online   node pico-1?[2J   rtt 12 ms");
+    assert_eq!(one, "  Status     online   node pico-1\\u001b[2J   rtt 12 ms");
     assert!(line.is_some_and(|line| line.contains("down     node pico-2")));
 }
 
@@ -173,7 +173,7 @@ fn two_services_of_one_endpoint_have_a_row_each() {
     assert_eq!(block.note(at(0), &online(&second), WIDE), None);
     let expected = [
         "  shop  ->  http://localhost:3000   connecting",
-        "  shop  ->  http://localhost:3001   online   node pico-1?[2J   rtt 12 ms",
+        "  shop  ->  http://localhost:3001   online   node pico-1\\u001b[2J   rtt 12 ms",
     ];
     assert_eq!(block.lines(at(0), WIDE)[..2], expected);
     let line = block.note(at(1), &offline(&second, "10.0.0.1:8002", 1), WIDE).unwrap();
