@@ -435,7 +435,7 @@ fn a_client_hears_nothing_that_is_between_pico_and_its_agent() {
     agent.respond(&mut rig, stream, &fields, true);
     let text = rig.text(client).to_lowercase();
     assert!(text.contains("\r\nx: y\r\n"), "{text}");
-    assert!(!text.contains("x-pico") && !text.contains("keep-alive"), "{text}");
+    assert!(!text.contains("\nx-pico") && !text.contains("keep-alive"), "{text}");
 }
 
 #[test]

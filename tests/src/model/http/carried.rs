@@ -49,8 +49,12 @@ pub fn response(said: &Message, got: &Message) -> Result<(), String> {
     let blanks = phrase.iter().take_while(|byte| **byte == b' ').count();
     same("the reason phrase", &phrase[blanks..], &got.first[1])?;
     let dated = !all(&said.fields, "date").is_empty();
+    let varies = !all(&said.fields, "vary").is_empty();
     let keeps = |name: &str| {
-        let added = name == "via" || name == "content-length" || name == "date" && !dated;
+        let added = name == "via"
+            || name == "content-length"
+            || name == "date" && !dated
+            || name == "vary" && !varies;
         !(is_hop_by_hop(name)
             || added
             || framing::normalize_name(name.as_bytes()).starts_with("x-pico-"))

@@ -26,7 +26,7 @@ EXCHANGES = 400
 HOP = {"connection", "http2-settings", "keep-alive", "proxy-connection", "te", "transfer-encoding",
        "upgrade"}
 NO_TRAILERS = {"authorization", "content-length", "cookie", "host", "set-cookie"}
-ADDED = {"cdn-loop", "date", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto",
+ADDED = {"cdn-loop", "date", "vary", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto",
          "x-request-id"}
 
 PLAIN = [("x-a", "1"), ("x-a", "2, 3"), ("x-b", ""), ("x-b", "a: b \t c"), ("x-c", "\xe9\xff"),

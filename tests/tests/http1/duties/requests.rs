@@ -105,7 +105,8 @@ fn a_target_of_any_form_reaches_the_service_with_the_host_that_it_names() {
         let expected = format!("{method} {target} HTTP/1.1\r\nHost: {asked}\r\n\r\n");
         assert_eq!(bare(&told.service), expected, "{line}");
         assert!(told.service.contains(&format!("\r\nX-Forwarded-Host: {asked}\r\n")), "{line}");
-        assert_eq!(told.client, TOLD, "{line}");
+        assert_eq!(told.client.contains("\r\nVary: *\r\n"), host != asked, "{line}");
+        assert_eq!(told.client.replace("Vary: *\r\n", ""), TOLD, "{line}");
     }
 }
 
@@ -156,7 +157,8 @@ fn max_forwards_counts_the_hops_of_options_and_trace_only() {
         told(&request("TRACE /t?u HTTP/1.1", &format!("Max-Forwards: 0\r\n{secret}X: y\r\n")));
     let seen = "TRACE /t?u HTTP/1.1\r\nHost: a.x\r\nMax-Forwards: 0\r\nX: y\r\n\r\n";
     let head = format!(
-        "HTTP/1.1 200 OK\r\ncontent-type: message/http\r\ncontent-length: {}\r\n\r\n",
+        "HTTP/1.1 200 OK\r\ncontent-type: message/http\r\ncontent-length: {}\r\n\
+         Vary: x-pico-endpoint\r\n\r\n",
         seen.len()
     );
     assert_eq!((last.service, last.client), (String::new(), head + seen));

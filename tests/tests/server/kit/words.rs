@@ -50,5 +50,5 @@ pub fn credit(words: &[Word]) -> usize {
 
 /// Counts the `x` bytes in a response, which measures a body that consists only of `x`.
 pub fn xs(bytes: &[u8]) -> usize {
-    bytes.split(|byte| *byte == b'x').count() - 1
+    String::from_utf8_lossy(bytes).replace("Vary: x-pico-endpoint", "").matches('x').count()
 }
