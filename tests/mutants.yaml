@@ -1018,8 +1018,13 @@
   killed-by: { tests: [server::shortcuts] }
 - name: an-agent-without-a-shortcut-gets-nothing
   file: core/src/routing/shortcuts.rs
-  find: count < tunnels
-  replace: count == 0
+  find: all.clone().count() < tunnels
+  replace: all.clone().count() == 0
+  killed-by: { tests: [server::shortcuts] }
+- name: the-link-to-a-silent-agent-is-not-avoided
+  file: core/src/server/worker/shortcuts.rs
+  find: is_doubted(*place) || !self.is_healthy(*place)
+  replace: "!self.is_healthy(*place)"
   killed-by: { tests: [server::shortcuts] }
 - name: a-call-that-a-shortcut-refused-shuns-the-link
   file: core/src/call/retry.rs

@@ -50,15 +50,18 @@ impl Routes {
         loads: &Loads,
         dice: &mut Dice,
     ) -> Option<Place> {
-        let mut fit = self.substitutes(endpoint).iter().filter_map(|&(place, holder)| {
-            (Place::Node(holder) == chosen.place && !loads.is_degraded(place)).then_some(place)
-        });
-        let (count, tunnels) = (fit.clone().count(), narrow(chosen.weight.into()));
+        let all = self.substitutes(endpoint).iter();
+        let all = all
+            .filter_map(|&(place, holder)| (Place::Node(holder) == chosen.place).then_some(place));
+        let tunnels = narrow(chosen.weight.into());
         // Bypass the remote node only if there is a shortcut for each of its tunnels. Otherwise an
         // agent without a shortcut would receive no calls.
-        if count < tunnels || tunnels > EXACT_WEIGHT_MAX {
+        if all.clone().count() < tunnels || tunnels > EXACT_WEIGHT_MAX {
             return None;
         }
+        // If one shortcut is silent, keep using the others. The link may lead to the silent agent.
+        let mut fit = all.filter(|place| !loads.is_degraded(*place));
+        let count = fit.clone().count();
         let best = if count > 1 {
             let all = fit.cycle().skip(narrow(dice.below(wide(count)))).take(count);
             all.min_by_key(|place| loads.work(*place))

@@ -277,6 +277,36 @@ fn calls_go_by_the_link_while_it_is_silent() {
 }
 
 #[test]
+fn calls_avoid_the_owning_node_of_a_silent_shortcut_if_another_upstream_is_healthy() {
+    let (mut c, tunnel) = cluster();
+    let shortcut = shortcut(&mut c, 1);
+    c.blocked.insert(0);
+    c.ask(0, 0, POST);
+    let other = c.agent(2, 0, "a");
+    c.pass(Duration::from_millis(500));
+    c.asks(20, POST);
+    assert_eq!([tunnel, other].map(|agent| c.agents[agent].1.called.len()), [0, 20]);
+    c.blocked.clear();
+    c.settle();
+    c.asks(5, POST);
+    assert_eq!(c.agents[shortcut].1.called.len(), 1 + 5);
+}
+
+#[test]
+fn calls_use_the_other_shortcuts_of_an_owning_node_while_one_is_silent() {
+    let (mut c, tunnel) = cluster();
+    c.route_with(0, "a", 1, 2);
+    shortcut(&mut c, 1);
+    let direct = shortcut(&mut c, 0);
+    c.blocked.insert(0);
+    // A route change makes the entry node ping both shortcuts.
+    c.route_with(0, "a", 1, 2);
+    c.settle();
+    c.asks(10, POST);
+    assert_eq!([tunnel, direct].map(|agent| c.agents[agent].1.called.len()), [0, 10]);
+}
+
+#[test]
 fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
     for silently in [false, true] {
         let (mut c, tunnel) = cluster();

@@ -61,12 +61,21 @@ impl Worker {
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
         let client = pending.head.fields.get(rules::CONNECTION);
+        // Only the first attempt of a call that any agent may serve can take a substitute.
+        let may_substitute = client.is_none() && tried.is_none() && !node_asked;
+        let last_resorts = self.last_resorts(&pending, may_substitute);
         let mut find = |refused_at: &[Tried]| {
             let others =
                 (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
             client
                 .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
+                .or_else(|| {
+                    last_resorts.first()?;
+                    let mut preferred = upstreams.to_vec();
+                    preferred.retain(|upstream| !last_resorts.contains(&upstream.place));
+                    choose(&preferred, &self.loads, standing, tried, &mut self.dice)
+                })
                 .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
         };
         let mut found = find(&refused_at);
@@ -83,8 +92,7 @@ impl Worker {
             self.placed(pending.call, None);
             return;
         };
-        // Only the first attempt of a call that any agent may serve can take a substitute.
-        let (place, holder) = if client.is_none() && tried.is_none() && !node_asked {
+        let (place, holder) = if may_substitute {
             self.substitute(&pending, chosen, forwarded)
         } else {
             (chosen.place, None)

@@ -18,6 +18,7 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 impl Worker {
     /// Performs a request of the connection `conn`.
@@ -83,6 +84,28 @@ impl Worker {
             self.offer_shortcut(chosen.place, first, true);
         }
         (chosen.place, None)
+    }
+
+    /// Returns the upstreams that a call should use only as a last resort, because a shortcut
+    /// indicates that an agent may be dead. Returns none while all shortcuts work.
+    ///
+    /// The owning node does not see the calls that hang on a shortcut, so its load balancing would
+    /// send the dead agent as many calls again.
+    pub(super) fn last_resorts(&self, call: &PendingCall, may_substitute: bool) -> Vec<Place> {
+        let shortcuts = self.routes.substitutes(&call.endpoint);
+        // A call can find a shortcut silent before the control plane has told this worker.
+        let fails = |&(place, _): &(Place, Boot)| {
+            self.loads.is_degraded(place) || call.tried.is_some_and(|tried| tried.place == place)
+        };
+        if !shortcuts.iter().any(fails) {
+            return Vec::new();
+        }
+        let is_doubted = |node| {
+            let mut its = shortcuts.iter().filter(|(_, holder)| Place::Node(*holder) == node);
+            its.clone().any(fails) && (!may_substitute || its.all(fails))
+        };
+        let places = self.routes.get(&call.endpoint).iter().map(|upstream| upstream.place);
+        places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
     }
 
     fn is_healthy(&self, place: Place) -> bool {
