@@ -11,6 +11,7 @@
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`.
 //! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
+//! - `toml`: part of a Cargo manifest, which is not checked.
 //!
 //! An HTML comment in a page is a setup command that is hidden from readers.
 #![cfg(unix)]
@@ -136,8 +137,8 @@ fn steps(section: &str, title: &str) -> Vec<Step> {
             }
             "text" => steps.push(Step::Print(block)),
             "yaml" => steps.push(Step::Write(block)),
-            "rust" => {}
-            _ => panic!("{title}: who is to check a block of {language:?}?"),
+            "rust" | "toml" => {}
+            _ => panic!("{title}: no check exists for a {language:?} block"),
         }
     }
     steps
