@@ -3,7 +3,7 @@
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
-use crate::config::{Agent, Refusal, Server};
+use crate::config::{Agent, Refusal, Server, Warning};
 use crate::driver::{Notes, process};
 use crate::log::{self, AccessFile, Level, Part};
 use crate::parse::address::format_host_port;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failure> {
     log::start(agent.logs);
     fit_connections(&mut agent.settings)?;
-    agent.warn();
+    agent.warnings().iter().for_each(Warning::log);
     let access_log = agent.access_log.clone();
     if let Some(file) = access_log.file.clone() {
         let wrong = |why| format!("access-log.file: {}: {why}", file.display());

@@ -12,9 +12,9 @@ use super::layers::{ListenerItem, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::tls::{file, name};
 use super::value::flag;
-use super::{ConfigErrors, Refusal, Setting};
+use super::{ConfigErrors, Refusal, Setting, Warning};
 use crate::driver::process;
-use crate::log::{self, Level, Logs};
+use crate::log::{Level, Logs};
 use crate::parse::address::{format_host_port, service};
 use crate::parse::secret;
 use crate::parse::suggest::unknown;
@@ -69,7 +69,7 @@ pub struct Agent {
     pub(crate) users: BTreeMap<PathBuf, Users>,
     /// Warnings about values in the configuration file that were accepted but are probably
     /// mistakes.
-    pub(super) warnings: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// Settings for the access log file.
@@ -168,18 +168,18 @@ impl Agent {
         .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))
     }
 
-    /// Logs warnings about suspicious configuration values, disabled certificate verification and
-    /// unusable proxy variables.
-    pub(crate) fn warn(&self) {
-        self.warnings.iter().for_each(|warning| log::suspicious_setting(warning));
+    /// Returns the warnings that the agent logs at startup and that `pico config` prints.
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
         for (listener, wire) in self.settings.listeners.iter().zip(&self.settings.service_wires) {
             if self.tls_of(*wire).is_some_and(|profile| profile.config.tls.insecure) {
-                log::verification_disabled(&service_name(&listener.service, *wire));
+                all.push(Warning::VerificationDisabled(service_name(&listener.service, *wire)));
             }
         }
         if let ProxyChoice::Unusable(variable, why) = &self.proxy {
-            log::proxy_unusable(variable, why);
+            all.push(Warning::ProxyUnusable((*variable).to_owned(), why.clone()));
         }
+        all
     }
 
     /// Returns the file of CAs that are trusted for the server in addition to the system's root

@@ -1,10 +1,9 @@
 //! Selects the set of configuration keys by command: server, agent or cluster.
 
-use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting};
+use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting, Warning};
 #[cfg(unix)]
 use super::{CLUSTER_KEYS, Cluster};
 use crate::driver::process;
-use crate::log;
 use crate::parse::yaml;
 use clap::{Arg, ArgMatches};
 use std::path::Path;
@@ -81,13 +80,12 @@ impl Kind {
         Ok(match self {
             Self::Server => {
                 let (server, settings) = Server::load(SERVER_KEYS.sources(matches), runnable)?;
+                server.warnings().iter().for_each(Warning::print);
                 effective_settings(server, settings)
             }
             Self::Agent => {
                 let (agent, settings) = Agent::load(AGENT_KEYS.sources(matches), runnable)?;
-                for warning in agent.warnings {
-                    log::write_stderr(&format!("warning: {warning}"));
-                }
+                agent.warnings().iter().for_each(Warning::print);
                 settings
             }
             #[cfg(unix)]

@@ -20,6 +20,7 @@ mod reference;
 mod server;
 mod tls;
 mod value;
+mod warning;
 
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use agent::Agent;
@@ -33,6 +34,7 @@ pub(crate) use layers::Setting;
 pub(crate) use reference::reference;
 pub use server::Server;
 pub(crate) use value::{count, long_duration, networks, positive, size};
+pub(crate) use warning::Warning;
 
 pub(crate) use agent::KEYS as AGENT_KEYS;
 #[cfg(all(unix, feature = "cli"))]

@@ -2,6 +2,7 @@
 
 mod keys;
 mod quotas;
+mod warnings;
 
 pub(crate) use keys::KEYS;
 

@@ -3,7 +3,7 @@
 use super::{Failure, node_files};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
-use crate::config::{Refusal, Server};
+use crate::config::{Refusal, Server, Warning};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, Notes, Wiring};
@@ -135,7 +135,7 @@ impl Plan {
         ]
     }
 
-    /// Logs the address of each port, and warns about ports that are insecure.
+    /// Logs the address of each port, and the warnings about the configuration.
     pub(crate) fn log_ports(&self) -> io::Result<()> {
         for (port, bound) in self.ports() {
             let tls = self.server.tls_ports.iter().any(|secure| secure.name() == port);
@@ -144,13 +144,7 @@ impl Plan {
         if let Some(redirect) = &self.redirect {
             log::listening("redirect", redirect.local_addr()?, false);
         }
-        for port in self.server.tls_ports.iter().filter(|port| port.accepts_plain()) {
-            log::accepts_plain(port.name());
-        }
-        if self.server.insecure && self.server.ring.is_empty() && !self.server.auth_ports.is_empty()
-        {
-            log::tokens_without_keys();
-        }
+        self.server.warnings().iter().for_each(Warning::log);
         log::flush();
         Ok(())
     }

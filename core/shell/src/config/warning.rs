@@ -1,0 +1,62 @@
+//! Warnings about a configuration that is valid, but unsafe or probably a mistake.
+
+use crate::log;
+use std::fmt;
+
+/// A warning that a process logs at startup and that `pico config` prints.
+///
+/// New warnings use `Setting`. The other variants have log messages that are a stable interface.
+#[derive(Clone, Debug)]
+pub(crate) enum Warning {
+    /// A message that names the setting, the risk and the remedy.
+    Setting(String),
+    /// The TLS port with this name also accepts plain HTTP.
+    AcceptsPlain(&'static str),
+    /// A port requires tokens, but the gossip port is open to anyone.
+    TokensWithoutKeys,
+    /// The certificate of this service is not verified.
+    VerificationDisabled(String),
+    /// The proxy in this environment variable is ignored, for this reason.
+    ProxyUnusable(String, String),
+}
+
+impl Warning {
+    /// Writes the warning to the log.
+    pub(crate) fn log(&self) {
+        match self {
+            Self::Setting(what) => log::suspicious_setting(what),
+            Self::AcceptsPlain(port) => log::accepts_plain(port),
+            Self::TokensWithoutKeys => log::tokens_without_keys(),
+            Self::VerificationDisabled(service) => log::verification_disabled(service),
+            Self::ProxyUnusable(variable, why) => log::proxy_unusable(variable, why),
+        }
+    }
+
+    /// Writes the warning to standard error, for a command that has no log.
+    pub(crate) fn print(&self) {
+        log::write_stderr(&format!("warning: {self}"));
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Setting(what) => f.write_str(what),
+            Self::AcceptsPlain(port) => {
+                write!(f, "{port}.tls.accept-plain: the port also accepts plain HTTP")
+            }
+            Self::TokensWithoutKeys => f.write_str(
+                "cluster.insecure: anyone who can reach the gossip port can bypass token \
+                 authentication; set cluster.keys on all nodes",
+            ),
+            Self::VerificationDisabled(service) => write!(
+                f,
+                "tls.insecure-skip-verify: the certificate of {service} is not verified; use \
+                 tls.root-cas instead"
+            ),
+            Self::ProxyUnusable(variable, why) => {
+                write!(f, "{variable}: {why}; the agent connects without a proxy")
+            }
+        }
+    }
+}
