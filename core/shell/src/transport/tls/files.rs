@@ -1,14 +1,14 @@
 //! Loads a port's certificate files into a rustls server configuration.
 
 use super::choice::SniResolver;
+use super::client_verifier::ClientVerifier;
+use super::crl::Crls;
 use super::pair::{self, Pair};
 use super::pem::Pem;
 use super::provider;
 use crate::sys::reload::{Reloaded, read};
 use rustls::crypto::aws_lc_rs::Ticketer;
-use rustls::pki_types::CertificateRevocationListDer;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::NoServerSessionStorage;
 use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
@@ -107,7 +107,8 @@ impl Files {
         let mut pems = Vec::new();
         for (key, file) in self.all() {
             let bytes = read(file);
-            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| Pem::read(bytes));
+            let parse = if key == CRL { Pem::read_crls } else { Pem::read };
+            let pem = bytes.as_ref().map_err(String::as_str).and_then(|bytes| parse(bytes));
             match pem {
                 Ok(pem) => pems.push((key, file, pem)),
                 Err(why) => wrong.push(file_error(key, file, why)),
@@ -122,7 +123,7 @@ impl Files {
     fn build(&self, pems: Vec<(&'static str, &PathBuf, Pem)>) -> Result<Loaded, Vec<String>> {
         let provider = provider();
         let (mut chains, mut keys) = (Vec::new(), Vec::new());
-        let (mut roots, mut revoked) = (RootCertStore::empty(), Vec::new());
+        let (mut cas, mut roots, mut crls) = (Vec::new(), RootCertStore::empty(), Crls::default());
         let mut wrong = Vec::new();
         for (name, file, pem) in pems {
             let mut take = |result: Result<(), &str>| {
@@ -143,16 +144,21 @@ impl Files {
                 }
                 CLIENT_CA => {
                     for certificate in pem.certificates {
-                        let added = roots.add(certificate);
+                        let added = roots.add(certificate.clone());
+                        cas.push(certificate);
                         take(added.map_err(
                             |_| "the file contains a certificate that cannot be used as a CA",
                         ));
                     }
                 }
                 CRL if pem.revoked.is_empty() => {
-                    take(Err("the file contains no X509 CRL: expected a PEM revocation list"));
+                    take(Err("the file contains no X509 CRL: expected a revocation list"));
                 }
-                _ => revoked.extend(pem.revoked),
+                _ => {}
+            }
+            // Apply the lists in any file, because bundles often contain both CAs and their lists.
+            for list in &pem.revoked {
+                take(crls.add(list, &roots.roots));
             }
         }
         // Do not match keys to certificates while a file is unreadable: the errors would be
@@ -173,7 +179,11 @@ impl Files {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        self.config(pairs, roots, revoked)
+        let verifier = self.client_ca.as_ref().map(|file| {
+            ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL)
+                .ok_or_else(|| vec![file_error(CLIENT_CA, file, "all of its CAs are revoked")])
+        });
+        self.config(pairs, verifier.transpose()?)
             .map(|config| Loaded { config: Arc::new(config), expiry })
             .map_err(|why| vec![why])
     }
@@ -181,16 +191,15 @@ impl Files {
     fn config(
         &self,
         pairs: Vec<Pair>,
-        roots: RootCertStore,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
+        verifier: Option<ClientVerifier>,
     ) -> Result<ServerConfig, String> {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| error.to_string())?;
-        let clients = !roots.is_empty();
-        let builder = match self.clients(roots, revoked)? {
-            Some(verifier) => builder.with_client_cert_verifier(verifier),
+        let clients = verifier.is_some();
+        let builder = match verifier {
+            Some(verifier) => builder.with_client_cert_verifier(Arc::new(verifier)),
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::new(SniResolver(pairs)));
@@ -205,27 +214,6 @@ impl Files {
             config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
         }
         Ok(config)
-    }
-
-    /// Builds the client certificate verifier, or returns `None` if mTLS is not configured.
-    fn clients(
-        &self,
-        roots: RootCertStore,
-        revoked: Vec<CertificateRevocationListDer<'static>>,
-    ) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
-        if roots.is_empty() {
-            return Ok(None);
-        }
-        let provider = provider();
-        // A CRL covers only its own issuer, so accept certificates from CAs that have no CRL.
-        let mut verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider)
-            .with_crls(revoked)
-            .allow_unknown_revocation_status();
-        if self.client_auth == Some(ClientAuth::Optional) {
-            verifier = verifier.allow_unauthenticated();
-        }
-        let unusable = "client-ca: cannot be used with tls.crl: check that the file is a valid CRL";
-        verifier.build().map(Some).map_err(|_| unusable.into())
     }
 }
 

@@ -3,6 +3,8 @@
 
 mod choice;
 mod client;
+mod client_verifier;
+mod crl;
 mod files;
 mod pair;
 mod pem;

@@ -35,6 +35,21 @@ impl Pem {
         Ok(pem)
     }
 
+    /// Parses a file of CRLs, which may also be a single list in DER.
+    pub(super) fn read_crls(bytes: &[u8]) -> Result<Self, &'static str> {
+        match bytes {
+            [0x30, 0x80..=0x84, ..] => {
+                Ok(Self { revoked: vec![bytes.to_vec().into()], ..Self::default() })
+            }
+            // A DER list would be skipped like the text around PEM sections. Every list contains
+            // this byte, as the tag of its object identifiers.
+            _ if bytes.contains(&6) => {
+                Err("the file mixes PEM and DER: convert each CRL with openssl crl -inform der")
+            }
+            _ => Self::read(bytes),
+        }
+    }
+
     fn add(&mut self, label: &[u8], text: &[&[u8]]) -> Result<(), &'static str> {
         // OpenSSL's legacy format (before PKCS #8) marks encryption with a `Proc-Type:` header.
         if label == b"ENCRYPTED PRIVATE KEY" || text.iter().any(|line| line.contains(&b':')) {
@@ -55,7 +70,7 @@ impl Pem {
             b"PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
             b"RSA PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs1(der()?.into())),
             b"EC PRIVATE KEY" => self.keys.push(PrivateKeyDer::Sec1(der()?.into())),
-            b"X509 CRL" => self.revoked.push(der()?.into()),
+            b"X509 CRL" | b"CRL" => self.revoked.push(der()?.into()),
             // Ignore other sections, such as EC parameters and public keys, which are redundant.
             _ => {}
         }
@@ -136,6 +151,14 @@ mod tests {
         assert_eq!(read(both.trim_end()), (1, 1));
         let parameters = "-----BEGIN EC PARAMETERS-----\nBggq\n-----END EC PARAMETERS-----\n";
         assert_eq!(read(&format!("{parameters}{KEY}")), (0, 1));
+    }
+
+    #[test]
+    fn crls_are_pem_or_der_but_not_both() {
+        let (pem, der) = (CERT.replace("CERTIFICATE", "X509 CRL").into_bytes(), [0x30, 0x81, 6]);
+        let count = |bytes: &[u8]| Pem::read_crls(bytes).map(|pem| pem.revoked.len());
+        assert_eq!((count(&pem.repeat(2)), count(&der)), (Ok(2), Ok(1)));
+        assert!(count(&[&pem[..], &der].concat()).unwrap_err().contains("mixes"));
     }
 
     #[test]

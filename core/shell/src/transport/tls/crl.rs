@@ -1,0 +1,163 @@
+//! Certificate revocation lists (CRLs) for client certificates (`spec/tls.md`).
+//!
+//! webpki consults only the first list that has the issuer's name. That misses newer lists and
+//! other partitions, and confuses CAs that share a name. This module uses webpki to parse the
+//! lists, and decides itself which of them apply.
+
+use super::provider;
+use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor};
+use std::collections::BTreeMap;
+use webpki::{
+    Cert, CertRevocationList, EndEntityCert, Error, OwnedCertRevocationList, RawPublicKeyEntity,
+    spki_for_anchor,
+};
+
+/// All lists of a port, by the name of their issuer.
+#[derive(Default, Debug)]
+pub(super) struct Crls(BTreeMap<Vec<u8>, Vec<Crl>>);
+
+#[derive(Debug)]
+struct Crl {
+    entries: CertRevocationList<'static>,
+    signed: Signed,
+    /// The key of the trusted CA that signed the list. Intermediate CAs are not known until a
+    /// client presents them.
+    signer: Option<SubjectPublicKeyInfoDer<'static>>,
+}
+
+impl Crls {
+    /// Adds a DER list, or describes why it cannot be used. `roots` are the trusted CAs.
+    pub(super) fn add(
+        &mut self,
+        der: &[u8],
+        roots: &[TrustAnchor<'_>],
+    ) -> Result<(), &'static str> {
+        let entries = OwnedCertRevocationList::from_der(der).map_err(|error| describe(&error, der));
+        let entries = CertRevocationList::from(entries?);
+        let signed = Signed::parse(der).ok_or(DAMAGED)?;
+        let named = roots.iter().filter(|root| *root.subject == *entries.issuer());
+        let signer = named.map(spki_for_anchor).find(|key| signed.is_signed_by(key));
+        self.0.entry(entries.issuer().to_vec()).or_default().push(Crl { entries, signed, signer });
+        Ok(())
+    }
+
+    /// Returns whether a list has the certificate's issuer name and serial number. If none has,
+    /// the certificate is not revoked.
+    pub(super) fn mention(&self, certificate: &CertificateDer<'_>) -> bool {
+        EndEntityCert::try_from(certificate).is_ok_and(|it| self.listing(&it).next().is_some())
+    }
+
+    /// Returns whether the CA with the key `issuer` has revoked a certificate that it issued.
+    pub(super) fn revoke(
+        &self,
+        certificate: &Cert<'_>,
+        issuer: &SubjectPublicKeyInfoDer<'_>,
+    ) -> bool {
+        self.listing(certificate).any(|list| {
+            if let Some(signer) = &list.signer {
+                return **signer == **issuer;
+            }
+            // A wrong signature does not prove that the list is another CA's: it may be damaged.
+            let own = Signed::parse(&certificate.der()).and_then(|signed| signed.key_id);
+            let differs = own.zip(list.signed.key_id.as_ref()).is_some_and(|(own, id)| own != *id);
+            !differs || list.signed.is_signed_by(issuer)
+        })
+    }
+
+    /// Returns whether a trusted CA has revoked `ca`, which is itself trusted. This happens if the
+    /// file of CAs contains both a root and its intermediate CAs.
+    pub(super) fn revoke_trusted(&self, ca: &CertificateDer<'_>) -> bool {
+        let Ok(parsed) = EndEntityCert::try_from(ca) else { return false };
+        let own = parsed.subject_public_key_info();
+        let mut signers = self.listing(&parsed).filter_map(|list| list.signer.as_ref());
+        signers.any(|key| *key != own && Signed::parse(ca).is_some_and(|ca| ca.is_signed_by(key)))
+    }
+
+    fn listing<'a>(&'a self, certificate: &'a Cert<'_>) -> impl Iterator<Item = &'a Crl> {
+        let (named, serial) = (self.0.get(certificate.issuer()), certificate.serial());
+        let named = named.into_iter().flatten();
+        named.filter(move |list| !matches!(list.entries.find_serial(serial), Ok(None)))
+    }
+}
+
+/// The outer structure that certificates and CRLs share (RFC 5280, sections 4.1 and 5.1).
+#[derive(Debug)]
+struct Signed {
+    message: Vec<u8>,
+    algorithm: Vec<u8>,
+    signature: Vec<u8>,
+    /// The identifier of the signing key, from the authority key identifier extension.
+    key_id: Option<Vec<u8>>,
+}
+
+impl Signed {
+    fn parse(der: &[u8]) -> Option<Self> {
+        let [message, algorithm, signature] = elements(der)?.try_into().ok()?;
+        #[expect(clippy::redundant_closure_for_method_calls, reason = "the lifetimes differ")]
+        let (signature, _) = yasna::parse_der(&signature, |der| der.read_bitvec_bytes()).ok()?;
+        Some(Self {
+            key_id: key_id(&message),
+            algorithm: contents(&algorithm)?,
+            message,
+            signature,
+        })
+    }
+
+    fn is_signed_by(&self, key: &SubjectPublicKeyInfoDer<'_>) -> bool {
+        let Ok(key) = RawPublicKeyEntity::try_from(key) else { return false };
+        let all = provider().signature_verification_algorithms.all.iter();
+        all.filter(|algorithm| *algorithm.signature_alg_id() == *self.algorithm)
+            .any(|it| key.verify_signature(*it, &self.message, &self.signature).is_ok())
+    }
+}
+
+/// Finds the authority key identifier among the extensions, which end the signed message.
+fn key_id(message: &[u8]) -> Option<Vec<u8>> {
+    let extensions = elements(&contents(elements(message)?.last()?)?)?;
+    let mut extensions = extensions.iter().filter_map(|extension| elements(extension));
+    let found =
+        extensions.find(|parts| parts.first().is_some_and(|oid| oid == AUTHORITY_KEY_ID))?;
+    let fields = elements(&contents(found.last()?)?)?;
+    fields.into_iter().find(|field| field.first() == Some(&KEY_ID_TAG))
+}
+
+/// Returns the encoded elements of a DER sequence.
+#[expect(clippy::redundant_closure_for_method_calls, reason = "the lifetimes differ")]
+fn elements(der: &[u8]) -> Option<Vec<Vec<u8>>> {
+    yasna::parse_der(der, |der| der.collect_sequence_of(|element| element.read_der())).ok()
+}
+
+/// Returns a DER value without its tag and length.
+fn contents(der: &[u8]) -> Option<Vec<u8>> {
+    yasna::parse_der(der, |der| Ok(der.read_tagged_der()?.value().to_vec())).ok()
+}
+
+/// Describes why webpki rejected the list `der`.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other errors mean a malformed list")]
+fn describe(error: &Error, der: &[u8]) -> &'static str {
+    // Version 2 begins with its version number, and version 1 with the signature algorithm.
+    let first = || elements(elements(der)?.first()?)?.first()?.first().copied();
+    match error {
+        Error::UnsupportedDeltaCrl => "delta CRLs are not supported: use the CA's complete CRL",
+        Error::UnsupportedIndirectCrl => {
+            "indirect CRLs are not supported: use a CRL that the issuing CA signed itself"
+        }
+        Error::UnsupportedRevocationReasonsPartitioning
+        | Error::UnsupportedCrlIssuingDistributionPoint => {
+            "a CRL that is partitioned other than by URL is not supported: use the CA's complete CRL"
+        }
+        Error::UnsupportedCriticalExtension => "a CRL has an unsupported critical extension",
+        _ if first() == Some(SEQUENCE_TAG) => {
+            "version 1 CRLs are not supported: create a CRL with a number (crlnumber in openssl.cnf)"
+        }
+        _ => DAMAGED,
+    }
+}
+
+const DAMAGED: &str = "a CRL is damaged, or lacks a CRL number or a next update time: check it with \
+    openssl crl -text. To combine several CRLs in one file, use PEM";
+/// The encoded object identifier 2.5.29.35.
+const AUTHORITY_KEY_ID: &[u8] = &[6, 3, 0x55, 0x1d, 0x23];
+const KEY_ID_TAG: u8 = 0x80;
+/// The first byte of a DER certificate or CRL.
+const SEQUENCE_TAG: u8 = 0x30;
