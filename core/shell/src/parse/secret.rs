@@ -39,7 +39,7 @@ pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
     Ok(token)
 }
 
-/// Maximum number of bytes read from a secret file.
+/// Maximum size of a secret file in bytes.
 const FILE_MAX: u64 = 64 * 1024;
 /// The prefix of a JWT, whose header is a JSON object encoded in base64.
 pub(crate) const TOKEN: &str = "eyJ";

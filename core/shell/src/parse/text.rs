@@ -1,17 +1,15 @@
 //! Reads text files in the encodings that editors commonly produce.
 
+use crate::sys::reload::{FILE_MAX, read_all};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// Reads and decodes a text file, up to a limit in bytes.
+/// Reads and decodes a text file. Fails if it has more than `max_bytes`.
 pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let opened = File::open(file).map_err(|error| error.to_string())?;
-    opened.take(max_bytes).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    decode(&bytes)
+    let bytes = File::open(file).and_then(|opened| read_all(opened, max_bytes));
+    decode(&bytes.map_err(|error| error.to_string())?)
 }
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
@@ -19,7 +17,7 @@ pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
 pub(crate) fn read_once(file: &Path) -> Result<String, String> {
     static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
     let mut files = READ.lock().unwrap_or_else(PoisonError::into_inner);
-    files.entry(file.to_owned()).or_insert_with(|| read(file, u64::MAX)).clone()
+    files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
 
 /// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::Read as _;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -147,15 +147,26 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
     let opened = File::open(file).map_err(|error| {
         let here = std::env::current_dir().ok().filter(|_| file.is_relative());
         let here = here.map(|here| format!("; the path is relative to {}", here.display()));
         format!("cannot be read: {error}{}", here.unwrap_or_default())
     })?;
-    let read = opened.take(FILE_MAX).read_to_end(&mut bytes);
-    read.map_err(|error| format!("cannot be read: {error}"))?;
-    Ok(bytes)
+    read_all(opened, FILE_MAX).map_err(|error| format!("cannot be read: {error}"))
+}
+
+/// Reads `source` to its end. Fails if it has more than `max_bytes`, a multiple of 1 KiB, because
+/// a truncated file can look valid and lack a restriction.
+pub(crate) fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let (mut bytes, mut source) = (Vec::new(), source.take(max_bytes + 1));
+    source.read_to_end(&mut bytes)?;
+    if source.limit() > 0 {
+        return Ok(bytes);
+    }
+    let (number, unit) =
+        if max_bytes < 1 << 20 { (max_bytes >> 10, "KiB") } else { (max_bytes >> 20, "MiB") };
+    let why = format!("the file is too large: the limit is {number} {unit}");
+    Err(io::Error::new(io::ErrorKind::FileTooLarge, why))
 }
 
 fn hash(files: &[PathBuf]) -> u64 {
@@ -168,8 +179,8 @@ fn hash(files: &[PathBuf]) -> u64 {
 
 /// The interval at which files are polled for changes.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of bytes read from a file.
-const FILE_MAX: u64 = 16 << 20;
+/// Maximum size of a file in bytes.
+pub(crate) const FILE_MAX: u64 = 64 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -234,6 +245,15 @@ mod tests {
         };
         let reloaded = Reloaded::open(vec![file], make).unwrap();
         assert_eq!((reloaded.reload_if_changed(), reloaded.get()), (None, b"key".to_vec()));
+    }
+
+    #[test]
+    fn input_is_read_whole_or_not_at_all() {
+        assert_eq!(read_all(io::repeat(b'#').take(1024), 1024).unwrap().len(), 1024);
+        let error = read_all(io::repeat(b'#').take(1025), 1024).unwrap_err();
+        assert!(error.to_string().ends_with("the limit is 1 KiB"), "{error}");
+        #[cfg(unix)]
+        assert!(read(Path::new("/dev/zero")).unwrap_err().ends_with("the limit is 64 MiB"));
     }
 
     #[test]

@@ -6,14 +6,16 @@ use crate::config::Refusal;
 use crate::log::{self, escape};
 use crate::parse::cluster_keys::read_key_file;
 use crate::parse::secret::read_secret_line;
+use crate::parse::text::decode;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::reload::read_all;
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
 use serde_json::Value;
 use std::fmt::Write as _;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
@@ -83,9 +85,9 @@ fn read(file: &Path) -> Result<String, Failure> {
     if file.as_os_str() != "-" {
         return Ok(read_secret_line("FILE", file).map_err(Refusal)?);
     }
-    let mut text = String::new();
-    io::stdin().lock().take(STDIN_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    let bytes = read_all(io::stdin().lock(), STDIN_MAX).map_err(|error| error.to_string());
+    let text = bytes.and_then(|bytes| decode(&bytes));
+    Ok(text.map_err(|why| Refusal(format!("cannot read standard input: {why}")))?)
 }
 
 /// Formats one line per claim, with the well-known claims first.
@@ -129,7 +131,7 @@ fn format_value(value: &Value) -> String {
     }
 }
 
-/// Maximum number of bytes read from standard input. No valid token is this large.
+/// Maximum size of standard input in bytes. No valid token is this large.
 const STDIN_MAX: u64 = 64 * 1024;
 
 /// The well-known claims and their labels, in display order.
