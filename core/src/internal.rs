@@ -7,6 +7,11 @@ pub mod agent {
     pub use crate::agent::options::{ListenerOptions, Options};
 }
 
+/// Indexes for long lists of rules.
+pub mod index {
+    pub use crate::endpoints::index::{AffixMap, PatternIndex};
+}
+
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};

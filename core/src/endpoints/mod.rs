@@ -1,5 +1,6 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
+pub(crate) mod index;
 mod paths;
 mod users;
 
@@ -12,24 +13,20 @@ use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Hosts};
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use http::Method;
+use index::PatternIndex;
 use ipnet::IpNet;
 
 /// The access rules and custom domains of all endpoints. By default there are none, and the proxy
 /// port's settings apply to every endpoint.
 #[derive(Clone, Default, Debug)]
 pub struct EndpointRules {
-    /// Access rules that name exactly one endpoint, keyed by endpoint ID. Each rule is stored with
-    /// its position in the configuration, because the first matching rule applies.
-    single: BTreeMap<String, (usize, EndpointRule)>,
-    /// Access rules with a wildcard endpoint pattern. Each rule is stored with its position in the
-    /// configuration, because the first matching rule applies.
-    others: Vec<(usize, EndpointRule)>,
+    rules: Vec<EndpointRule>,
+    index: PatternIndex,
     /// The custom domains of the endpoints.
     pub hosts: Hosts,
 }
@@ -69,22 +66,16 @@ pub enum Access {
 impl EndpointRules {
     /// Creates a rule set. For each endpoint, the first matching rule applies.
     pub fn new(rules: Vec<EndpointRule>, hosts: Hosts) -> Self {
-        let mut all = Self { hosts, ..Self::default() };
-        for (at, rule) in rules.into_iter().enumerate() {
-            if rule.endpoint.is_single() {
-                all.single.entry(rule.endpoint.as_str().into()).or_insert((at, rule));
-            } else {
-                all.others.push((at, rule));
-            }
+        let mut index = PatternIndex::default();
+        for rule in &rules {
+            index.push(&rule.endpoint);
         }
-        all
+        Self { rules, index, hosts }
     }
 
     /// Returns the first rule that matches `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&EndpointRule> {
-        let single = self.single.get(endpoint.as_str());
-        let other = self.others.iter().find(|(_, rule)| rule.endpoint.fits(endpoint));
-        single.into_iter().chain(other).min_by_key(|(at, _)| *at).map(|(_, rule)| rule)
+        self.rules.get(self.index.first(endpoint.as_str())?)
     }
 }
 

@@ -6,7 +6,7 @@ use pico_core::routing::EndpointId;
 use serde_json::Value;
 
 /// A reference to a claim, either by name or as a JSON Pointer (RFC 6901).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Claim(String);
 
 impl Claim {
@@ -33,12 +33,14 @@ impl Claim {
     /// Returns whether the claim matches `pattern`, in which `*` matches any characters. An array
     /// matches if any element does.
     pub(super) fn is(&self, pattern: &str, claims: &Claims) -> bool {
+        self.values(claims).iter().any(|value| glob_matches(pattern, value))
+    }
+
+    /// Returns the text of the claim, or of each of its elements if it is an array.
+    pub(super) fn values(&self, claims: &Claims) -> Vec<String> {
         match self.of(claims) {
-            Some(Value::Array(items)) => {
-                items.iter().filter_map(text).any(|item| glob_matches(pattern, &item))
-            }
-            Some(value) => text(value).is_some_and(|value| glob_matches(pattern, &value)),
-            None => false,
+            Some(Value::Array(items)) => items.iter().filter_map(text).collect(),
+            value => value.and_then(text).into_iter().collect(),
         }
     }
 }

@@ -6,6 +6,8 @@ mod fetch;
 mod keys;
 mod policy;
 mod revocations;
+mod rule_index;
+mod rule_keys;
 mod rules;
 mod source;
 pub(crate) mod token;
@@ -175,7 +177,6 @@ impl Files {
             // If loading failed, keep the previous key sources, because the previous policy stays
             // in effect.
             if wrong.is_empty() {
-                policy.sources.retain(|one| policy.rules.iter().any(|rule| rule.keys.is_from(one)));
                 *known = policy.sources.iter().map(Arc::downgrade).collect();
             }
         }

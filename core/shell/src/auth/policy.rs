@@ -3,6 +3,7 @@
 
 use super::keys::{Claims, KeySet, Unverified};
 use super::revocations::Revocations;
+use super::rule_index::Rules;
 use super::rules::Rule;
 use super::source::Source;
 use jsonwebtoken::{Header, decode_header};
@@ -19,7 +20,7 @@ pub(crate) struct Policy {
     /// The keys that sign the cluster's own tokens, and the audience (`aud`) that such tokens must
     /// have.
     pub(super) own: Option<(KeySet, String)>,
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Rules,
     /// The reloadable key sources that the rules use.
     pub(super) sources: Vec<Arc<Source>>,
 }
@@ -149,7 +150,7 @@ impl Policy {
         now: u64,
     ) -> Result<Grant, Refusal> {
         let (mut granted, mut refused) = (None::<Grant>, Refusal::Unknown);
-        for (_, found) in self.each_rule(header, claimed, token, now) {
+        for (_, found) in each_rule(self.rules.candidates(claimed), header, token, now) {
             match found {
                 Ok(grant) => match &mut granted {
                     Some(all) => all.endpoints.extend(grant.endpoints),
@@ -164,25 +165,6 @@ impl Policy {
         granted.ok_or(refused)
     }
 
-    /// Yields the name and verdict of each rule for the token's claimed issuer.
-    fn each_rule(
-        &self,
-        header: &Header,
-        claimed: &Claims,
-        token: &Token,
-        now: u64,
-    ) -> impl Iterator<Item = (&str, Result<Grant, Refusal>)> {
-        let issuer = claimed.get("iss").and_then(Value::as_str).map(str::to_owned);
-        // Cache the result per key set: rules often share keys, and signature checks are expensive.
-        let mut known = Vec::new();
-        self.rules.iter().filter(move |rule| Some(&rule.issuer) == issuer.as_ref()).map(
-            move |rule| {
-                let claims = rule.claims(header, token, &mut known);
-                (&*rule.name, claims.and_then(|claims| rule.grant(&claims, now)))
-            },
-        )
-    }
-
     /// Returns the verdict of each rule for the token's issuer, or `None` if the token is not a
     /// JWT.
     pub(super) fn explain(&self, token: &str, now: u64) -> Option<Vec<super::RuleVerdict>> {
@@ -190,9 +172,26 @@ impl Policy {
         let header = decode_header(token.as_bytes()).ok()?;
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
         let claimed = claimed.ok()?;
-        let found = self.each_rule(&header, &claimed, &token, now);
+        let issuer = claimed.get("iss").and_then(Value::as_str);
+        let rules = self.rules.iter().filter(|rule| Some(&*rule.issuer) == issuer);
+        let found = each_rule(rules.collect(), &header, &token, now);
         Some(found.map(|(name, found)| (name.to_owned(), found)).collect())
     }
+}
+
+/// Yields the name of each rule and its verdict on a token.
+fn each_rule<'a>(
+    rules: Vec<&'a Rule>,
+    header: &Header,
+    token: &Token,
+    now: u64,
+) -> impl Iterator<Item = (&'a str, Result<Grant, Refusal>)> {
+    // Cache the result per key set: rules often share keys, and signature checks are expensive.
+    let mut known = Vec::new();
+    rules.into_iter().map(move |rule| {
+        let claims = rule.claims(header, token, &mut known);
+        (&*rule.name, claims.and_then(|claims| rule.grant(&claims, now)))
+    })
 }
 
 /// A key set and the result of verifying a token's signature with it.

@@ -2,11 +2,11 @@
 //! (`spec/tokens.md`).
 
 use super::claims::{Claim, Template};
-use super::keys::KeySet;
+use super::rule_index::Rules;
+use super::rule_keys::RuleKeys;
 use super::source::{Keys, Location, Remote, Source};
 use crate::parse::address::split_tls;
 use crate::parse::list::{FileErrors, Items, list, parse_each};
-use crate::sys::reload::read;
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use serde::Deserialize;
@@ -59,25 +59,27 @@ enum RawKeys {
 /// Parses `text`, the contents of the rules file `file`, or returns all errors with their line
 /// numbers.
 ///
-/// If `for_endpoints` is set, each rule must list the endpoints that it allows. Rules that load
-/// keys from the same file or URL share one entry in `sources`, which is added if it is missing.
+/// If `for_endpoints` is set, each rule must list the endpoints that it allows. `sources` holds
+/// the key sources of the previous rules, and is replaced with those of the new rules.
 pub(super) fn parse(
     file: &Path,
     text: &str,
     for_endpoints: bool,
     sources: &mut Vec<Arc<Source>>,
-) -> Result<Vec<Rule>, Vec<String>> {
+) -> Result<Rules, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
+    let mut keys = RuleKeys::new(sources);
     let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         if for_endpoints && value.endpoints.as_ref().is_none_or(|given| given.value.is_empty()) {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
-        rules.extend(value.read(line, folder, sources, &mut flaws));
+        rules.extend(value.read(line, folder, &mut keys, &mut flaws));
     }
     flaws.into_result(file)?;
-    Ok(rules)
+    *sources = keys.into_sources();
+    Ok(Rules::new(rules))
 }
 
 /// Two fragments for error messages about the rules file: an example of a rule's first line, and
@@ -91,11 +93,11 @@ impl RawRule {
         self,
         line: u64,
         folder: &Path,
-        sources: &mut Vec<Arc<Source>>,
+        loaded: &mut RuleKeys,
         flaws: &mut FileErrors,
     ) -> Option<Rule> {
         let at = self.keys.as_ref().map_or(line, |keys| keys.referenced.line());
-        let keys = self.keys(folder, sources).map_err(|why| format!("keys: {why}"));
+        let keys = self.keys(folder, loaded).map_err(|why| format!("keys: {why}"));
         let keys = flaws.take(at, keys);
         if self.audience.value.is_empty() {
             let why = "audience: expected at least one value; otherwise tokens issued for other \
@@ -122,21 +124,12 @@ impl RawRule {
         })
     }
 
-    fn keys(&self, folder: &Path, sources: &mut Vec<Arc<Source>>) -> Result<Keys, String> {
+    fn keys(&self, folder: &Path, loaded: &mut RuleKeys) -> Result<Keys, String> {
         let (url, discover) = match self.keys.as_ref().map(|keys| &keys.value) {
             None => (&self.issuer, true),
-            Some(RawKeys::Set(set)) => {
-                let set = KeySet::from_jwks(set.to_string().as_bytes(), false)?;
-                return Ok(Keys::Fixed(Arc::new(set)));
-            }
+            Some(RawKeys::Set(set)) => return loaded.inline(set),
             Some(RawKeys::At(at)) if at.contains("://") => (at, false),
-            Some(RawKeys::At(file)) => {
-                let file = folder.join(file);
-                let with_file = |why| format!("{}: {why}", file.display());
-                let source = find(Location::File(file.clone()), sources);
-                read(&file).and_then(|text| source.take(text)).map_err(with_file)?;
-                return Ok(Keys::Loaded(source));
-            }
+            Some(RawKeys::At(file)) => return loaded.at(Location::File(folder.join(file))),
         };
         if discover && !url.contains("://") {
             return Err(
@@ -147,21 +140,10 @@ impl RawRule {
         check(url)?;
         let root_cas = self.keys_ca.as_ref().map(|file| folder.join(file));
         let tls = ClientTls { root_cas, ..ClientTls::default() };
-        tls.open().map_err(|wrong| wrong.join("; ").replace("root-cas", "keys-ca"))?;
         let token_file = self.keys_token_file.as_ref().map(|file| folder.join(file));
         let remote = Remote { url: url.clone(), discover, tls, token_file };
-        Ok(Keys::Loaded(find(Location::Url(remote), sources)))
+        loaded.at(Location::Url(remote))
     }
-}
-
-/// Returns the key source for a location, creating it if `sources` has none.
-fn find(at: Location, sources: &mut Vec<Arc<Source>>) -> Arc<Source> {
-    if let Some(known) = sources.iter().find(|source| source.at == at) {
-        return Arc::clone(known);
-    }
-    let source = Arc::new(Source::new(at));
-    sources.push(Arc::clone(&source));
-    source
 }
 
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.

@@ -24,7 +24,7 @@ pub(crate) struct Source {
 }
 
 /// The location of an issuer's keys.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Location {
     /// A local file.
     File(PathBuf),
@@ -33,7 +33,7 @@ pub(super) enum Location {
 }
 
 /// A URL for keys, and the settings for fetching it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Remote {
     pub(super) url: String,
     /// Whether `url` is the issuer's URL, from which OIDC discovery finds the JWKS URL.
@@ -76,11 +76,6 @@ impl Keys {
             Self::Loaded(source) if matches!(source.at, Location::Url(_)) => Some(source),
             Self::Fixed(_) | Self::Loaded(_) => None,
         }
-    }
-
-    /// Returns whether these keys come from `source`.
-    pub(super) fn is_from(&self, source: &Arc<Source>) -> bool {
-        matches!(self, Self::Loaded(own) if Arc::ptr_eq(own, source))
     }
 }
 

@@ -11,6 +11,7 @@ use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
 use pico_core::id::WorkerId;
+use pico_core::internal::index::PatternIndex;
 use pico_core::internal::server::{Message, ToWorker};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::{Deserialize, Deserializer};
@@ -104,6 +105,7 @@ fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Opti
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules, Vec<String>> {
+    let mut index = PatternIndex::default();
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = FileErrors::default();
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
@@ -116,7 +118,9 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules
             // A rule with only `hosts` defines custom domains and does not affect access control.
             continue;
         }
-        if let Some(above) = rules.iter().find(|above| above.endpoint.covers(&rule.endpoint)) {
+        let above = index.first(rule.endpoint.as_str()).and_then(|at| rules.get(at));
+        index.push(&rule.endpoint);
+        if let Some(above) = above {
             let above = above.endpoint.as_str();
             let why = format!(
                 "this rule is unreachable: the earlier rule for {above} matches all of its \

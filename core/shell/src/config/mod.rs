@@ -42,6 +42,8 @@ pub(crate) use cluster::KEYS as CLUSTER_KEYS;
 pub(crate) use server::KEYS as SERVER_KEYS;
 pub(crate) use tls::CLIENT_TLS_KEYS;
 
+use std::collections::BTreeSet;
+
 /// A usage or configuration error. The message has one line per problem.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
@@ -53,11 +55,9 @@ pub struct Refusal(pub String);
 struct ConfigErrors(Vec<String>);
 
 impl ConfigErrors {
-    /// Records an error, unless the same error was already recorded.
+    /// Records an error.
     fn add(&mut self, error: String) {
-        if !self.0.contains(&error) {
-            self.0.push(error);
-        }
+        self.0.push(error);
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.
@@ -70,8 +70,10 @@ impl ConfigErrors {
         self.0.iter().any(|error| error.contains(key))
     }
 
-    /// Returns all recorded errors, or `Ok` if there are none.
-    fn finish(self) -> Result<(), Refusal> {
+    /// Returns all recorded errors without repetitions, or `Ok` if there are none.
+    fn finish(mut self) -> Result<(), Refusal> {
+        let mut seen = BTreeSet::new();
+        self.0.retain(|error| seen.insert(error.clone()));
         if self.0.is_empty() { Ok(()) } else { Err(Refusal(self.0.join("\n"))) }
     }
 }

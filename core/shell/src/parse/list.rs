@@ -54,7 +54,9 @@ pub(crate) fn list<T: DeserializeOwned>(
 }
 
 fn read<T: DeserializeOwned>(text: &str, duplicates: DuplicateKeyPolicy) -> Result<T, Error> {
-    serde_saphyr::from_str_with_options(text, yaml::options(duplicates))
+    // A long list needs more values, but a short file must not expand to that many.
+    let values = yaml::VALUES_MAX + text.len().min(4 * yaml::VALUES_MAX);
+    serde_saphyr::from_str_with_options(text, yaml::options(duplicates, values))
 }
 
 /// Returns `text` with the key that starts on `line` and its nested values blanked out. Returns

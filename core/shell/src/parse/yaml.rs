@@ -66,7 +66,7 @@ type LocatedError = (Position, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
-    let options = options(DuplicateKeyPolicy::PassThrough);
+    let options = options(DuplicateKeyPolicy::PassThrough, VALUES_MAX);
     let root: Spanned<Node> =
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
             let at = error.location().map_or(Position(1, 1), Position::from);
@@ -94,13 +94,24 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
 }
 
 /// Returns the YAML parser options, with the given policy for duplicate keys.
-pub(crate) fn options(duplicate_keys: DuplicateKeyPolicy) -> Options {
-    // Raise the parser's limits on YAML events and nodes, so that a file can hold 200,000
-    // listeners.
+///
+/// `values` limits the size of the document after its aliases are expanded. That alone bounds time
+/// and memory, so the parser's limits on the number of aliases are lifted.
+pub(crate) fn options(duplicate_keys: DuplicateKeyPolicy, values: usize) -> Options {
     let mut budget = Budget::default();
-    (budget.max_events, budget.max_nodes) = (3_000_000, 1_000_000);
-    serde_saphyr::options! { with_snippet: false, budget: Some(budget), duplicate_keys: duplicate_keys }
+    (budget.max_events, budget.max_nodes) = (3 * values, values);
+    (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) = (values, values, values);
+    budget.enforce_alias_anchor_ratio = false;
+    // When the parser reports comments, it rejects more than 32 consecutive ones in some places.
+    let mut options = serde_saphyr::options! {
+        with_snippet: false, emit_comments: false, budget: Some(budget), duplicate_keys: duplicate_keys
+    };
+    options.alias_limits.max_total_replayed_events = 3 * values;
+    options
 }
+
+/// Maximum number of YAML values in a configuration file, which is enough for 200,000 listeners.
+pub(crate) const VALUES_MAX: usize = 1_000_000;
 
 struct Reader<'a> {
     source: &'a str,
@@ -445,6 +456,17 @@ mod tests {
             "7:10: access.paths: expected at least one value; remove the key to allow everything",
         ];
         assert_eq!(message.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn aliases_and_comments_are_limited_only_by_the_size_of_the_document() {
+        let many = format!("a: &a x\nb:\n{}{}", "# c\n".repeat(100), "- *a\n".repeat(2000));
+        assert_eq!(entries(&many).len(), 2001);
+        let level = |n: u32| format!("a{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(9));
+        let bomb = "a0: &a0 x\n".to_owned() + &(1..20).map(level).collect::<String>();
+        let options = options(DuplicateKeyPolicy::Error, 1000);
+        let error = serde_saphyr::from_str_with_options::<Node>(&bomb, options).err().unwrap();
+        assert!(yaml_errors::describe(&error).contains("too large"), "{error}");
     }
 
     #[test]

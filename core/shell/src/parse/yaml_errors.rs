@@ -24,6 +24,11 @@ pub(crate) fn describe(error: &Error) -> String {
             "unknown YAML alias; define its anchor (&name) earlier, or quote the value".into()
         }
         Error::Budget { .. } => "the file is too large or too deeply nested".into(),
+        Error::AliasReplayLimitExceeded { .. } => EXPANDS.into(),
+        Error::AliasError { error, .. } if matches!(**error, Error::Budget { .. }) => {
+            EXPANDS.into()
+        }
+        Error::AliasError { error, .. } => describe(error),
         Error::Eof { .. } => {
             "unexpected end of file; check for an unclosed bracket or quote".into()
         }
@@ -62,6 +67,8 @@ fn translate(found: &str) -> String {
         None => format!("invalid YAML: {found}"),
     }
 }
+
+const EXPANDS: &str = "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
 const TRANSLATIONS: [(&str, &str); 10] = [

@@ -1,0 +1,65 @@
+//! Loads the keys that the rules of one file name, once for each distinct location.
+
+use super::keys::KeySet;
+use super::source::{Keys, Location, Source};
+use crate::sys::reload::read;
+use crate::transport::tls::ClientTls;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The keys that have been loaded for a rules file so far.
+#[derive(Default)]
+pub(super) struct RuleKeys {
+    /// The sources of the previous rules, whose cached keys survive a reload.
+    previous: BTreeMap<Location, Arc<Source>>,
+    loaded: BTreeMap<Location, Result<Arc<Source>, String>>,
+    inline: BTreeMap<String, Arc<KeySet>>,
+    /// The result of checking each TLS configuration, which loads all of the system's CAs.
+    checked: BTreeMap<ClientTls, Result<(), String>>,
+}
+
+impl RuleKeys {
+    pub(super) fn new(previous: &[Arc<Source>]) -> Self {
+        let previous = previous.iter().map(|source| (source.at.clone(), Arc::clone(source)));
+        Self { previous: previous.collect(), ..Self::default() }
+    }
+
+    /// Returns the keys of a JWKS that is written in a rule.
+    pub(super) fn inline(&mut self, set: &Value) -> Result<Keys, String> {
+        let text = set.to_string();
+        if let Some(known) = self.inline.get(&text) {
+            return Ok(Keys::Fixed(Arc::clone(known)));
+        }
+        let keys = Arc::new(KeySet::from_jwks(text.as_bytes(), false)?);
+        self.inline.insert(text, Arc::clone(&keys));
+        Ok(Keys::Fixed(keys))
+    }
+
+    /// Returns the keys in a file, which is read now, or at a URL, which is fetched later.
+    pub(super) fn at(&mut self, at: Location) -> Result<Keys, String> {
+        let source = self.loaded.entry(at).or_insert_with_key(|at| {
+            let known = self.previous.remove(at);
+            let source = known.unwrap_or_else(|| Arc::new(Source::new(at.clone())));
+            match at {
+                Location::File(file) => read(file)
+                    .and_then(|text| source.take(text))
+                    .map_err(|why| format!("{}: {why}", file.display()))?,
+                Location::Url(remote) => {
+                    self.checked.entry(remote.tls.clone()).or_insert_with_key(check).clone()?;
+                }
+            }
+            Ok(source)
+        });
+        source.clone().map(Keys::Loaded)
+    }
+
+    /// Returns the sources that the rules use.
+    pub(super) fn into_sources(self) -> Vec<Arc<Source>> {
+        self.loaded.into_values().flatten().collect()
+    }
+}
+
+fn check(tls: &ClientTls) -> Result<(), String> {
+    tls.open().map(drop).map_err(|wrong| wrong.join("; ").replace("root-cas", "keys-ca"))
+}
