@@ -107,7 +107,10 @@ impl RawRule {
         let audience = parse_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
         let algorithms = self.algorithms.map(|given| {
             parse_each("algorithms", given, flaws, |name| {
-                name.parse()
+                // EdDSA is the only name that is not in uppercase.
+                name.to_ascii_uppercase()
+                    .replace("EDDSA", "EdDSA")
+                    .parse()
                     .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
             })
         });
@@ -149,7 +152,8 @@ impl RawRule {
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
 pub(super) fn check(address: &str) -> Result<(), String> {
     let ((host, _), _, tls) = split_tls(address, &["http"])?;
-    let loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let loopback = host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     if tls || loopback {
         return Ok(());
     }

@@ -10,6 +10,7 @@ pub(super) fn command() -> Command {
     let shell = Arg::new(SHELL)
         .value_name("SHELL")
         .value_parser(value_parser!(Shell))
+        .ignore_case(true)
         .required(true)
         .help("Shell to generate the script for");
     Command::new("completions")

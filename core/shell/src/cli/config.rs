@@ -21,6 +21,7 @@ pub(super) fn command() -> Command {
         .long(FOR)
         .value_name("KIND")
         .value_parser(names())
+        .ignore_case(true)
         .help("Command that the file configures [default: detected from its keys]");
     let json = flag(JSON, "Print JSON");
     let show = Kind::ALL.iter().map(|kind| {
@@ -112,7 +113,7 @@ fn json_value(value: &str) -> &str {
 }
 
 fn kind(name: &str) -> Option<Kind> {
-    Kind::ALL.iter().copied().find(|kind| kind.name() == name)
+    Kind::ALL.iter().copied().find(|kind| kind.name().eq_ignore_ascii_case(name))
 }
 
 const CHECK: &str = "check";

@@ -5,6 +5,7 @@ use super::networks;
 use crate::driver::mail::Post;
 use crate::log;
 use crate::parse::list::{FileErrors, Items, list, parse_each};
+use crate::parse::suggest::one_of;
 use crate::parse::text::decode;
 use crate::sys::reload::{Change, Reloaded, read};
 use http::Method;
@@ -92,11 +93,19 @@ struct RawRule {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(try_from = "String")]
 enum AccessMode {
     Token,
     Public,
     Basic,
+}
+
+impl TryFrom<String> for AccessMode {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        one_of(&text, &[("token", Self::Token), ("public", Self::Public), ("basic", Self::Basic)])
+    }
 }
 
 fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
@@ -308,7 +317,9 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_told_with_its_line_and_would_open_nothing() {
-        assert!(parsed("- endpoint: a*\n  methods: [get]\n  paths: [/a/*]\n").is_ok());
+        assert!(
+            parsed("- endpoint: a*\n  access: Public\n  methods: [get]\n  paths: [/a/*]\n").is_ok()
+        );
         assert!(parsed("- endpoint: '*'\n- endpoint: a\n  hosts: [a.com]\n").is_ok());
         let both = parsed("- endpoint: a\n  hosts: a.com\n- endpoint: '*'\n  methods: get\n");
         let rule = both.unwrap().of(&"a".parse().unwrap()).cloned();

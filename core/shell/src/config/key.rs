@@ -139,6 +139,25 @@ mod tests {
         }
     }
 
+    fn check_keywords<S: Default + Debug>(keys: &Keys<S>) {
+        for key in keys.rows().filter(|key| key.value.contains('|') || key.value == "LEVEL") {
+            for word in sample_values(key.placeholder()).into_iter().filter(|it| *it != "HOST") {
+                let [lower, upper] = [word.to_owned(), word.to_ascii_uppercase()].map(|text| {
+                    let mut settings = S::default();
+                    assert_eq!((key.set)(&mut settings, &text), Ok(()), "{}", key.name);
+                    format!("{settings:?}")
+                });
+                assert_eq!(lower, upper, "{}", key.name);
+            }
+        }
+    }
+
+    #[test]
+    fn keywords_are_accepted_in_any_letter_case() {
+        check_keywords(&SERVER_KEYS);
+        check_keywords(&AGENT_KEYS);
+    }
+
     #[test]
     fn what_is_said_to_be_the_default_is() {
         check_defaults(&SERVER_KEYS);

@@ -184,7 +184,7 @@ pub(super) fn name(name: &mut Option<String>, text: &str) -> Result<(), String> 
 }
 
 pub(super) fn auth(auth: &mut Option<ClientAuth>, text: &str) -> Result<(), String> {
-    *auth = match text {
+    *auth = match text.to_ascii_lowercase().as_str() {
         "optional" => Some(ClientAuth::Optional),
         "required" => Some(ClientAuth::Required),
         _ => return Err(format!("expected optional or required, not {text:?}")),

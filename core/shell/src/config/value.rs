@@ -21,7 +21,9 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         let (number, after) = rest.split_at(digits);
         let letters = after.find(is_number_char).unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
-        let unit_ms = match unit.trim() {
+        let unit_ms = match unit.trim().to_ascii_lowercase().as_str() {
+            // Some tools write months as `M`.
+            "m" if unit.contains('M') => return Err(wrong()),
             "ms" | "msec" => 1,
             "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
             "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
@@ -269,8 +271,10 @@ mod tests {
         assert_eq!(duration("1.5h"), Ok(Duration::from_mins(90)));
         assert_eq!(duration("1d"), Ok(Duration::from_hours(24)));
         assert_eq!(duration("1y 2w 5min"), Ok(Duration::from_mins(379 * 24 * 60 + 5)));
-        assert_eq!(duration("1 m 30 s"), Ok(Duration::from_secs(90)));
-        for wrong in ["", "10", "s", "-1s", "1.2345s", "1..5s", "1 0s", "99999999999999999999s"] {
+        assert_eq!(duration("1 Min 30 S"), Ok(Duration::from_secs(90)));
+        for wrong in
+            ["", "10", "s", "1M", "-1s", "1.2345s", "1..5s", "1 0s", "99999999999999999999s"]
+        {
             assert!(duration(wrong).is_err(), "{wrong:?}");
         }
         assert!(timeout("0s").is_err());

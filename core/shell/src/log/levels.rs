@@ -105,7 +105,9 @@ impl Levels {
         let mut levels = Self::from(all);
         for word in words {
             let (name, level) = word.split_once('=').ok_or_else(wrong)?;
-            let Some(part) = parts.iter().copied().find(|part| part.name() == name) else {
+            let Some(part) =
+                parts.iter().copied().find(|part| part.name().eq_ignore_ascii_case(name))
+            else {
                 return Err(unknown_component(name, parts));
             };
             if let Some(cell) = levels.parts.get_mut(part as usize) {

@@ -1,6 +1,6 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
-use super::suggest::{nearest, unknown};
+use super::suggest::unknown;
 use super::{yaml, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
@@ -108,10 +108,8 @@ fn rule_lines(text: &str, line: u64) -> Option<(u64, u64)> {
 fn describe(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
         unknown(field, expected.iter().copied())
-    } else if let Error::SerdeUnknownVariant { variant, expected, .. } = error {
-        let near = nearest(variant, expected.iter().copied());
-        let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-        format!("expected one of {}, not {variant}{near}", expected.join(", "))
+    } else if let Error::NullIntoString { .. } = error {
+        "expected a key and a value".into()
     } else if let Error::SerdeMissingField { field, .. } = error {
         format!("{field} is missing")
     } else if let Error::DuplicateMappingKey { key: Some(key), .. } = error {

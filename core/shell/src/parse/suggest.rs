@@ -13,6 +13,17 @@ pub(crate) fn unknown<'a>(name: &str, known: impl Iterator<Item = &'a str> + Clo
     }
 }
 
+/// Returns the value for the name `text`, in any letter case, or suggests a similar name.
+pub(crate) fn one_of<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
+    let found = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+    found.map(|(_, value)| *value).ok_or_else(|| {
+        let names: Vec<_> = known.iter().map(|(name, _)| *name).collect();
+        let near = nearest(&text.to_ascii_lowercase(), names.iter().copied());
+        let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+        format!("expected one of {}, not {text}{near}", names.join(", "))
+    })
+}
+
 /// Returns the known name with the smallest Damerau-Levenshtein distance to `name`, if that
 /// distance is at most a third of the longer name's length.
 pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {

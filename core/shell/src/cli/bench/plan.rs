@@ -62,7 +62,7 @@ impl Plan {
         let method = match word(METHOD) {
             "" if body > 0 => Method::POST,
             "" => Method::GET,
-            text => Method::from_bytes(text.as_bytes())
+            text => Method::from_bytes(text.to_ascii_uppercase().as_bytes())
                 .map_err(|_| Refusal(format!("--{METHOD}: expected a method, not {text:?}")))?,
         };
         let mut endpoints = Vec::new();

@@ -36,7 +36,7 @@ impl Command {
             let number = number.ok().filter(|number| (1..=nodes).contains(number));
             number.map(|number| Some(command(number - 1))).ok_or_else(wrong)
         };
-        match verb {
+        match verb.to_ascii_lowercase().as_str() {
             "status" => plain(Self::Status),
             "help" => plain(Self::Help),
             "quit" => plain(Self::Quit),

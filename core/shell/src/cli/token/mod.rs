@@ -10,7 +10,7 @@ use crate::parse::cluster_keys::read_key_file;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use clap::builder::NonEmptyStringValueParser;
+use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser as _};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
@@ -54,7 +54,10 @@ pub(super) fn command() -> Command {
                         "Port that accepts the token: upstream for agents, proxy for clients, \
                          admin for operators",
                     )
-                    .value_parser(PORTS)
+                    .value_parser(
+                        PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()),
+                    )
+                    .ignore_case(true)
                     .default_value("upstream"),
                 )
                 .arg(

@@ -17,7 +17,7 @@ impl HttpVersion {
     /// Parses a protocol name. `h2` and `h2c` are equivalent, because the service address already
     /// determines whether TLS is used.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "auto" => Ok(Self::Auto),
             "http1" => Ok(Self::Http1),
             "h2c" | "h2" => Ok(Self::Http2),

@@ -166,7 +166,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
         default: "abort",
         help: "What to do if a client half-closes its connection (sends FIN) and the response \
                makes no progress: abort the request after 1s, or keep waiting",
-        set: |s, text| match text {
+        set: |s, text| match text.to_ascii_lowercase().as_str() {
             "abort" => {
                 s.limits.half_close_timeout = Limits::default().half_close_timeout;
                 Ok(())
@@ -337,7 +337,7 @@ const REBALANCE: &[Key<Server>] = &[
         help: "Ask agents to move to other nodes when this node's tunnel count exceeds the \
                cluster average by more than this percentage",
         set: |s, text| {
-            s.node.rebalance.threshold_permille = match text {
+            s.node.rebalance.threshold_permille = match text.to_ascii_lowercase().as_str() {
                 "off" => None,
                 _ => Some(permille(text, 100).map_err(or_off)?),
             };
@@ -471,7 +471,8 @@ const CLUSTER: &[Key<Server>] = &[
         help: "Number of requests forwarded over one link within 10s after which the agent is \
                asked to open a shortcut (a direct tunnel) to the entry node",
         set: |s, text| {
-            let many = if matches!(text, "off" | "0") { 0 } else { count(text, 1_000_000_000)? };
+            let off = text == "0" || text.eq_ignore_ascii_case("off");
+            let many = if off { 0 } else { count(text, 1_000_000_000)? };
             s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
             Ok(())
         },

@@ -37,7 +37,7 @@ pub(super) const UPSTREAM: &[Key<Server>] = &[
 
 fn set(server: &mut Server, quota: Quota, text: &str) -> Result<(), String> {
     let most = &mut server.node.quotas.most;
-    if text == "off" {
+    if text.eq_ignore_ascii_case("off") {
         most.remove(&quota);
         return Ok(());
     }
