@@ -4,6 +4,7 @@ mod bench;
 mod cert;
 mod config;
 mod config_tls;
+mod guards;
 #[path = "../wire/kit.rs"]
 mod kit;
 mod reader;

@@ -118,7 +118,7 @@ fn what_is_wrong_with_a_key_is_one_line_that_does_not_show_it(on: &'static Runti
         ),
         (
             &["--cluster.keys", KEY, KEY],
-            "unexpected argument that looks like a key (not shown); see pico server --help".into(),
+            "unexpected argument that looks like a secret (not shown); see pico --help".into(),
         ),
     ];
     for (arguments, told) in cases {

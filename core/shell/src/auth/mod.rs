@@ -85,6 +85,12 @@ impl AuthPort {
         self.port
     }
 
+    /// Returns warnings about the port's rules, each starting with the configuration key.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let locate = |why: &String| format!("{}.auth.rules-file: {why}", self.name);
+        self.policy.get().rules.warnings.iter().map(locate).collect()
+    }
+
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();

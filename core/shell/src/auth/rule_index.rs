@@ -13,6 +13,8 @@ use std::ops::Deref;
 pub(super) struct Rules {
     all: Vec<Rule>,
     issuers: BTreeMap<String, Issuer>,
+    /// Warnings about the file, each with its location.
+    pub(super) warnings: Vec<String>,
 }
 
 /// The positions of one issuer's rules.
@@ -24,7 +26,7 @@ struct Issuer {
 }
 
 impl Rules {
-    pub(super) fn new(all: Vec<Rule>) -> Self {
+    pub(super) fn new(all: Vec<Rule>, warnings: Vec<String>) -> Self {
         let mut uses = BTreeMap::<_, usize>::new();
         for condition in all.iter().flat_map(conditions).flatten() {
             *uses.entry(condition).or_default() += 1;
@@ -40,7 +42,7 @@ impl Rules {
                 issuer.by_claim.entry(claim).or_default().entry(prefix, Vec::new).push(position);
             }
         }
-        Self { all, issuers }
+        Self { all, issuers, warnings }
     }
 
     /// Returns, in file order, at least those rules that accept a token with these claims. The

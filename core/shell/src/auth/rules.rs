@@ -6,7 +6,8 @@ use super::rule_index::Rules;
 use super::rule_keys::RuleKeys;
 use super::source::{Keys, Location, Remote, Source};
 use crate::parse::address::split_tls;
-use crate::parse::list::{FileErrors, Items, list, parse_each};
+use crate::parse::file_name::resolve;
+use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use serde::Deserialize;
@@ -41,9 +42,10 @@ struct RawRule {
     keys: Option<Spanned<RawKeys>>,
     keys_ca: Option<PathBuf>,
     keys_token_file: Option<PathBuf>,
-    algorithms: Option<Spanned<Items>>,
-    #[serde(default, rename = "match")]
-    claims: BTreeMap<String, String>,
+    #[serde(default, deserialize_with = "given")]
+    algorithms: Option<Spanned<Option<Items>>>,
+    #[serde(default, deserialize_with = "given", rename = "match")]
+    claims: Option<Spanned<BTreeMap<String, String>>>,
     endpoints: Option<Spanned<Items>>,
 }
 
@@ -77,9 +79,10 @@ pub(super) fn parse(
         }
         rules.extend(value.read(line, folder, &mut keys, &mut flaws));
     }
+    let warnings = flaws.warnings(file);
     flaws.into_result(file)?;
     *sources = keys.into_sources();
-    Ok(Rules::new(rules))
+    Ok(Rules::new(rules, warnings))
 }
 
 /// Two fragments for error messages about the rules file: an example of a rule's first line, and
@@ -105,7 +108,19 @@ impl RawRule {
             flaws.add(self.audience.referenced.line(), why.into());
         }
         let audience = parse_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
+        if let Some(blank) = self.claims.as_ref().filter(|given| given.value.is_empty()) {
+            let why = "match is empty, so the rule accepts EVERY TOKEN of its issuer and audience; \
+                list the required claims, or remove the key";
+            flaws.warn(blank.referenced.line(), why.into());
+        }
+        let claims = self.claims.map(|given| given.value).unwrap_or_default();
         let algorithms = self.algorithms.map(|given| {
+            let given =
+                Spanned::new(given.value.unwrap_or_default(), given.referenced, given.defined);
+            if given.value.is_empty() {
+                let why = "algorithms is empty, so all are accepted; list some, or remove the key";
+                flaws.warn(given.referenced.line(), why.into());
+            }
             parse_each("algorithms", given, flaws, |name| {
                 // EdDSA is the only name that is not in uppercase.
                 name.to_ascii_uppercase()
@@ -122,7 +137,7 @@ impl RawRule {
             audience,
             keys: keys?,
             algorithms: algorithms.unwrap_or_default(),
-            claims: self.claims.iter().map(|(name, is)| (Claim::new(name), is.clone())).collect(),
+            claims: claims.iter().map(|(name, is)| (Claim::new(name), is.clone())).collect(),
             endpoints: endpoints.unwrap_or_default(),
         })
     }
@@ -131,8 +146,10 @@ impl RawRule {
         let (url, discover) = match self.keys.as_ref().map(|keys| &keys.value) {
             None => (&self.issuer, true),
             Some(RawKeys::Set(set)) => return loaded.inline(set),
-            Some(RawKeys::At(at)) if at.contains("://") => (at, false),
-            Some(RawKeys::At(file)) => return loaded.at(Location::File(folder.join(file))),
+            Some(RawKeys::At(at)) if at.contains("://") && !at.starts_with('{') => (at, false),
+            Some(RawKeys::At(file)) => {
+                return loaded.at(Location::File(resolve(folder, file.as_ref())?));
+            }
         };
         if discover && !url.contains("://") {
             return Err(
@@ -141,9 +158,13 @@ impl RawRule {
             );
         }
         check(url)?;
-        let root_cas = self.keys_ca.as_ref().map(|file| folder.join(file));
+        let path = |key: &str, file: &Option<PathBuf>| {
+            let found = file.as_ref().map(|file| resolve(folder, file)).transpose();
+            found.map_err(|why| format!("{key}: {why}"))
+        };
+        let root_cas = path("keys-ca", &self.keys_ca)?;
         let tls = ClientTls { root_cas, ..ClientTls::default() };
-        let token_file = self.keys_token_file.as_ref().map(|file| folder.join(file));
+        let token_file = path("keys-token-file", &self.keys_token_file)?;
         let remote = Remote { url: url.clone(), discover, tls, token_file };
         loaded.at(Location::Url(remote))
     }

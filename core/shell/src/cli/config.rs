@@ -75,7 +75,7 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
     let named = matches.get_one::<String>(FOR).and_then(|name| kind(name));
     let kind = named.unwrap_or_else(|| Kind::of(file));
     let flags = Command::new(CHECK).args(kind.arguments());
-    let given = flags.try_get_matches_from([CHECK, "--config", file]);
+    let given = flags.try_get_matches_from([CHECK, &format!("--config={file}")]);
     let given = given.map_err(|error| Refusal(error.to_string()))?;
     kind.settings(&given, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))

@@ -1,7 +1,7 @@
 //! `pico man`: generates man pages from the command definitions.
 
 use super::cert::quoted;
-use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
+use clap::{Arg, ArgMatches, Command, ValueHint};
 use std::fs;
 use std::io;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ pub(super) fn command() -> Command {
     let folder = Arg::new(FOLDER)
         .value_name("DIR")
         .value_hint(ValueHint::DirPath)
-        .value_parser(value_parser!(PathBuf))
+        .value_parser(super::path_parser())
         .required(true)
         .help("Directory to write the man pages to");
     Command::new("man")

@@ -25,14 +25,19 @@ mod token_hint;
 use crate::config::{self as settings, Refusal};
 use crate::driver::process;
 use crate::log::{self, Logs, Part};
+use crate::parse::address::place;
+use crate::parse::file_name::{self, looks_secret};
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::builder::styling::Styles;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::gossip::Key;
 use screen::Show;
+use std::error::Error as _;
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Runs the `pico` program on the runtime `P`: parses the command line and executes the command.
@@ -244,14 +249,12 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     {
         return Refusal(missing_command(error));
     }
+    if let Some(why) = without_secret(error) {
+        return Refusal(why);
+    }
     if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
         if argument.contains("gossip.tls.") {
             return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
-        }
-        if Key::parse(argument).is_ok() {
-            let why =
-                "unexpected argument that looks like a key (not shown); see pico server --help";
-            return Refusal(why.into());
         }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
@@ -277,6 +280,24 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
         message.push_str(line);
     }
     Refusal(message)
+}
+
+/// Describes an error about an argument that looks like a secret, which clap would repeat.
+fn without_secret(error: &clap::Error) -> Option<String> {
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (argument, value) = (text(ContextKind::InvalidArg), text(ContextKind::InvalidValue));
+    let is_secret = |text: &str| looks_secret(text) && place(text, None).is_err();
+    if error.kind() == ErrorKind::ValueValidation && is_secret(&value) {
+        return Some(format!("invalid value for {argument}: {}", error.source()?));
+    }
+    let is_unknown = error.kind() == ErrorKind::UnknownArgument && is_secret(&argument);
+    (is_unknown || is_secret(&value) || is_secret(&text(ContextKind::InvalidSubcommand)))
+        .then(|| "unexpected argument that looks like a secret (not shown); see pico --help".into())
+}
+
+/// Returns the parser for an argument that names a file or directory.
+fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| file_name::check(&path).map(|()| path))
 }
 
 /// Suggests replacements for the unknown flag `flag`: the subcommand's flags that end in the same

@@ -138,6 +138,7 @@ impl Agent {
         agent.check(&mut errors);
         layers.locate(&mut errors);
         errors.finish()?;
+        agent.warnings.extend(layers.warnings());
         let mut settings = KEYS.settings(&layers);
         show_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
         Ok((agent, settings))

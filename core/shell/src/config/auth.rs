@@ -44,7 +44,7 @@ macro_rules! port_auth {
         &[
             Key {
                 name: concat!($name, ".keys-file"),
-                value: "FILE",
+                value: "FILE!",
                 default: "",
                 help: "Require a token from pico token create, signed with one of the keys in \
                        this file",
@@ -52,7 +52,7 @@ macro_rules! port_auth {
             },
             Key {
                 name: concat!($name, ".rules-file"),
-                value: "FILE",
+                value: "FILE!",
                 default: "",
                 help: "Require a JWT that matches a rule in this file. The rules list trusted \
                        issuers (OIDC, JWKS) and the endpoints that their tokens may use",

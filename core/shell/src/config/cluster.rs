@@ -3,7 +3,7 @@
 use super::key::{Key, Keys};
 use super::tls::file;
 use super::value::{address, count, duration};
-use super::{ConfigErrors, Refusal, Setting};
+use super::{ConfigErrors, Refusal, Setting, Warning};
 use clap::ArgMatches;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,11 +26,14 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Loads the cluster configuration from the defaults, the file, the environment and the flags,
-    /// in increasing precedence. Also returns the effective value of each key.
+    /// in increasing precedence. Also returns the effective value of each key. Warnings go to
+    /// standard error.
     pub(crate) fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut cluster, KEYS.sources(matches), &mut errors);
+        layers.locate(&mut errors);
         errors.finish()?;
+        layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
         Ok((cluster, KEYS.settings(&layers)))
     }
 }
@@ -88,7 +91,7 @@ const LOCAL_CLUSTER: &[Key<Cluster>] = &[
     },
     Key {
         name: "server-config",
-        value: "FILE",
+        value: "FILE!",
         default: "",
         help: "Configuration file for pico server, read each time a node starts",
         set: |s, text| file(&mut s.server_config, text),

@@ -4,7 +4,8 @@
 use super::networks;
 use crate::driver::mail::Post;
 use crate::log;
-use crate::parse::list::{FileErrors, Items, list, parse_each};
+use crate::parse::file_name;
+use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::parse::suggest::one_of;
 use crate::parse::text::decode;
 use crate::sys::reload::{Change, Reloaded, read};
@@ -15,7 +16,7 @@ use pico_core::id::WorkerId;
 use pico_core::internal::index::PatternIndex;
 use pico_core::internal::server::{Message, ToWorker};
 use pico_core::routing::{EndpointId, Hosts};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_saphyr::Spanned;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -108,10 +109,6 @@ impl TryFrom<String> for AccessMode {
     }
 }
 
-fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(from).map(Some)
-}
-
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules, Vec<String>> {
     let mut index = PatternIndex::default();
@@ -166,6 +163,11 @@ impl RawRule {
             format!("endpoint: expected an endpoint ID with at most one *, not {text:?}")
         });
         let endpoint = flaws.take(self.endpoint.referenced.line(), endpoint)?;
+        if let Some(users) = &self.users_file {
+            let found = file_name::resolve(file.parent().unwrap_or(Path::new("")), &users.value);
+            flaws
+                .take(users.referenced.line(), found.map_err(|why| format!("users-file: {why}")))?;
+        }
         let one = EndpointId::parse(endpoint.as_str().as_bytes());
         each("hosts", self.hosts.take(), flaws, |host| match &one {
             Ok(one) => hosts.add(host, one).map_err(|why| format!("{host:?}: {why}")),

@@ -2,7 +2,7 @@
 
 use super::key::{Key, Keys, variable};
 use super::layers::{Assignment, Sources};
-use super::{ConfigErrors, Refusal};
+use super::{ConfigErrors, Refusal, Warning};
 use crate::parse::suggest::has_prefix;
 use crate::parse::text::trim_value;
 use clap::parser::ValueSource;
@@ -87,7 +87,7 @@ impl<S> Keys<S> {
     /// does not fit on one screen.
     pub(crate) fn summary(&self) -> String {
         let rows = self.common.iter().filter_map(|(name, summary)| {
-            let key = self.rows().find(|key| key.name == *name)?;
+            let key = self.find(name)?;
             Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
         });
         let rows: Vec<_> = rows.collect();
@@ -120,23 +120,27 @@ impl<S> Keys<S> {
     }
 
     /// Reads the settings from flags and environment variables, for commands without a
-    /// configuration file.
+    /// configuration file. Warnings go to standard error.
     pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal>
     where
         S: Default,
     {
         let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
-        self.load(&mut settings, self.overrides(matches), &mut errors);
-        errors.finish().map(|()| settings)
+        let layers = self.load(&mut settings, self.overrides(matches), &mut errors);
+        errors.finish()?;
+        layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
+        Ok(settings)
     }
 
     fn overrides(&self, matches: &ArgMatches) -> Sources {
+        let mut blank_variables = Vec::new();
         let overrides = self.rows().filter_map(|key| {
             let texts = matches.get_many::<String>(key.name)?;
             let texts: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
             let from = match matches.value_source(key.name) {
                 // An empty environment variable counts as unset.
                 Some(ValueSource::EnvVariable) if texts.iter().all(String::is_empty) => {
+                    blank_variables.push(key.name);
                     return None;
                 }
                 Some(ValueSource::EnvVariable) => variable(key.name),
@@ -144,7 +148,7 @@ impl<S> Keys<S> {
             };
             Some((key.name, Assignment { texts, from, locations: Vec::new() }))
         });
-        Sources { overrides: overrides.collect(), ..Sources::default() }
+        Sources { overrides: overrides.collect(), blank_variables, ..Sources::default() }
     }
 }
 

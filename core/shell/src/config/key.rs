@@ -1,11 +1,17 @@
 //! Definitions of configuration keys.
 
+use crate::parse::file_name;
+use std::path::Path;
+
 /// The definition of one configuration key for the settings type `S`.
 pub(crate) struct Key<S> {
     /// The dotted name, such as `proxy.bind-addr`.
     pub(super) name: &'static str,
     /// The placeholder for the value in `--help`. A trailing `...` marks a list: the key can be
     /// repeated, each value is appended, and an empty value clears the list.
+    ///
+    /// A final `!` marks a security setting, which is off or weaker without a value. Its flag must
+    /// not be empty, and a blank key or variable causes a warning.
     pub(super) value: &'static str,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
@@ -34,12 +40,31 @@ pub(crate) struct Keys<S: 'static> {
 
 impl<S> Key<S> {
     pub(super) fn is_list(&self) -> bool {
-        self.value.ends_with("...")
+        self.value.contains("...")
     }
 
-    /// Returns the value placeholder without the list marker, such as `HOST:PORT`.
+    pub(super) fn is_guard(&self) -> bool {
+        self.value.ends_with('!')
+    }
+
+    /// Returns the value placeholder without its markers, such as `HOST:PORT`.
     pub(super) fn placeholder(&self) -> &'static str {
-        self.value.trim_end_matches("...")
+        self.value.trim_end_matches('!').trim_end_matches("...")
+    }
+
+    /// Rejects a value that must not reach `set`: a secret in place of a path, which later messages
+    /// would repeat, or a security setting that consists of whitespace.
+    pub(super) fn screen(&self, text: &str) -> Result<(), String> {
+        if self.is_guard() && !text.is_empty() && text.trim().is_empty() {
+            return Err("expected a value, not only whitespace".into());
+        }
+        if matches!(self.placeholder(), "FILE" | "DIR") {
+            let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };
+            for path in paths {
+                file_name::check(Path::new(path.trim_matches(' ')))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -47,6 +72,10 @@ impl<S> Keys<S> {
     /// Iterates over all keys in definition order.
     pub(super) fn rows(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
         self.groups.iter().flat_map(|(_, keys)| *keys)
+    }
+
+    pub(super) fn find(&self, name: &str) -> Option<&'static Key<S>> {
+        self.rows().find(|key| key.name == name)
     }
 
     /// Returns each topic heading with its keys, in order of first appearance.
@@ -125,7 +154,7 @@ mod tests {
         }
         for key in keys.rows().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in sample_values(key.value) {
+            for other in sample_values(key.value.trim_end_matches('!')) {
                 let mut settings = S::default();
                 assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;

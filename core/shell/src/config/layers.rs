@@ -1,10 +1,10 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
-use super::key::{Key, Keys};
+use super::key::{Key, Keys, variable};
 use super::{ConfigErrors, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
-use crate::parse::yaml::{self, Entry};
+use crate::parse::yaml::{self, Blank, Entry};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -28,6 +28,8 @@ pub(crate) struct Sources {
     pub(super) overrides: BTreeMap<&'static str, Assignment>,
     /// The flags and variables that are set although this version does not support them.
     pub(super) unsupported: Vec<String>,
+    /// The keys whose environment variable is set but empty.
+    pub(super) blank_variables: Vec<&'static str>,
 }
 
 impl Sources {
@@ -48,6 +50,11 @@ pub(super) struct Layers {
     /// The items of `listeners` in the file.
     pub(super) listeners: Vec<ListenerItem>,
     given: BTreeMap<&'static str, Assignment>,
+    /// The security settings that were left blank and that no other source sets: the name of the
+    /// key or section, and where it is blank.
+    blank: Vec<(String, String)>,
+    /// Messages about invisible characters in the file.
+    invisible: Vec<String>,
 }
 
 /// The values of one key from the highest-precedence source that set it.
@@ -65,9 +72,18 @@ impl Layers {
         self.given.contains_key(key)
     }
 
+    /// Returns warnings about a configuration that has no errors.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let blank = self.blank.iter().map(|(name, from)| {
+            format!("{from}: {name} is empty, so THIS SECURITY SETTING IS OFF; set a value, or remove it")
+        });
+        blank.chain(self.invisible.iter().cloned()).collect()
+    }
+
     /// Adds the file location (`file:line:column`) to each error that starts with the name of a
     /// key. If the error is about a TLS key that is missing from the file, uses the location of
-    /// another TLS key of the same port.
+    /// another TLS key of the same port. Invisible characters are the likely cause of any error, so
+    /// they are reported first.
     pub(super) fn locate(&self, errors: &mut ConfigErrors) {
         for error in &mut errors.0 {
             let key = error.split([':', ' ']).next().unwrap_or_default();
@@ -85,6 +101,9 @@ impl Layers {
             if let Some(location) = location.chain(&given.locations).next() {
                 *error = format!("{location}: {error}");
             }
+        }
+        if !errors.0.is_empty() {
+            errors.0.splice(..0, self.invisible.iter().cloned());
         }
     }
 }
@@ -124,15 +143,47 @@ impl<S> Keys<S> {
         for key in self.rows() {
             let Some(given) = sources.overrides.remove(key.name) else { continue };
             // A list from a flag or variable replaces the list from the file.
-            let clear = key.is_list().then_some("");
-            for text in clear.into_iter().chain(given.texts.iter().map(String::as_str)) {
-                errors.take(
-                    (key.set)(settings, text).map_err(|why| format!("{}: {why}", given.from)),
-                );
+            if key.is_list() {
+                errors.take((key.set)(settings, ""));
+            }
+            for text in &given.texts {
+                // An empty variable is not an override, so this is a flag such as `--key "$UNSET"`.
+                let applied = if key.is_guard() && text.is_empty() {
+                    Err("the value is empty; set it, or remove the flag to run without this \
+                         security setting"
+                        .into())
+                } else {
+                    key.screen(text).and_then(|()| (key.set)(settings, text))
+                };
+                errors.take(applied.map_err(|why| format!("{}: {why}", given.from)));
             }
             layers.given.insert(key.name, given);
         }
+        self.find_blank_guards(&sources.blank_variables, &mut layers);
         layers
+    }
+
+    /// Completes `layers.blank`, which so far has the keys without any value in the file.
+    fn find_blank_guards(&self, blank_variables: &[&str], layers: &mut Layers) {
+        let Layers { given, blank, .. } = layers;
+        blank.retain(|(name, _)| !given.keys().any(|key| has_prefix(key, name, '.')));
+        for key in self.rows().filter(|key| key.is_guard()) {
+            let from = match given.get(key.name) {
+                // An empty item also clears the items before it.
+                Some(given) if given.texts.last().is_some_and(String::is_empty) => {
+                    given.locations.last().cloned()
+                }
+                Some(_) => None,
+                None => blank_variables.contains(&key.name).then(|| variable(key.name)),
+            };
+            blank.extend(from.map(|from| (key.name.to_owned(), from)));
+        }
+    }
+
+    /// Returns whether `name` is a security setting, or a section such as `proxy.auth` that has one.
+    fn has_guard(&self, name: &str) -> bool {
+        let is_section = |key: &str| name.contains('.') && has_prefix(key, name, '.');
+        self.rows().any(|key| key.is_guard() && (key.name == name || is_section(key.name)))
     }
 
     fn load_file(
@@ -142,14 +193,15 @@ impl<S> Keys<S> {
         layers: &mut Layers,
         errors: &mut ConfigErrors,
     ) {
-        let Some(document) = errors.take(yaml::read(Path::new(path))) else { return };
+        let Some(mut document) = errors.take(yaml::read(Path::new(path))) else { return };
         layers.file = Some(path.to_owned());
+        layers.invisible = document.invisible;
         // Collect YAML errors and value errors together, to report them in file order.
         let mut wrong = document.wrong;
         let location = |at| format!("{path}:{at}");
         for entry in &document.entries {
             let name = entry.name.as_str();
-            let Some(key) = self.rows().find(|key| key.name == name) else {
+            let Some(key) = self.find(name) else {
                 wrong.push((entry.key, self.unknown_key(name)));
                 continue;
             };
@@ -158,7 +210,7 @@ impl<S> Keys<S> {
                 wrong.push((entry.at, format!("{name}: {why}")));
                 continue;
             }
-            match (key.set)(settings, &entry.text) {
+            match key.screen(&entry.text).and_then(|()| (key.set)(settings, &entry.text)) {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
@@ -170,6 +222,22 @@ impl<S> Keys<S> {
             given.locations.push(location(entry.at));
             if given.from.is_empty() {
                 given.from = location(entry.at);
+            }
+        }
+        // The keys of a listener override the `service` keys with the same names.
+        for (_, entries) in &mut document.listeners {
+            entries.retain(|entry| {
+                let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
+                if key.is_guard() && entry.text.is_empty() {
+                    layers.blank.push((entry.name.clone(), location(entry.at)));
+                }
+                let named = |why| (entry.at, format!("{}: {why}", entry.name));
+                key.screen(&entry.text).map_err(|why| wrong.push(named(why))).is_ok()
+            });
+        }
+        for Blank { name, at, in_listener } in document.blank {
+            if self.has_guard(&if in_listener { format!("service.{name}") } else { name.clone() }) {
+                layers.blank.push((name, location(at)));
             }
         }
         wrong.sort_by_key(|(at, _)| *at);

@@ -35,7 +35,11 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
             words if words.starts_with('(') => words.trim_matches(['(', ')']).to_owned(),
             text => format!("`{text}`"),
         };
-        let marks = [(key.is_list(), "list"), (keys.is_secret(key.name), "secret")];
+        let marks = [
+            (key.is_list(), "list"),
+            (keys.is_secret(key.name), "secret"),
+            (key.is_guard(), "security"),
+        ];
         let marks: Vec<_> = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
         let marks =
             if marks.is_empty() { String::new() } else { format!(" ({})", marks.join(", ")) };
@@ -78,15 +82,26 @@ Every key can be set in three places. Each overrides the ones before it:
 
 1. A YAML file, named by `--config FILE` or `PICO_CONFIG`. Keys nest at the dots.
 2. An environment variable, such as `PICO_PROXY_BIND_ADDR`. An empty `PICO_*` variable counts as \
-unset, even for the `auth`, `tls` and `endpoints-file` keys.
+unset.
 3. A flag, such as `--proxy.bind-addr`.
 
 The flag of a key marked as a list can be repeated. A list given as a flag or variable replaces \
 the list in the file. Trailing line breaks are removed from values.
 
 `pico config check FILE` reports every error in a file with its line and column, and exits with \
-status 2 if there are any. `pico config show server` and `pico config show agent` print the \
+status 2 if there are any. It also prints the warnings that the process would log at startup. `pico config show server` and `pico config show agent` print the \
 effective value of each key and its source.
+
+## Security settings
+
+A key marked as security turns on a protection, so an empty value is probably a mistake:
+
+- An empty flag, as in `--upstream.auth.keys-file \"$UNSET\"`, is an error (exit status 2).
+- An empty variable, or an empty key in the file, counts as unset and causes a warning.
+- A value that consists of whitespace is an error in all three places.
+
+A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \
+private.
 
 ## Environment variables in the file
 
@@ -106,6 +121,8 @@ as `${VAR:}`.
 
 ## Value formats
 
+Keywords such as `off` and `required` are case-insensitive. Key names are not.
+
 | value | format |
 | --- | --- |
 | `DURATION` | `100ms`, `10s`, `1m30s`, `2h`, `1d`, `2w`, `1y`; also `1.5h`, `5min` or `30 \
@@ -114,15 +131,27 @@ seconds`. The unit is required, except for `0`. The maximum is 100 years |
 `64KiB` and `1MiB` |
 | `HOST:PORT` | An IP address or host name, and a port. `:8001` means all interfaces, and port 0 \
 selects any free port. In YAML, `\"[::]:8001\"` must be quoted |
-| `true\\|false` | Also `yes`, `on`, `1` and `no`, `off`, `0`; case-insensitive |
+| `true\\|false` | Also `yes`, `on`, `1` and `no`, `off`, `0` |
 | `PERCENT` | `20%`, `0.5%` |
 | `FILE` | A path. A relative path is resolved against the working directory of the process, not \
 the directory of the configuration file |
+
+## Files
+
+A file or pipe is read whole. It is invalid if it exceeds 64 MiB, or 64 KiB for a token file and \
+`cluster.keys-file`.
+
+YAML files can use any number of anchors and aliases. After their expansion, a configuration file \
+can have 1,000,000 values. A file of rules can have one more for each of its bytes, up to \
+5,000,000.
 
 ## Secrets
 
 Values marked as secret never appear in `pico config show`, logs or error messages. Put each \
 secret in its own file to keep it out of the configuration file and the process list.
+
+A `FILE` that does not exist and looks like a key, a token or `name:password` is rejected without \
+being shown. To create a file with such a name, write `./` before the name.
 ";
 
 const LISTENERS: &str = "

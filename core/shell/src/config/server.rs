@@ -65,6 +65,8 @@ pub struct Server {
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     tls: Tls,
+    /// Warnings about values that were accepted but are probably mistakes.
+    doubtful: Vec<String>,
     auth: Auth,
     /// The directory in which the node keeps its records.
     pub(crate) state_dir: Option<PathBuf>,
@@ -111,6 +113,7 @@ impl Server {
         }
         layers.locate(&mut errors);
         errors.finish()?;
+        server.doubtful = layers.warnings();
         Ok((server, KEYS.settings(&layers)))
     }
 
@@ -244,6 +247,7 @@ impl Default for Server {
             keys: Vec::new(),
             keys_file: None,
             tls: Tls::default(),
+            doubtful: Vec::new(),
             auth: Auth::default(),
             state_dir: None,
             revocations_file: None,

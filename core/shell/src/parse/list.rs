@@ -24,6 +24,9 @@ pub(crate) fn list<T: DeserializeOwned>(
         flaws.add(1, format!("expected a list of rules; write [] for a list that {means}"));
         return Vec::new();
     }
+    for (line, _, why) in yaml_errors::invisible(text) {
+        flaws.warn(line, why);
+    }
     let mut text = text.to_owned();
     loop {
         let error = match read(&text, DuplicateKeyPolicy::Error) {
@@ -109,7 +112,7 @@ fn describe(error: &Error) -> String {
     if let Error::SerdeUnknownField { field, expected, .. } = error {
         unknown(field, expected.iter().copied())
     } else if let Error::NullIntoString { .. } = error {
-        "expected a key and a value".into()
+        "a key or its value is missing".into()
     } else if let Error::SerdeMissingField { field, .. } = error {
         format!("{field} is missing")
     } else if let Error::DuplicateMappingKey { key: Some(key), .. } = error {
@@ -127,14 +130,27 @@ fn describe(error: &Error) -> String {
     }
 }
 
-/// The errors found in a rules file, with their line numbers.
+/// The errors and warnings found in a rules file, with their line numbers.
 #[derive(Default, Debug)]
-pub(crate) struct FileErrors(Vec<(u64, String)>);
+pub(crate) struct FileErrors {
+    errors: Vec<(u64, String)>,
+    warnings: Vec<(u64, String)>,
+}
 
 impl FileErrors {
     /// Records an error on `line`.
     pub(crate) fn add(&mut self, line: u64, why: String) {
-        self.0.push((line, why));
+        self.errors.push((line, why));
+    }
+
+    /// Records a warning on `line`.
+    pub(crate) fn warn(&mut self, line: u64, why: String) {
+        self.warnings.push((line, why));
+    }
+
+    /// Returns the warnings, each prefixed with `file:line`.
+    pub(crate) fn warnings(&self, file: &Path) -> Vec<String> {
+        locate(file, self.warnings.clone())
     }
 
     /// Returns the value of `result`, or records its error on `line` and returns `None`.
@@ -144,19 +160,36 @@ impl FileErrors {
 
     /// Returns whether the error limit is reached, so that checking should stop.
     pub(crate) const fn is_full(&self) -> bool {
-        self.0.len() >= ERRORS_MAX
+        self.errors.len() >= ERRORS_MAX
     }
 
-    /// Returns all errors in line order, each prefixed with `file:line`, or `Ok` if there are none.
-    pub(crate) fn into_result(mut self, file: &Path) -> Result<(), Vec<String>> {
-        self.0.sort_by_key(|(line, _)| *line);
-        let place = |(line, why)| format!("{}:{line}: {why}", file.display());
-        let all: Vec<String> = self.0.into_iter().map(place).collect();
-        if all.is_empty() { Ok(()) } else { Err(all) }
+    /// Returns the errors, each prefixed with `file:line`, or `Ok` if there are none. The warnings
+    /// come first, because they may name the cause.
+    pub(crate) fn into_result(self, file: &Path) -> Result<(), Vec<String>> {
+        if self.errors.is_empty() {
+            return Ok(());
+        }
+        Err([locate(file, self.warnings), locate(file, self.errors)].concat())
     }
 }
 
+/// Formats the first messages in line order, and counts the others.
+fn locate(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
+    let (file, more) = (file.display(), messages.len().saturating_sub(ERRORS_MAX));
+    messages.sort_by_key(|(line, _)| *line);
+    let first = messages.iter().take(ERRORS_MAX).map(|(line, why)| format!("{file}:{line}: {why}"));
+    first.chain((more > 0).then(|| format!("{file}: and {more} more"))).collect()
+}
+
+/// Deserializes an optional field so that a key without a value does not count as absent.
+pub(crate) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
+}
+
 /// A YAML value that is either a single string or a list of strings.
+#[derive(Default)]
 pub(crate) struct Items(Vec<Spanned<String>>);
 
 impl Items {

@@ -1,18 +1,14 @@
 //! Reads secrets from their own files, which keeps them out of the configuration.
 
-use super::text;
+use super::{file_name, text};
 use pico_core::gossip::Key;
 use std::path::Path;
 
 /// Reads a secret file. `name` is the configuration key to use in error messages.
 pub(crate) fn read(name: &str, file: &Path) -> Result<String, String> {
-    text::read(file, FILE_MAX).map_err(|why| {
-        let file = file.display().to_string();
-        if Key::parse(&file).is_ok() || file.starts_with(TOKEN) {
-            return format!("{name}: expected a file name, not the key or token itself");
-        }
-        format!("{name}: cannot read {file}: {why}")
-    })
+    file_name::check(file).map_err(|why| format!("{name}: {why}"))?;
+    text::read(file, FILE_MAX)
+        .map_err(|why| format!("{name}: cannot read {}: {why}", file.display()))
 }
 
 /// Reads a secret file that must contain exactly one non-empty line.

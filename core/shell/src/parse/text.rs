@@ -48,6 +48,25 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(text.split_inclusive('\n').map(|line| line.trim_start_matches(BYTE_ORDER_MARK)).collect())
 }
 
+/// Names `c` if it looks like a space or like nothing, but is not ordinary whitespace.
+pub(crate) fn invisible_name(c: char) -> Option<String> {
+    let name = match c {
+        ' ' | '\t' | '\r' | '\n' => return None,
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => "a non-breaking space",
+        '\u{200b}' | '\u{2060}' | BYTE_ORDER_MARK => "an invisible zero-width space",
+        '\u{ad}'
+        | '\u{61c}'
+        | '\u{180e}'
+        | '\u{200c}'..='\u{200f}'
+        | '\u{2028}'..='\u{202e}'
+        | '\u{2061}'..='\u{206f}' => "an invisible character",
+        _ if c.is_control() => "an invisible control character",
+        _ if c.is_whitespace() => "a Unicode space",
+        _ => return None,
+    };
+    Some(format!("{name} (U+{:04X})", u32::from(c)))
+}
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Parses a YAML configuration file into dotted keys with their line and column.
 
-use super::{text, yaml_errors};
+use super::{file_name, text, yaml_errors};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::budget::Budget;
 use serde_saphyr::{DuplicateKeyPolicy, Location, Options, Spanned};
@@ -19,6 +19,19 @@ pub(crate) struct Document {
     pub(crate) listeners: Vec<(Position, Vec<Entry>)>,
     /// The errors found in the file, with their positions.
     pub(crate) wrong: Vec<LocatedError>,
+    /// The keys that are present without any value.
+    pub(crate) blank: Vec<Blank>,
+    /// Messages about invisible characters in the file, each with its location.
+    pub(crate) invisible: Vec<String>,
+}
+
+/// A key whose value is null, an empty list or an empty mapping.
+pub(crate) struct Blank {
+    /// The dotted name of the key.
+    pub(crate) name: String,
+    pub(crate) at: Position,
+    /// Whether the key belongs to an item of `listeners`.
+    pub(crate) in_listener: bool,
 }
 
 /// One key and value from a configuration file. A list produces one entry per item.
@@ -56,10 +69,19 @@ impl fmt::Display for Position {
 
 /// Reads and parses the configuration file at `path`.
 pub(crate) fn read(path: &Path) -> Result<Document, String> {
+    file_name::check(path).map_err(|why| format!("configuration file: {why}"))?;
     let shown = path.display();
     let source = text::read_once(path).map_err(|why| format!("cannot read {shown}: {why}"))?;
-    parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into()))
-        .map_err(|(at, why)| format!("{shown}:{at}: {why}"))
+    let invisible = yaml_errors::invisible(&source);
+    let mut invisible: Vec<_> =
+        invisible.map(|(line, column, why)| format!("{shown}:{line}:{column}: {why}")).collect();
+    match parse(&source, &|name| Some(text::trim_value(&std::env::var(name).ok()?).into())) {
+        Ok(document) => Ok(Document { invisible, ..document }),
+        Err((at, why)) => {
+            invisible.push(format!("{shown}:{at}: {why}"));
+            Err(invisible.join("\n"))
+        }
+    }
 }
 
 type LocatedError = (Position, String);
@@ -150,6 +172,11 @@ impl Reader<'_> {
                     .push((key.referenced.into(), format!("{name}: {EMPTY_RESTRICTION}")));
                 continue;
             }
+            if node.value.is_empty() {
+                let at = key.referenced.into();
+                self.document.blank.push(Blank { name, at, in_listener: self.item });
+                continue;
+            }
             match &node.value {
                 Node::Map(pairs) => self.map(&name, pairs, entries),
                 Node::List(items) => {
@@ -157,9 +184,9 @@ impl Reader<'_> {
                         self.entry(&name, key, item, true, entries);
                     }
                 }
-                // A key without a value counts as unset.
-                Node::Null => {}
-                Node::Text(_) | Node::Plain => self.entry(&name, key, node, false, entries),
+                Node::Null | Node::Text(_) | Node::Plain => {
+                    self.entry(&name, key, node, false, entries);
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! User-facing messages for YAML syntax and structure errors.
 
+use super::text::invisible_name;
 use serde_saphyr::Error;
 use std::net::Ipv6Addr;
 
@@ -34,6 +35,22 @@ pub(crate) fn describe(error: &Error) -> String {
         }
         _ => translate(&error.to_string()),
     }
+}
+
+/// Returns the line, column and description of the first few invisible characters outside comments.
+/// They arrive with text that was copied from a web page, and cause errors that make no sense.
+pub(crate) fn invisible(source: &str) -> impl Iterator<Item = (u64, u64, String)> {
+    let lines = (1..).zip(source.lines()).filter(|(_, line)| !line.starts_with('#'));
+    let found = lines.filter_map(|(number, line)| {
+        let mut code = (1..).zip(line.split(" #").next()?.split("\t#").next()?.chars());
+        let (column, name) = code.find_map(|(column, c)| Some((column, invisible_name(c)?)))?;
+        let why = format!(
+            "this line contains {name}, which YAML treats as part of a key or value; remove it, or \
+             replace it with a normal space"
+        );
+        Some((number, column, why))
+    });
+    found.take(5)
 }
 
 /// Returns a hint if the value on `line` needs quotes. Without quotes, YAML reads the brackets of
@@ -71,10 +88,12 @@ fn translate(found: &str) -> String {
 const EXPANDS: &str = "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
-const TRANSLATIONS: [(&str, &str); 10] = [
+const TRANSLATIONS: [(&str, &str); 12] = [
     ("unclosed bracket", "this bracket is never closed"),
     ("misplaced bracket", "this closing bracket has no opening bracket"),
     ("unclosed quote", "this quote is never closed"),
+    ("expected mapping start", "expected keys and values"),
+    ("found a tab", "tabs are not allowed here; indent with spaces"),
     ("tabs disallowed", "tabs are not allowed here; indent with spaces"),
     (
         "mapping values are not allowed",

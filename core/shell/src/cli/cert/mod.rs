@@ -27,7 +27,7 @@ pub(super) fn command() -> Command {
         .value_name("DIR")
         .value_hint(ValueHint::DirPath)
         .default_value(CURRENT_DIR)
-        .value_parser(value_parser!(PathBuf))
+        .value_parser(super::path_parser())
         .help("Directory for the CA, certificate and key files");
     let days = Arg::new(DAYS)
         .long(DAYS)

@@ -11,7 +11,7 @@ use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser as _};
-use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
+use clap::{Arg, ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
 use serde_json::json;
@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(super) fn command() -> Command {
     let file = |name: &'static str, help: &'static str| {
         let file = Arg::new(name).value_name("FILE").value_hint(ValueHint::FilePath);
-        file.value_parser(value_parser!(PathBuf)).help(help)
+        file.value_parser(super::path_parser()).help(help)
     };
     let option = |name: &'static str, shown: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(shown).help(help)

@@ -173,28 +173,28 @@ const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
 const ACCESS: &[Key<Agent>] = &[
     Key {
         name: "service.access.methods",
-        value: "METHOD...",
+        value: "METHOD...!",
         default: "",
         help: "Allow only these HTTP methods",
         set: |a, text| a.access.set("methods", text),
     },
     Key {
         name: "service.access.paths",
-        value: "PATH...",
+        value: "PATH...!",
         default: "",
         help: "Allow only these paths, such as /hooks/new or /hooks/*",
         set: |a, text| a.access.set("paths", text),
     },
     Key {
         name: "service.access.networks",
-        value: "NETWORK...",
+        value: "NETWORK...!",
         default: "",
         help: "Allow only clients from these networks (IP allowlist in CIDR notation)",
         set: |a, text| a.access.set("networks", text),
     },
     Key {
         name: "service.access.users-file",
-        value: "FILE",
+        value: "FILE!",
         default: "",
         help: "Require HTTP Basic authentication with the users in this file, one name:password \
                per line",

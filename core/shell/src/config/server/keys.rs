@@ -230,7 +230,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
     },
     Key {
         name: "proxy.endpoints-file",
-        value: "FILE",
+        value: "FILE!",
         default: "",
         help: "YAML file with per-endpoint rules: custom domains and access control",
         set: |s, text| tls::file(&mut s.endpoints_file, text),
@@ -381,7 +381,7 @@ const ADMIN: &[Key<Server>] = &[
     },
     Key {
         name: "admin.allowed-hosts",
-        value: "NAME...",
+        value: "NAME...!",
         default: "",
         help: "Host name that the admin port accepts besides IP addresses and localhost. If not \
                set, the port rejects other names only if it is on loopback and requires no token",
@@ -479,7 +479,7 @@ const CLUSTER: &[Key<Server>] = &[
     },
     Key {
         name: "cluster.keys",
-        value: "KEY...",
+        value: "KEY...!",
         default: "",
         help: "Shared key from pico keygen that encrypts and authenticates traffic between \
                nodes. The first key encrypts, and all keys are accepted",
@@ -493,7 +493,7 @@ const CLUSTER: &[Key<Server>] = &[
     },
     Key {
         name: "cluster.keys-file",
-        value: "FILE",
+        value: "FILE!",
         default: "",
         help: "File with cluster keys, one per line, used in addition to cluster.keys",
         set: |s, text| {
@@ -503,7 +503,7 @@ const CLUSTER: &[Key<Server>] = &[
     },
     Key {
         name: "cluster.revocations-file",
-        value: "FILE",
+        value: "FILE!",
         default: "",
         help: "File that stores token revocations (see pico revoke) across restarts",
         set: |s, text| tls::file(&mut s.revocations_file, text),
@@ -521,7 +521,7 @@ const CLUSTER: &[Key<Server>] = &[
 /// Storage that outlasts a restart.
 const STATE: &[Key<Server>] = &[Key {
     name: "state-dir",
-    value: "DIR",
+    value: "DIR!",
     default: "",
     help: "Directory in which the node keeps cluster state, such as token revocations, across \
            restarts. It is created if necessary. Each node needs its own",

@@ -8,7 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 impl Server {
     /// Returns the warnings that the node logs at startup and that `pico config` prints.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
-        let mut all = Vec::new();
+        let mut all: Vec<_> = self.doubtful.iter().cloned().map(Warning::Setting).collect();
+        all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
         all.extend(self.plain_text_tokens().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
         all.extend(plain.map(|port| Warning::AcceptsPlain(port.name())));

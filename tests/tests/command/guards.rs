@@ -1,0 +1,154 @@
+//! Tests that a mistake in the configuration neither turns off a protection silently nor reveals a
+//! secret.
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+
+use pico_sim::e2e::Runtime;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+pico_sim::once!(
+    an_empty_flag_for_a_security_setting_is_an_error,
+    a_blank_key_or_variable_causes_a_warning,
+    tokens_in_plain_text_on_a_public_address_cause_a_warning,
+    an_invisible_character_is_named_in_every_yaml_file,
+    a_secret_in_place_of_a_file_name_is_not_repeated,
+);
+
+const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
+const RULE: &str = "- issuer: https://localhost\n  audience: a\n  endpoints: a\n";
+
+/// A directory with a key file, in which commands run.
+struct Folder(&'static Runtime, PathBuf);
+
+impl Folder {
+    fn new(on: &'static Runtime, name: &str) -> Self {
+        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("guards-{name}"));
+        fs::create_dir_all(&path).unwrap();
+        fs::write(path.join("keys"), KEY).unwrap();
+        Self(on, path)
+    }
+
+    /// Returns the exit code and the standard error of a command.
+    fn run(&self, arguments: &[&str], variables: &[(&str, &str)]) -> (i32, String) {
+        let mut command = self.0.command();
+        command.args(arguments).envs(variables.iter().copied()).current_dir(&self.1);
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+    }
+
+    /// Checks a configuration, which can refer to a second file named `rules`.
+    fn check(&self, config: &str, rules: &str) -> (i32, String) {
+        fs::write(self.1.join("pico.yaml"), config).unwrap();
+        fs::write(self.1.join("rules"), rules).unwrap();
+        self.run(&["config", "check", "pico.yaml"], &[])
+    }
+}
+
+fn an_empty_flag_for_a_security_setting_is_an_error(on: &'static Runtime) {
+    let folder = Folder::new(on, "flags");
+    for (kind, keys) in [
+        ("server", "upstream.auth.keys-file admin.auth.rules-file proxy.endpoints-file"),
+        ("server", "proxy.tls.cert upstream.tls.client-ca admin.tls.crl cluster.keys"),
+        ("agent", "service.access.users-file service.access.networks connect.tls.root-cas"),
+        ("cluster", "server-config"),
+    ] {
+        for value in ["", " ", "\n"] {
+            let flags: Vec<_> = keys.split(' ').map(|key| format!("--{key}={value}")).collect();
+            let flags = flags.iter().map(String::as_str);
+            let arguments: Vec<_> = ["config", "show", kind].into_iter().chain(flags).collect();
+            let (code, errors) = folder.run(&arguments, &[]);
+            assert!(code == 2 && keys.split(' ').all(|key| errors.contains(key)), "{errors}");
+        }
+    }
+}
+
+fn a_blank_key_or_variable_causes_a_warning(on: &'static Runtime) {
+    let folder = Folder::new(on, "blank");
+    let listener = "listeners: [{endpoint: a, addr: 'https://localhost', tls.cert: ''}]";
+    for (config, rules, warning) in [
+        ("upstream.auth.keys-file:", "", "1:1: upstream.auth.keys-file is empty"),
+        ("upstream:\n  auth:\n", "", "2:3: upstream.auth is empty"),
+        ("proxy.tls.cert: []", "", "proxy.tls.cert is empty"),
+        ("proxy.endpoints-file: ${NOT_SET:}", "", "proxy.endpoints-file is empty"),
+        (&format!("cluster.keys: [{KEY}, '']"), "", "cluster.keys is empty"),
+        (listener, "", "tls.cert is empty"),
+        ("upstream.auth.rules-file: rules", &format!("{RULE}  match: {{}}\n"), "match is empty"),
+        (
+            "upstream.auth.rules-file: rules",
+            &format!("{RULE}  algorithms:\n"),
+            "algorithms is empty",
+        ),
+    ] {
+        let (code, output) = folder.check(config, rules);
+        assert!(code == 0 && output.contains(warning), "{config}: {output}");
+    }
+    let (show, blank) = (["config", "show", "server"], [("PICO_ADMIN_AUTH_KEYS_FILE", "")]);
+    let (code, output) = folder.run(&show, &blank);
+    assert!(code == 0 && output.contains("warning: PICO_ADMIN_AUTH_KEYS_FILE"), "{output}");
+    folder.check("admin.auth.keys-file: keys\nproxy:\n", "");
+    let set_elsewhere = folder.run(&[&show[..], &["--config", "pico.yaml"]].concat(), &blank);
+    assert_eq!(set_elsewhere, (0, String::new()));
+}
+
+fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime) {
+    let folder = Folder::new(on, "plain");
+    for (more, port) in [
+        ("", Some("upstream")),
+        ("upstream.bind-addr: 10.0.0.1:1", None),
+        ("upstream.bind-addr: 127.0.0.1:1\nproxy.agents: true", Some("proxy")),
+    ] {
+        let (code, output) = folder.check(&format!("upstream.auth.keys-file: keys\n{more}"), "");
+        let warned = output.split_once(" port accepts tokens in plain text");
+        assert_eq!((code, warned.and_then(|(start, _)| start.rsplit(' ').next())), (0, port));
+    }
+}
+
+fn an_invisible_character_is_named_in_every_yaml_file(on: &'static Runtime) {
+    let folder = Folder::new(on, "invisible");
+    for (config, rules, code, place) in [
+        ("log:\n\u{a0}\u{a0}level: info", "", 2, "pico.yaml:2:1: "),
+        ("# a\u{a0}b\nworkers:\u{a0}2", "", 2, "pico.yaml:2:9: "),
+        ("proxy.endpoints-file: rules", "- endpoint: a\n  access:\u{a0}public", 2, "rules:2: "),
+        ("proxy.endpoints-file: rules", "- endpoint: a\u{200b}", 2, "rules:1: "),
+        ("upstream.auth.rules-file: rules", &format!("{RULE}  name: a\u{202f}"), 0, "rules:4: "),
+    ] {
+        let (found, output) = folder.check(config, rules);
+        let first = output.lines().next().unwrap();
+        assert!(found == code && first.contains(place) && first.contains(" (U+"), "{output}");
+    }
+}
+
+fn a_secret_in_place_of_a_file_name_is_not_repeated(on: &'static Runtime) {
+    let folder = Folder::new(on, "secrets");
+    let pem = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----";
+    for secret in [KEY, pem, "eyJhbGciOiJIUzI1NiJ9.e30.c2VjcmV0", "ann:c2VjcmV0"] {
+        let mut results = Vec::new();
+        for command in [
+            "config show server --proxy.tls.key",
+            "config show server --cluster.revocations-file",
+            "config show agent --service.access.users-file",
+            "config check",
+            "status nodes --token-file",
+            "token show keys --rules-file",
+        ] {
+            let arguments: Vec<_> = command.split(' ').chain([secret]).collect();
+            results.push(folder.run(&arguments, &[]));
+        }
+        results.push(folder.run(&["config", "show", "server"], &[("PICO_ADMIN_TLS_CERT", secret)]));
+        let listener =
+            format!("listeners: [{{endpoint: a, addr: 1, access.users-file: {secret:?}}}]");
+        let both = "proxy.endpoints-file: rules\nupstream.auth.rules-file: rules";
+        results.extend([
+            folder.check(&listener, ""),
+            folder
+                .check(both, &format!("- {{endpoint: a, access: basic, users-file: {secret:?}}}")),
+            folder.check(both, &format!("{RULE}  keys: {secret:?}\n{RULE}  keys-ca: {secret:?}")),
+        ]);
+        for (code, errors) in results {
+            assert!(code == 2 && errors.contains("not shown"), "{errors}");
+            assert!(!errors.contains("c2VjcmV0"), "{errors}");
+        }
+    }
+}
