@@ -689,6 +689,21 @@
   find: self.send_to_node(ToNode::LinkLost(boot));
   replace: ""
   killed-by: { tests: [server::links_lost] }
+- name: a-full-link-gets-no-extra-link
+  file: core/src/server/worker/links.rs
+  find: is_some_and(|link| !link.is_full())
+  replace: is_some_and(|link| !link.is_full() || link.is_up())
+  killed-by: { tests: [server::fairness] }
+- name: endpoints-do-not-take-turns-on-a-link
+  file: core/src/server/tunnel/inbound.rs
+  find: endpoint.as_str().as_bytes().into()
+  replace: endpoint.as_str().as_bytes()[..0].into()
+  killed-by: { tests: [server::fairness] }
+- name: made-up-endpoints-get-a-share-of-the-verifier-each
+  file: core/src/server/worker/tokens.rs
+  find: owner.filter(|_| !unknown)
+  replace: owner.filter(|_| !unknown || port == Port::Proxy)
+  killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
   file: core/src/server/worker/links.rs
   find: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);

@@ -2,7 +2,7 @@
 
 use super::frame::Kind;
 use super::machine::Machine;
-use super::stream::Stage;
+use super::stream::{Group, Stage};
 use crate::id::StreamId;
 use crate::limits::Limits;
 use crate::varint;
@@ -52,12 +52,29 @@ impl<T: Copy> Machine<T> {
     /// the path's capacity and be slow to recover.
     fn grow(&mut self, id: StreamId, taken: usize) {
         let (spare_budget, plenty) = (self.spare_budget(), self.has_grown_below(2));
-        let Some(stream) = self.streams.get_mut(id) else { return };
+        let Some(stream) = self.streams.get(id) else { return };
         let size = stream.window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
         let more = wanted.min(self.limits.window_bytes_max.saturating_sub(size)).min(spare_budget);
-        stream.window.grow(more);
-        self.grown += more;
+        let more = self.cap_to_share(&stream.group, more);
+        if let Some(stream) = self.streams.get_mut(id) {
+            stream.window.grow(more);
+            self.grown += more;
+        }
+    }
+
+    /// Limits the growth `more` so that a group never holds more of the growth budget than remains
+    /// spare (dynamic thresholds; Choudhury and Hahne, 1998). Windows never shrink, so the stalled
+    /// streams of one group could otherwise keep the whole budget.
+    fn cap_to_share(&self, group: &Group, more: usize) -> usize {
+        let spare = self.spare_budget();
+        // Skip the scan if the limit would hold even if all growth so far were this group's.
+        if group.is_none() || more <= spare.saturating_sub(self.grown) / 2 {
+            return more;
+        }
+        let members = self.streams.iter().filter(|(_, stream)| stream.group == *group);
+        let held = members.map(|(_, stream)| stream.window.size() - self.ours.window).sum();
+        more.min(spare.saturating_sub(held) / 2)
     }
 
     fn grant(&mut self, id: StreamId) {

@@ -201,6 +201,14 @@ impl<T: Copy> Machine<T> {
         Some(reason)
     }
 
+    /// Assigns a new stream to a [group](super::stream::Group), before any data is sent on it.
+    pub(crate) fn set_group(&mut self, id: StreamId, group: Arc<[u8]>) {
+        if let Some(stream) = self.streams.get_mut(id) {
+            debug_assert!(!stream.has_queued_data(), "the stream is queued in its previous group");
+            stream.group = Some(group);
+        }
+    }
+
     /// Resets the heartbeat timeout because bytes of any kind arrived on the connection.
     pub(crate) fn record_activity(&mut self, now: Instant) {
         self.clock.advance(now);
@@ -239,6 +247,7 @@ impl<T: Copy> Machine<T> {
     pub(super) fn insert(&mut self, id: StreamId, tag: Option<T>, inbound: Stage, outbound: Stage) {
         let mut stream = Box::new(Stream {
             tag,
+            group: None,
             inbound,
             outbound,
             window: Window::new(self.ours.window),

@@ -26,6 +26,7 @@ mod outgoing;
 mod receive;
 mod send;
 mod stream;
+mod turns;
 mod word;
 
 pub(crate) use flow::HIGH_LATENCY_RTT;

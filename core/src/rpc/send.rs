@@ -3,6 +3,7 @@
 use super::block;
 use super::frame::{Header, Kind};
 use super::stream::{Stream, Tail};
+use super::turns::Turns;
 use crate::head::Fields;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -36,7 +37,7 @@ struct SendQueues {
     /// The message to which new frames are appended.
     open: Outbox,
     /// The round-robin queue of streams with queued data. Empty while there is write capacity.
-    turns: VecDeque<StreamId>,
+    turns: Turns,
     /// A buffer for encoding header blocks, whose length must be known before they are framed.
     scratch: Vec<u8>,
 }
@@ -128,7 +129,7 @@ impl Sender {
             if bytes.is_empty() {
                 return;
             }
-            self.queues().turns.push_back(id);
+            self.queues().turns.push(&stream.group, id);
         }
         stream.queue.push(bytes);
         if end {
@@ -158,7 +159,7 @@ impl Sender {
 
     /// Returns the next stream in round-robin order, or `None` if there is no write capacity.
     pub(super) fn next_turn(&mut self) -> Option<StreamId> {
-        if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop_front() }
+        if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop() }
     }
 
     /// Sends one chunk of a stream's queued data as a DATA frame. After the last chunk, also sends
@@ -173,14 +174,14 @@ impl Sender {
         } else if last {
             self.put_tail(id, stream);
         } else {
-            self.queues().turns.push_back(id);
+            self.queues().turns.push(&stream.group, id);
         }
     }
 
     /// Takes a removed stream out of the round-robin queue.
     pub(super) fn forget<T>(&mut self, id: StreamId, stream: &Stream<T>) {
         if stream.has_queued_data() {
-            self.queues().turns.retain(|turn| *turn != id);
+            self.queues().turns.remove(&stream.group, id);
         }
     }
 

@@ -7,6 +7,7 @@ use crate::reason::Reason;
 use crate::time::Instant;
 use crate::varint;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use core::time::Duration;
 
 /// The stage of one direction of a call.
@@ -33,10 +34,15 @@ pub(super) enum Tail {
     Trailers(Box<Fields>),
 }
 
+/// The name under which streams share a tunnel's window growth and write capacity. On a link, it is
+/// the endpoint ID. The streams of an agent's tunnel all belong to the group `None`.
+pub(super) type Group = Option<Arc<[u8]>>;
+
 /// The state of one call, on either the caller's or the callee's side.
 #[derive(Debug)]
 pub(super) struct Stream<T> {
     pub(super) tag: Option<T>,
+    pub(super) group: Group,
     /// The stage of the data that is received from the peer.
     pub(super) inbound: Stage,
     /// The stage of the data that is sent to the peer. It advances when data is submitted, even if

@@ -109,7 +109,7 @@ impl AdminConnection {
                 self.answer(answer::error_with_message(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
             Ok(Some(token)) if is_protected => {
-                self.actions.push_back(Action::Verify(Port::Admin, token.clone()));
+                self.actions.push_back(Action::Verify(Port::Admin, token.clone(), None));
                 self.pending = Some((token, head));
             }
             Err(reason) if is_protected => self.answer(refusal(reason, &head)),

@@ -178,22 +178,6 @@ impl Admission {
         Some(allowed).filter(|_| !self.is_standalone())
     }
 
-    /// Admits a call forwarded by another node. `others` is the number of calls already in flight
-    /// on the link. The endpoint header must appear exactly once, because the forwarding node adds
-    /// it itself.
-    pub(super) fn call(&self, head: &RequestHead, others: usize) -> Result<EndpointId, Reason> {
-        let mut values = head.fields.all(HEADER);
-        let endpoint = match (values.next(), values.next()) {
-            (Some(value), None) => EndpointId::parse(value)?,
-            (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
-            (None, _) => return Err(Reason::MissingEndpoint),
-        };
-        // Allow twice the stream limit, because the forwarding node may already have finished calls
-        // that this node still counts as in flight.
-        let limit_reached = others >= self.settings.limits.streams.saturating_mul(2);
-        if limit_reached { Err(Reason::StreamLimit) } else { Ok(endpoint) }
-    }
-
     /// Validates a WebSocket upgrade request, and returns the response that opens the tunnel.
     fn tunnel(&self, request: &Request) -> Result<ResponseHead, Reason> {
         let fields = &request.head.fields;
@@ -217,6 +201,17 @@ impl Admission {
     /// Returns whether the node runs without a cluster.
     fn is_standalone(&self) -> bool {
         self.settings.boot == Boot(0)
+    }
+}
+
+/// Returns the endpoint of a call forwarded by another node. The endpoint header must appear
+/// exactly once, because the forwarding node adds it itself.
+pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
+    let mut values = head.fields.all(HEADER);
+    match (values.next(), values.next()) {
+        (Some(value), None) => EndpointId::parse(value),
+        (Some(_), Some(_)) => Err(Reason::InvalidEndpoint),
+        (None, _) => Err(Reason::MissingEndpoint),
     }
 }
 

@@ -18,7 +18,7 @@ use crate::host::{self, Event, Interest, Port};
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
-use crate::quotas::{Claim, Quota};
+use crate::quotas::{Claim, Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
 use crate::rpc::Word;
@@ -216,8 +216,9 @@ pub(super) enum Action {
     /// Pass this gossip sync request to the node, and deliver the response with
     /// [`Connection::replied`].
     Consult(Bytes),
-    /// Verify this token for this port, and deliver the result with [`Connection::verified`].
-    Verify(Port, Token),
+    /// Verify this token for this port, and deliver the result with [`Connection::verified`]. The
+    /// verification counts against the given endpoint or address.
+    Verify(Port, Token, Option<Owner>),
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),

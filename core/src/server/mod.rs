@@ -22,6 +22,7 @@ pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod options;
 mod settings;
+mod shares;
 mod shortcuts;
 #[doc(hidden)]
 pub mod status;

@@ -176,6 +176,12 @@ impl<T: Copy> Machine<T> {
         self.rpc.max_calls()
     }
 
+    /// Assigns a new stream to a group, such as an endpoint. Groups get fair shares of the tunnel's
+    /// window growth and write capacity, however many streams each has.
+    pub(crate) fn set_group(&mut self, stream: StreamId, group: Arc<[u8]>) {
+        self.rpc.set_group(stream, group);
+    }
+
     /// Returns `true` if unsent bytes exceed `outbox_bytes`. The caller should then skip optional
     /// frames, such as interim responses.
     pub fn is_full(&self) -> bool {

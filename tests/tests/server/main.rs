@@ -6,6 +6,7 @@ mod chunked_offers;
 mod consult;
 mod drain;
 mod eviction;
+mod fairness;
 mod fields;
 mod join;
 mod kit;

@@ -21,6 +21,13 @@ pub(super) enum Keys {
 pub(crate) struct Source {
     pub(super) at: Location,
     state: Mutex<State>,
+    /// Every token that waits for a fetch holds a clone, so the reference count is their number.
+    waiters: Arc<()>,
+}
+
+/// A token's place among those that wait for a source's keys. Dropping it frees the place.
+pub(super) struct WaitSlot {
+    _waiter: Arc<()>,
 }
 
 /// The location of an issuer's keys.
@@ -81,7 +88,7 @@ impl Keys {
 
 impl Source {
     pub(super) fn new(at: Location) -> Self {
-        Self { at, state: Mutex::default() }
+        Self { at, state: Mutex::default(), waiters: Arc::default() }
     }
 
     /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
@@ -111,9 +118,11 @@ impl Source {
         self.state().fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
     }
 
-    /// Returns whether a fetch is in progress.
-    pub(super) fn is_fetching(&self) -> bool {
-        self.state().fetching
+    /// Lets a token wait for the fetch in progress. Returns `None` if there is no fetch, or if too
+    /// many tokens wait for it already.
+    pub(super) fn wait_slot(&self) -> Option<WaitSlot> {
+        let may_wait = self.state().fetching && Arc::strong_count(&self.waiters) <= WAITING_MAX;
+        may_wait.then(|| WaitSlot { _waiter: Arc::clone(&self.waiters) })
     }
 
     /// Marks the fetch as finished, whether or not it succeeded.
@@ -175,3 +184,29 @@ impl fmt::Debug for Source {
 pub(super) const KEY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between fetches triggered by unknown key IDs, which anyone can put in a token.
 const MISS_INTERVAL: Duration = Duration::from_secs(30);
+/// Maximum number of tokens that wait for one source. It is half of what a worker has pending for
+/// one endpoint, so that a slow issuer leaves room for that endpoint's tokens from other issuers.
+const WAITING_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fetching() -> Source {
+        let source = Source::new(Location::File(PathBuf::new()));
+        source.state().fetching = true;
+        source
+    }
+
+    #[test]
+    fn tokens_that_wait_for_one_issuer_leave_room_for_those_of_another() {
+        let (slow, other) = (fetching(), fetching());
+        let mut waiting: Vec<_> = (0..5_000).map_while(|_| slow.wait_slot()).collect();
+        assert_eq!(waiting.len(), WAITING_MAX);
+        assert!(other.wait_slot().is_some());
+        waiting.pop();
+        assert!(slow.wait_slot().is_some());
+        slow.finish_fetch();
+        assert!(slow.wait_slot().is_none(), "there is nothing to wait for");
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::policy::{Policy, Refusal};
 use super::revocations::{Revocations, Saved};
-use super::source::KEY_WAIT_TIMEOUT;
+use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
 use pico_core::Instant;
@@ -46,6 +46,8 @@ struct VerifyRequest {
     token: Token,
     /// When the token was presented. Keys fetched after this time need not be fetched again.
     presented: Instant,
+    /// The request's place among those that wait for the same keys, while it waits.
+    slot: Option<WaitSlot>,
 }
 
 /// The verifier's timers.
@@ -106,7 +108,7 @@ impl Verifier {
                 // earlier keys. A missing key then means that the issuer withdrew it, so backdate
                 // the request to avoid a key fetch.
                 let presented = if again { Instant::ZERO } else { now };
-                let request = VerifyRequest { worker, port, token, presented };
+                let request = VerifyRequest { worker, port, token, presented, slot: None };
                 self.verify(now + KEY_WAIT_TIMEOUT, request);
             }
             ToVerifier::VerifyAgain => self.changed(),
@@ -124,7 +126,8 @@ impl Verifier {
 
     /// Verifies a token and replies to the worker. If a key fetch could change the result, the
     /// request waits for the fetch, up to the deadline `until`.
-    fn verify(&mut self, until: Instant, request: VerifyRequest) {
+    fn verify(&mut self, until: Instant, mut request: VerifyRequest) {
+        request.slot = None;
         let now = self.io.clock.now();
         let mut found = self.evaluate(&request);
         if let Err(Refusal::Keys(source)) = &found
@@ -134,12 +137,12 @@ impl Verifier {
         }
         if let Err(Refusal::Keys(source) | Refusal::NoKeys(source)) = &found
             && until > now
-            && self.waiting.len() < WAITING_MAX
         {
             if source.begin_fetch_on_miss(now) {
                 (self.fetch)(source);
             }
-            if source.is_fetching() {
+            request.slot = source.wait_slot();
+            if request.slot.is_some() {
                 self.waiting.push_back((until, request));
                 return self.io.timers.set(Timer::Patience, self.waiting[0].0);
             }
@@ -276,8 +279,6 @@ impl App for Verifier {
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Wall-clock drift, in seconds, above which the clock is considered to have jumped.
 const CLOCK_JUMP_THRESHOLD: u64 = 60;
-/// Maximum number of tokens waiting for a key fetch.
-const WAITING_MAX: usize = 1_024;
 /// How often remote keys are refreshed. HTTP cache headers are ignored.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 /// Minimum interval between log lines for tokens refused on the same port for the same reason.

@@ -8,6 +8,7 @@
 use super::Node;
 use crate::routing::{Change, EndpointId, Failure, Routes};
 use crate::server::message::{PendingCall, ToWorker};
+use crate::server::shares::Shares;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -19,6 +20,7 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
+    shares: Shares<Option<EndpointId>, CALLS_EACH>,
     /// Endpoints that recently lost their last upstream, and when.
     gone: BTreeMap<EndpointId, Instant>,
     /// When expired entries were last removed from the map of endpoints that lost their last
@@ -33,6 +35,9 @@ pub(super) struct PendingCalls {
 struct HeldCall {
     until: Instant,
     call: Box<PendingCall>,
+    /// The endpoint whose share the call uses. Endpoints that have not been served recently all use
+    /// the share `None`, because a client can make up any number of names.
+    share: Option<EndpointId>,
     /// Whether every known upstream has reported that it no longer serves the endpoint, and no
     /// upstream has been added since.
     all_stale: bool,
@@ -53,7 +58,12 @@ impl PendingCalls {
         let known = !routes.get(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
-        if self.calls.len() >= CALLS_MAX || served && !again && !all_stale {
+        if served && !again && !all_stale {
+            return Err(call);
+        }
+        let exists = known || self.gone.contains_key(&call.endpoint);
+        let share = exists.then(|| call.endpoint.clone());
+        if !self.shares.acquire(&share) {
             return Err(call);
         }
         // Wait for the agent to reconnect only if the routing table has no other upstream. If it
@@ -63,7 +73,8 @@ impl PendingCalls {
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
         let until = others.fold(now + GOSSIP_DELAY, Instant::max);
         let place = self.calls.iter().position(|other| other.until > until);
-        self.calls.insert(place.unwrap_or(self.calls.len()), HeldCall { until, call, all_stale });
+        let held = HeldCall { until, call, share, all_stale };
+        self.calls.insert(place.unwrap_or(self.calls.len()), held);
         Ok(())
     }
 
@@ -93,10 +104,11 @@ impl PendingCalls {
     pub(super) fn take_ready(&mut self, now: Instant, routes: &Routes) -> Vec<PendingCall> {
         let mut over = Vec::new();
         let catching_up = self.catching_up.is_some();
-        self.calls.retain_mut(|HeldCall { until, call, all_stale }| {
+        self.calls.retain_mut(|HeldCall { until, call, share, all_stale }| {
             let doubts = *all_stale || call.tried.is_some() && catching_up;
             let stays = *until > now && (doubts || !is_served(call, routes));
             if !stays {
+                self.shares.release(share);
                 let tried = call.tried.filter(|_| !catching_up);
                 over.push(PendingCall { tried, ..(**call).clone() });
             }
@@ -164,9 +176,9 @@ const RECONNECT_WINDOW: Duration = Duration::from_secs(2);
 const SUSPENDED: Duration = Duration::from_secs(2);
 /// How long a node needs to catch up on gossip after a suspension.
 const CATCHING_UP: Duration = Duration::from_secs(4);
-/// The maximum number of calls that may wait for an upstream. Further calls are handed back to
-/// their workers immediately.
-const CALLS_MAX: usize = 1_024;
+/// The maximum number of calls that may wait for an upstream of one endpoint. Further calls are
+/// handed back to their workers immediately.
+const CALLS_EACH: usize = 1_024;
 /// The maximum number of endpoints remembered as having recently lost their last upstream.
 const GONE_MAX: usize = 65_536;
 
@@ -178,6 +190,32 @@ mod tests {
     use crate::routing::{Place, Tried, Upstream};
     use crate::server::message::CallId;
     use http::Method;
+
+    #[test]
+    fn calls_for_other_endpoints_cannot_keep_a_call_from_waiting() {
+        let (mut pending, routes) = (PendingCalls::default(), Routes::default());
+        for name in ["greedy", "modest"] {
+            let left = Change::Remove(name.parse().unwrap(), Place::Node(Boot(1)));
+            pending.changed(Instant::ZERO, &left, &routes);
+        }
+        let conn = ConnIds::new(Side::Accepted).issue();
+        let hold = |pending: &mut PendingCalls, name: &str| {
+            let call = PendingCall {
+                call: CallId { worker: WorkerId(0), conn, serial: 1 },
+                endpoint: name.parse().unwrap(),
+                tried: None,
+                head: RequestHead::new(Method::GET, b"/", Fields::new()),
+                end: true,
+            };
+            pending.hold(Instant::ZERO, Box::new(call), &routes).is_ok()
+        };
+        let made_up = (0..5_000).filter(|at| hold(&mut pending, &alloc::format!("x{at}"))).count();
+        let greedy = (0..5_000).filter(|_| hold(&mut pending, "greedy")).count();
+        assert_eq!((made_up, greedy), (CALLS_EACH, CALLS_EACH / 2));
+        assert!((0..100).all(|_| hold(&mut pending, "modest")));
+        pending.take_ready(Instant::ZERO + RECONNECT_WINDOW, &routes);
+        assert!((0..CALLS_EACH).all(|_| hold(&mut pending, "greedy")), "the slots are free again");
+    }
 
     #[test]
     fn a_call_that_has_just_failed_waits_for_others() {

@@ -15,7 +15,7 @@ use crate::id::{Boot, WorkerId};
 use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::Quota;
+use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc;
@@ -249,7 +249,8 @@ impl AgentConnection {
                 let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.is_over());
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
-                    self.actions.push_back(Action::Verify(Port::Upstream, token));
+                    let owner = Owner::Endpoint(registration.endpoint.clone());
+                    self.actions.push_back(Action::Verify(Port::Upstream, token, Some(owner)));
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,

@@ -14,7 +14,7 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
-use crate::server::admit::{Admission, PeerQuery};
+use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
@@ -37,6 +37,9 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(in crate::server) struct InboundLink {
     stage: Stage<ServerHandshake, CallId>,
+    /// The calls in flight. A call outlives its stream on the link while the rest of its request
+    /// waits for the agent's credit. Such calls do not count against the link, because they occupy
+    /// streams of their endpoint's tunnels, which limits their number.
     calls: StreamMap<Box<Call>>,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
@@ -220,8 +223,11 @@ impl InboundLink {
     /// Starts a call that the peer has forwarded.
     fn begin(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
         self.actions.push_back(Action::Begun);
-        match self.admission.call(&head, self.calls.len()) {
+        match admit::relayed_call(&head) {
             Ok(endpoint) => {
+                if let Stage::Open(tunnel) = &mut self.stage {
+                    tunnel.set_group(stream, endpoint.as_str().as_bytes().into());
+                }
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let record = Record::new(now, String::new(), None);

@@ -2,7 +2,7 @@
 //! handshake.
 
 use super::LINK_PATH;
-use super::streams::{Streams, decline, queue_timeout};
+use super::streams::{Streams, decline};
 use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Fault};
 use crate::id::Boot;
@@ -10,6 +10,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::note::Why;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::routing::{HEADER, Place};
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::connection::{Action, Connection, Role, Step};
@@ -37,6 +38,11 @@ pub(in crate::server) struct OutboundLink {
     /// is up.
     due: Option<Instant>,
     streams: Streams,
+    /// The number of concurrent calls that the link can carry. It is an estimate until the peer's
+    /// hello arrives.
+    capacity: usize,
+    /// Whether the link was opened because the others to the node were full. It closes when idle.
+    extra: bool,
     actions: VecDeque<Action>,
     clock: Monotonic,
     seed: Seed,
@@ -66,6 +72,8 @@ impl OutboundLink {
             stage: Stage::Opening(Dial::Connecting(now)),
             due: Some(now + settings.limits.link_timeout),
             streams: Streams::default(),
+            capacity: settings.limits.streams,
+            extra: false,
             actions: VecDeque::new(),
             clock,
             seed,
@@ -74,6 +82,11 @@ impl OutboundLink {
             down: false,
             settings,
         }
+    }
+
+    /// Makes this an extra link beside `full`, a link to the same node that has no room.
+    pub(in crate::server) fn mark_extra(&mut self, full: &Self) {
+        (self.capacity, self.extra) = (full.capacity.max(1), true);
     }
 
     /// Returns the instance ID of the peer.
@@ -86,29 +99,53 @@ impl OutboundLink {
         self.stage.is_open() && self.due.is_none() && !self.down
     }
 
-    /// Handles a stream event from a caller. Requests are queued while the link is opening or at
-    /// its stream limit.
+    /// Returns whether a new call needs another link. A link that is closing or draining is not
+    /// full: it resets the call, which is then routed again.
+    pub(in crate::server) fn is_full(&self) -> bool {
+        if self.is_opening() {
+            self.streams.queued() >= self.capacity
+        } else {
+            matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_busy())
+        }
+    }
+
+    /// Returns whether a call is in flight on this link, or is waiting for it to open.
+    pub(in crate::server) fn carries(&mut self, call: CallId) -> bool {
+        self.streams.contains(call)
+    }
+
+    const fn is_opening(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Handles a stream event from a caller. Requests are queued while the link is opening.
     pub(in crate::server) fn caller_event(&mut self, now: Instant, call: CallId, word: Word) {
         let now = self.clock.advance(now);
-        let request = matches!(word, Word::Request { .. });
-        let mut word = Some(word);
-        let busy = match &self.stage {
-            Stage::Opening(_) => true,
-            Stage::Open(tunnel) => tunnel.is_busy() || self.streams.has_queued(),
-            Stage::Closed => false,
+        let word = match self.due {
+            Some(due) => self.streams.wait(call, word, due, self.capacity),
+            None => Some(word),
         };
-        if busy {
-            let (until, most) = (now + queue_timeout(true), self.settings.limits.streams);
-            word = word.and_then(|word| self.streams.wait(call, word, until, most));
-        }
         let Some(word) = word else { return };
         if let Stage::Open(tunnel) = &self.stage {
             if let Some(input) = self.streams.caller_event(call, word, tunnel) {
-                self.stage.rpc(now, input);
+                self.send(now, input);
             }
-        } else if request {
-            let reason = if busy { Reason::StreamLimit } else { Reason::UpstreamLost };
+        } else if matches!(word, Word::Request { .. }) {
+            let reason = if self.is_opening() { Reason::StreamLimit } else { Reason::UpstreamLost };
             self.bounce(call, reason);
+        }
+    }
+
+    /// Passes an input to the tunnel, and assigns a new stream to the group of its endpoint.
+    fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
+        let opened = if let rpc::Input::Open { stream, head, .. } = &input {
+            head.fields.get(HEADER).map(|endpoint| (*stream, endpoint.into()))
+        } else {
+            None
+        };
+        self.stage.rpc(now, input);
+        if let (Some((stream, endpoint)), Stage::Open(tunnel)) = (opened, &mut self.stage) {
+            tunnel.set_group(stream, endpoint);
         }
     }
 
@@ -172,19 +209,48 @@ impl OutboundLink {
                     Some(tunnel::Action::Closed(reason)) => {
                         self.close_with_error(Why::Reason(reason), reason);
                     }
-                    None => return self.admit(now) || self.report_down(),
+                    None => {
+                        return self.admit(now) || self.close_if_unused(now) || self.report_down();
+                    }
                 }
                 true
             }
         }
     }
 
-    /// Starts one queued call if the link has a free stream. Returns whether it started one.
+    /// Starts one of the calls that waited for the link to open. If the peer allows fewer streams
+    /// than expected, returns the call to the worker for another link. Returns whether a call left
+    /// the queue.
     fn admit(&mut self, now: Instant) -> bool {
         let Stage::Open(tunnel) = &self.stage else { return false };
-        let Some(inputs) = self.streams.next(tunnel) else { return false };
-        inputs.for_each(|input| self.stage.rpc(now, input));
+        if let Some(inputs) = self.streams.next(tunnel) {
+            inputs.for_each(|input| self.send(now, input));
+            return true;
+        }
+        if self.is_opening() {
+            return false;
+        }
+        let Some((call, words)) = self.streams.pop_queued() else { return false };
+        if self.capacity == 0 {
+            // The peer accepts no calls, so another link would not help.
+            self.bounce(call, Reason::StreamLimit);
+        } else {
+            let place = Place::Node(self.boot);
+            self.actions.extend(words.map(|word| Action::Ask(place, call, word)));
+        }
         true
+    }
+
+    /// Closes an extra link that has had no call since the last heartbeat. Returns whether it did
+    /// so now.
+    fn close_if_unused(&mut self, now: Instant) -> bool {
+        let unused = self.extra
+            && self.is_up()
+            && matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_open() && tunnel.is_idle());
+        if unused {
+            self.close(now, Reason::Closed);
+        }
+        unused
     }
 
     /// Opens the tunnel after the peer has accepted the handshake. Checks the peer's instance ID
@@ -203,6 +269,9 @@ impl OutboundLink {
         match action {
             rpc::Action::Ready(_) => {
                 self.due = None;
+                if let Stage::Open(tunnel) = &self.stage {
+                    self.capacity = tunnel.max_calls();
+                }
                 self.actions.push_back(Action::LinkUp(self.boot));
             }
             rpc::Action::PeerDrains => {
@@ -301,13 +370,6 @@ impl Connection for OutboundLink {
             return self.close_with_error(why, Reason::UpstreamLost);
         }
         self.stage.tick(now);
-        // Queued calls do not time out while the link is opening, because the link has its own
-        // timeout.
-        while self.due.is_none()
-            && let Some(call) = self.streams.pop_expired(now)
-        {
-            self.bounce(call, Reason::StreamLimit);
-        }
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -320,8 +382,8 @@ impl Connection for OutboundLink {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let waiting = self.streams.deadline().filter(|_| self.due.is_none());
-        self.due.into_iter().chain(self.stage.deadline()).chain(waiting).min()
+        // Queued calls need no deadline of their own, because they wait only for the link to open.
+        self.due.into_iter().chain(self.stage.deadline()).min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {

@@ -100,6 +100,23 @@ impl Streams {
         !self.waiting.is_empty()
     }
 
+    /// Returns the number of queued calls.
+    pub(super) fn queued(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns whether a call is in flight or queued.
+    pub(super) fn contains(&mut self, call: CallId) -> bool {
+        self.find(call).is_some() || self.waiting.iter().any(|waiting| waiting.call == call)
+    }
+
+    /// Dequeues the oldest call without starting it, and returns it with its events so far.
+    pub(super) fn pop_queued(&mut self) -> Option<(CallId, impl Iterator<Item = Word> + use<>)> {
+        let Waiting { call, request, tail, .. } = self.waiting.pop_front()?;
+        self.shrink();
+        Some((call, core::iter::once(request).chain(tail)))
+    }
+
     /// Dequeues the oldest call if the tunnel has a free stream, and returns the tunnel inputs that
     /// start it.
     pub(super) fn next(

@@ -120,8 +120,8 @@ impl Worker {
 
     /// Sends a caller's stream event to the target.
     ///
-    /// A request forwarded by another node is not queued at a full tunnel, because it would occupy
-    /// a stream of the link that other calls need.
+    /// A request forwarded by another node is not queued at a full tunnel, because that node may
+    /// know another upstream. This also limits the link streams that one endpoint can occupy.
     pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
         let waits = !matches!(word, Word::Request { .. })
             || self

@@ -1,5 +1,5 @@
-//! A worker's outbound links: at most one to each other node, dialed by the first call that needs
-//! it.
+//! A worker's outbound links: the first call for another node dials one, and a call that finds all
+//! links to its node full dials another. No endpoint can therefore use up the streams to a node.
 
 use super::Worker;
 use crate::host::{Action, Wire};
@@ -27,8 +27,8 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Links {
     peers: Arc<Peers>,
-    /// The links that are up or still opening.
-    open: BTreeMap<Boot, ConnId>,
+    /// The links to each node that are up or still opening, oldest first. No list is empty.
+    open: BTreeMap<Boot, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
     avoided: BTreeMap<Boot, Avoided>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
@@ -109,11 +109,19 @@ impl Links {
         }
     }
 
-    /// Removes a link that can carry no more calls, unless a newer link has already replaced it.
+    /// Removes a link that can carry no more calls, if it is still listed.
     pub(super) fn down(&mut self, boot: Boot, conn: ConnId) {
-        if self.open.get(&boot) == Some(&conn) {
-            self.open.remove(&boot);
+        if let Some(conns) = self.open.get_mut(&boot) {
+            conns.retain(|other| *other != conn);
+            if conns.is_empty() {
+                self.open.remove(&boot);
+            }
         }
+    }
+
+    /// Returns the links to the node with instance ID `boot`, oldest first.
+    fn to(&self, boot: Boot) -> &[ConnId] {
+        self.open.get(&boot).map_or(&[], Vec::as_slice)
     }
 
     /// Releases the ID of a closed outbound connection.
@@ -130,8 +138,8 @@ impl Worker {
         self.links.outages.retain(|boot| peers.contains_key(boot));
         self.links.leaving.retain(|boot| peers.contains_key(boot));
         let open = self.links.open.iter();
-        let gone = open.filter(|(boot, _)| !peers.contains_key(*boot)).map(|(_, conn)| *conn);
-        let gone: Vec<ConnId> = gone.collect();
+        let gone = open.filter(|(boot, _)| !peers.contains_key(*boot));
+        let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
         let before = self.links.nodes();
         if self.links.peers.keys().any(|boot| !peers.contains_key(boot)) {
             self.close_relayed_tunnels(&peers);
@@ -158,10 +166,10 @@ impl Worker {
         }
     }
 
-    /// Avoids a node whose link failed on another worker, unless this worker's own link to it is
-    /// up.
+    /// Avoids a node whose link failed on another worker, unless this worker has a link to it that
+    /// is up.
     pub(super) fn avoid_node(&mut self, boot: Boot) {
-        let linked = self.links.open.get(&boot).is_some_and(|conn| self.is_up(*conn));
+        let linked = self.links.to(boot).iter().any(|conn| self.is_up(*conn));
         if !linked {
             let now = self.clock.now();
             self.links.avoid(boot, now, &self.settings.limits);
@@ -171,8 +179,8 @@ impl Worker {
     /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
     pub(super) fn send_over_link(&mut self, boot: Boot, call: CallId, word: Word) {
         let begins = matches!(word, Word::Request { .. });
-        let open = self.links.open.get(&boot).copied();
-        match open.or_else(|| if begins { self.dial(boot) } else { None }) {
+        let link = if begins { self.link_with_room(boot) } else { self.link_of(boot, call) };
+        match link {
             Some(conn) => {
                 let now = self.clock.now();
                 self.with_link(conn, |link| link.caller_event(now, call, word));
@@ -187,11 +195,33 @@ impl Worker {
         }
     }
 
+    /// Returns the oldest link to a node that is not full, or dials a new link. Preferring old
+    /// links lets the extra ones become idle and close.
+    fn link_with_room(&mut self, boot: Boot) -> Option<ConnId> {
+        let has_room = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
+        let found = self.links.to(boot).iter().copied().find(has_room);
+        found.or_else(|| self.dial(boot))
+    }
+
+    /// Returns the link for the later events of a call. The newest link is not searched, because a
+    /// link ignores the events of unknown calls, and there is usually only one link.
+    fn link_of(&mut self, boot: Boot, call: CallId) -> Option<ConnId> {
+        let (newest, older) = self.links.to(boot).split_last()?;
+        let carries = |conn: &&ConnId| {
+            let kind = self.conns.get_mut(**conn).map(|entry| &mut entry.kind);
+            if let Some(Kind::Outbound(link)) = kind { link.carries(call) } else { false }
+        };
+        Some(*older.iter().find(carries).unwrap_or(newest))
+    }
+
     fn dial(&mut self, boot: Boot) -> Option<ConnId> {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(boot)?);
-        let link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.settings));
+        let mut link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.settings));
+        if let Some(full) = self.links.to(boot).first().and_then(|first| self.link(*first)) {
+            link.mark_extra(full);
+        }
         self.conns.insert(conn, Entry::new(Kind::Outbound(Box::new(link))));
-        self.links.open.insert(boot, conn);
+        self.links.open.entry(boot).or_default().push(conn);
         Some(conn)
     }
 
@@ -245,12 +275,12 @@ impl Worker {
         self.links.peers.get(&boot).map(|peer| peer.id.clone())
     }
 
-    /// Returns the link state for each node that has a link or is avoided.
+    /// Returns the state of each link, and of each avoided node that has no link.
     pub(super) fn link_states(&self) -> Vec<(Boot, LinkState)> {
         let now = self.clock.now();
-        let open = self.links.open.iter().map(|(boot, conn)| {
-            let up = self.is_up(*conn);
-            (*boot, if up { LinkState::Up } else { LinkState::Dialing })
+        let open = self.links.open.iter().flat_map(|(boot, conns)| {
+            let state = |conn| if self.is_up(conn) { LinkState::Up } else { LinkState::Dialing };
+            conns.iter().map(move |conn| (*boot, state(*conn)))
         });
         let avoided = self.links.avoided.iter().filter(|(_, avoided)| now < avoided.until);
         let avoided = avoided.filter(|(boot, _)| !self.links.open.contains_key(*boot));
@@ -259,8 +289,12 @@ impl Worker {
 
     /// Returns whether the link `conn` can carry calls now.
     fn is_up(&self, conn: ConnId) -> bool {
-        let kind = self.conns.get(conn).map(|entry| &entry.kind);
-        matches!(kind, Some(Kind::Outbound(link)) if link.is_up())
+        self.link(conn).is_some_and(OutboundLink::is_up)
+    }
+
+    fn link(&self, conn: ConnId) -> Option<&OutboundLink> {
+        let Kind::Outbound(link) = &self.conns.get(conn)?.kind else { return None };
+        Some(link)
     }
 
     /// Applies a function to an outbound link, and schedules the link for polling.

@@ -291,7 +291,7 @@ impl Worker {
             connection::Action::Consult(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
-            connection::Action::Verify(port, token) => self.verify(conn, port, token),
+            connection::Action::Verify(port, token, owner) => self.verify(conn, port, token, owner),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
             connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
             connection::Action::Serves(endpoint, number, holder) => {

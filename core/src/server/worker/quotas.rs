@@ -64,9 +64,7 @@ impl Worker {
             entry.connection_mut().quota_decided(now, 0, allowed);
             // Verify the connection's token again, because keys or rules may have changed while it
             // waited for the quota decision.
-            for (port, token) in entry.connection_mut().tokens() {
-                self.verify(conn, port, token);
-            }
+            self.reverify(conn);
         } else if allowed.is_err() {
             entry.connection_mut().mark_over_quota();
         }

@@ -252,11 +252,12 @@ fn count_links(nodes: &mut [NodeRow], parts: BTreeMap<WorkerId, WorkerPart>) {
         let WorkerPart::Links(links) = part else { continue };
         for (boot, state) in links {
             let [up, dialing, avoided] = counts.entry(boot).or_insert([0_u16; 3]);
-            *match state {
+            let count = match state {
                 LinkState::Up => up,
                 LinkState::Dialing => dialing,
                 LinkState::Avoided => avoided,
-            } += 1;
+            };
+            *count = count.saturating_add(1);
         }
     }
     for node in nodes {

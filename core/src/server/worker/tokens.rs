@@ -4,9 +4,11 @@ use super::Worker;
 use crate::auth::{Grant, Revocation, Token};
 use crate::host::Port;
 use crate::id::ConnId;
+use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::server::access::Access;
 use crate::server::message::ToVerifier;
+use crate::server::shares::Shares;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,22 +18,46 @@ use alloc::vec::Vec;
 pub(super) struct Tokens {
     /// The cache of successfully verified tokens.
     valid: BTreeMap<(Port, Token), Access>,
-    /// The tokens being verified, each with the connections that wait for the result.
-    pending: BTreeMap<(Port, Token), Vec<ConnId>>,
+    /// The tokens being verified.
+    pending: BTreeMap<(Port, Token), Pending>,
+    shares: Shares<Share, PENDING_EACH>,
+}
+
+/// The port, and the endpoint or address, whose share of the pending verifications a token uses.
+type Share = (Port, Option<Owner>);
+
+#[derive(Debug)]
+struct Pending {
+    /// The connections that wait for the result.
+    waiting: Vec<ConnId>,
+    /// The share that the verification uses, or `None` if the token was valid before.
+    share: Option<Share>,
 }
 
 impl Worker {
     /// Verifies a token for a connection. The result is delivered immediately from the cache, or
     /// when the verifier replies, which it always does.
-    pub(super) fn verify(&mut self, conn: ConnId, port: Port, token: Token) {
-        self.ask_verifier(conn, port, token, false);
+    ///
+    /// The verification counts against the share of `owner`. Endpoints without an upstream have one
+    /// share together, because a client can make up any number of names.
+    pub(super) fn verify(&mut self, conn: ConnId, port: Port, token: Token, owner: Option<Owner>) {
+        let unknown = matches!(&owner, Some(Owner::Endpoint(id)) if self.routes.get(id).is_empty());
+        self.ask_verifier(conn, (port, token), Some((port, owner.filter(|_| !unknown))));
     }
 
-    /// Verifies a token, using the cache if possible. `again` means that the token was valid
-    /// before, which exempts it from the limit on pending verifications.
-    fn ask_verifier(&mut self, conn: ConnId, port: Port, token: Token, again: bool) {
+    /// Verifies the tokens that a connection uses again. They were valid before, which exempts them
+    /// from the limit on pending verifications.
+    pub(super) fn reverify(&mut self, conn: ConnId) {
+        let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
+        for presented in used.unwrap_or_default() {
+            self.ask_verifier(conn, presented, None);
+        }
+    }
+
+    /// Verifies a token, using the cache if possible. `share` is `None` for a token that was valid
+    /// before.
+    fn ask_verifier(&mut self, conn: ConnId, presented: (Port, Token), share: Option<Share>) {
         let now = self.clock.now();
-        let presented = (port, token);
         if let Some(access) = self.tokens.valid.get(&presented) {
             if !access.is_over(now) {
                 let access = access.clone();
@@ -39,14 +65,14 @@ impl Worker {
             }
             self.tokens.valid.remove(&presented);
         }
-        if let Some(waiting) = self.tokens.pending.get_mut(&presented) {
-            return waiting.push(conn);
+        if let Some(pending) = self.tokens.pending.get_mut(&presented) {
+            return pending.waiting.push(conn);
         }
-        if self.tokens.pending.len() >= PENDING_MAX && !again {
+        if share.as_ref().is_some_and(|share| !self.tokens.shares.acquire(share)) {
             return self.deliver_access(conn, &presented, Err(Reason::Overloaded));
         }
-        let (port, token) = presented.clone();
-        self.tokens.pending.insert(presented, Vec::from([conn]));
+        let ((port, token), again) = (presented.clone(), share.is_none());
+        self.tokens.pending.insert(presented, Pending { waiting: Vec::from([conn]), share });
         let message = ToVerifier::Verify { worker: self.id, port, token, again };
         self.actions.push_back(message.send());
     }
@@ -57,7 +83,12 @@ impl Worker {
         presented: &(Port, Token),
         found: Result<Arc<Grant>, Reason>,
     ) {
-        let Some(waiting) = self.tokens.pending.remove(presented) else { return };
+        let Some(Pending { waiting, share }) = self.tokens.pending.remove(presented) else {
+            return;
+        };
+        if let Some(share) = share {
+            self.tokens.shares.release(&share);
+        }
         let now = self.clock.now();
         let access = found.map(|grant| Access::new(now, grant));
         if let Ok(access) = &access {
@@ -82,10 +113,7 @@ impl Worker {
         self.tokens.valid.clear();
         let ids: Vec<ConnId> = self.conns.ids().collect();
         for conn in ids {
-            let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
-            for (port, token) in used.unwrap_or_default() {
-                self.ask_verifier(conn, port, token, true);
-            }
+            self.reverify(conn);
         }
     }
 
@@ -117,5 +145,5 @@ impl Worker {
 /// The maximum number of tokens in a worker's cache. Each entry holds a token of up to 16 KiB and
 /// its claims.
 const VALID_MAX: usize = 4_096;
-/// The maximum number of pending verifications for new requests.
-const PENDING_MAX: usize = 1_024;
+/// The maximum number of pending verifications for one endpoint or address.
+const PENDING_EACH: usize = 1_024;

@@ -5,7 +5,7 @@ use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::Record;
 use crate::head::RequestHead;
 use crate::host::Port;
-use crate::quotas::Quota;
+use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
@@ -95,6 +95,10 @@ impl Exchange {
         }
         let (port, token) = at.clone();
         let endpoint = operation.endpoint().clone();
+        let owner = match operation {
+            Operation::Call(..) => Owner::Endpoint(endpoint.clone()),
+            Operation::Registration(..) => Owner::at(client.peer.ip()),
+        };
         self.presented = Some(Box::new(PresentedToken {
             at,
             access: None,
@@ -102,7 +106,7 @@ impl Exchange {
             operation: Some(operation),
             endpoint,
         }));
-        client.actions.push_back(Action::Verify(port, token));
+        client.actions.push_back(Action::Verify(port, token, Some(owner)));
     }
 
     fn decide(

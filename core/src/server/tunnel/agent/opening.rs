@@ -6,6 +6,7 @@ use crate::host::Port;
 use crate::http1::server as http1;
 use crate::note::Note;
 use crate::outbox::Outbox;
+use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::access::Lease;
@@ -42,7 +43,8 @@ impl AgentConnection {
             (Ok(admitted), Ok(Some(token))) => {
                 let waiting = Waiting::Token(admitted, token.clone());
                 self.waiting = Some(Box::new(waiting));
-                self.actions.push_back(Action::Verify(Port::Upstream, token));
+                let owner = Owner::at(self.peer.ip());
+                self.actions.push_back(Action::Verify(Port::Upstream, token, Some(owner)));
             }
             (Ok(admitted), Err(reason)) => {
                 self.refuse_agent(now, reason, &admitted.endpoint, "");

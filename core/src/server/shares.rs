@@ -1,0 +1,87 @@
+//! Divides the slots of a bounded queue among the parties that use it.
+
+use alloc::collections::BTreeMap;
+
+/// The slots of a queue that each party, identified by a key `K`, holds.
+///
+/// A party gets another slot only while it holds fewer than remain free (dynamic thresholds;
+/// Choudhury and Hahne, 1998). One party can therefore take `EACH` of the `2 * EACH` common slots,
+/// and `n` competing parties converge on equal shares that leave one more share free. A reserve of
+/// `EACH / 2` further slots serves parties that hold almost none.
+#[derive(Debug)]
+pub(super) struct Shares<K, const EACH: usize> {
+    /// The number of slots of each party that has any.
+    held: BTreeMap<K, usize>,
+    total: usize,
+}
+
+impl<K, const EACH: usize> Default for Shares<K, EACH> {
+    fn default() -> Self {
+        Self { held: BTreeMap::new(), total: 0 }
+    }
+}
+
+impl<K: Ord + Clone, const EACH: usize> Shares<K, EACH> {
+    /// Takes a slot for `party`. Returns `false` if the party has used up its share.
+    pub(super) fn acquire(&mut self, party: &K) -> bool {
+        let held = self.held.get(party).copied().unwrap_or(0);
+        let free = (2 * EACH).saturating_sub(self.total);
+        let reserved = held < RESERVED_EACH && self.total < 2 * EACH + EACH / 2;
+        let granted = held < free || reserved;
+        if granted {
+            self.held.insert(party.clone(), held + 1);
+            self.total += 1;
+        }
+        granted
+    }
+
+    /// Returns a slot that `party` acquired.
+    pub(super) fn release(&mut self, party: &K) {
+        let Some(held) = self.held.get_mut(party) else {
+            return debug_assert!(false, "the party holds no slot");
+        };
+        *held -= 1;
+        self.total -= 1;
+        if *held == 0 {
+            self.held.remove(party);
+        }
+    }
+}
+
+/// A party may use the reserve while it holds fewer slots than this.
+const RESERVED_EACH: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn take_all(shares: &mut Shares<u32, 1_024>, party: u32) -> usize {
+        (0..10_000).take_while(|_| shares.acquire(&party)).count()
+    }
+
+    #[test]
+    fn a_hundred_greedy_parties_leave_slots_for_another_and_the_total_is_bounded() {
+        let mut shares = Shares::default();
+        assert_eq!([0, 1, 2].map(|party| take_all(&mut shares, party)), [1_024, 512, 256]);
+        for party in 3..=100 {
+            assert!(take_all(&mut shares, party) >= RESERVED_EACH);
+        }
+        (101..1_000).for_each(|party| _ = take_all(&mut shares, party));
+        assert_eq!(shares.total, 2_560);
+    }
+
+    #[test]
+    fn shares_even_out_as_slots_are_released() {
+        let mut shares = Shares::default();
+        (0..3).for_each(|party| _ = take_all(&mut shares, party));
+        for party in (0..3).cycle().take(6_000) {
+            shares.release(&party);
+            take_all(&mut shares, party);
+        }
+        assert!(shares.held.values().all(|held| held.abs_diff(512) <= 2), "{shares:?}");
+        for (party, held) in shares.held.clone() {
+            (0..held).for_each(|_| shares.release(&party));
+        }
+        assert!(shares.held.is_empty() && shares.total == 0);
+    }
+}
