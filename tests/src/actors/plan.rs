@@ -132,6 +132,10 @@ impl Plan {
     pub fn of(seed: &Seed, id: u64, load: &Load, endpoints: usize) -> Self {
         let seed = seed.fork_at("plan", id);
         let mut plan = Self::plain(&seed, id, load.body_bytes, endpoints);
+        if plan.endpoint < load.greedy_endpoints {
+            plan.kinds.insert(Kind::ServiceHangs);
+            return plan;
+        }
         // If the load enables no special behavior, every request is plain and none has to be drawn.
         if load.kinds.is_empty() {
             return plan;

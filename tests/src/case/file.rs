@@ -110,6 +110,9 @@ impl Case {
             ("lanes", shape.lanes),
             ("zones", shape.zones),
         ];
+        if !(1..=STREAMS_MAX).contains(&shape.streams) {
+            return Err(format!("shape.streams must be 1 to {STREAMS_MAX}, not {}", shape.streams));
+        }
         if let Some((name, _)) = counts.iter().find(|(_, count)| *count == 0) {
             return Err(format!("shape.{name} must not be 0"));
         }
@@ -229,5 +232,7 @@ fn first_invalid_key(text: &str) -> Option<String> {
 const SPAN_MAX: Span = Span::secs(30 * 24 * 3_600);
 /// The maximum number of hosts per role. Each host needs its own address in the role's subnet.
 const HOSTS_MAX: usize = 60_000;
+/// The maximum stream limit. The initial windows of all streams must fit in a tunnel's window.
+const STREAMS_MAX: usize = 1_024;
 /// The maximum length of a node name, in bytes. Endpoint names may be twice as long.
 const NAME_BYTES_MAX: usize = 64;

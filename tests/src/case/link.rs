@@ -37,6 +37,13 @@ pub struct Link {
     pub window: usize,
 }
 
+impl Link {
+    /// Returns whether the link has unlimited bandwidth and low latency.
+    pub fn is_fast(&self) -> bool {
+        self.rate == 0 && self.latency <= Span::millis(1)
+    }
+}
+
 impl Default for Link {
     fn default() -> Self {
         Self {

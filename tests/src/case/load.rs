@@ -23,6 +23,9 @@ pub struct Load {
     pub body_bytes: usize,
     /// The special behaviors that requests may have. Plain requests are always included.
     pub kinds: BTreeSet<Kind>,
+    /// The number of greedy endpoints, starting with endpoint 0. Their services never respond, so
+    /// their requests accumulate and hold whatever they share with other endpoints.
+    pub greedy_endpoints: usize,
 }
 
 /// A special behavior of the client or the service during a request.
@@ -113,6 +116,7 @@ impl Default for Load {
             every: Span::default(),
             body_bytes: 200_000,
             kinds: Kind::ALL.into_iter().collect(),
+            greedy_endpoints: 0,
         }
     }
 }

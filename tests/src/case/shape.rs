@@ -52,6 +52,8 @@ pub struct Shape {
     pub drain_delay: Span,
     /// The maximum total duration of a drain.
     pub grace_period: Span,
+    /// The maximum number of concurrent calls on a tunnel or link.
+    pub streams: usize,
     /// The initial flow-control credit of a stream, in bytes.
     pub window_bytes: usize,
     /// The size of a connection's send buffer, in bytes.
@@ -108,6 +110,7 @@ impl Default for Shape {
             retires_late: Span::secs(3),
             drain_delay: Span::secs(5),
             grace_period: Span::secs(60),
+            streams: 1_024,
             window_bytes: 64 * 1024,
             outbox_bytes: 256 * 1024,
             join: Join::First,

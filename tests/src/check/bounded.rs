@@ -2,7 +2,7 @@
 
 use super::{Broken, Cursor, Invariant, Judge};
 use crate::actors::Client;
-use crate::case::{Kind, Link, Role, Span};
+use crate::case::{Kind, Role};
 use crate::explain::words;
 use crate::run::Run;
 use core::time::Duration;
@@ -51,7 +51,7 @@ impl Judge for Checker {
                 // Two causes of a stall are legitimate: the request's own client or service is
                 // slow, or the link is slow, so that all streams queue in the tunnel's send buffer.
                 let own = plan.is(Kind::SlowReader) || plan.is(Kind::ServiceHangs);
-                if record.gap > GAP_MAX && !own && is_fast(&run.case.link) {
+                if record.gap > GAP_MAX && !own && run.case.link.is_fast() {
                     let verdict = words::verdict(record, &plan);
                     let detail = format!("stalled for {:.1?} and {verdict}", record.gap);
                     let broken = self.broken(run, detail).of_request(record.id);
@@ -68,11 +68,6 @@ impl Judge for Checker {
 /// the configured limit by a frame and its headers, and control frames are always queued.
 fn waiting_max(limits: &Limits) -> usize {
     limits.outbox_bytes * 4 + limits.message_bytes * 2
-}
-
-/// Returns whether the link has unlimited bandwidth and low latency.
-fn is_fast(link: &Link) -> bool {
-    link.rate == 0 && link.latency <= Span::millis(1)
 }
 
 const GAP_MAX: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ mod bounded;
 mod bytes;
 mod conserved;
 mod drained;
+mod fair;
 pub mod ghosts;
 pub mod gossipers;
 mod handshakes;
@@ -121,6 +122,7 @@ impl fmt::Display for Broken {
 /// Returns a new checker for every invariant.
 pub fn judges() -> Vec<Box<dyn Judge>> {
     vec![
+        Box::<fair::Checker>::default(),
         Box::<bounded::Checker>::default(),
         Box::<answered::Checker>::default(),
         Box::<once::Checker>::default(),
