@@ -36,7 +36,9 @@ impl Judge for Checker {
                     continue;
                 }
                 let took = record.head.unwrap_or(record.ended).since(record.began);
-                let is_late = took > plan.think + DELAY_MAX && run.case.link.is_fast();
+                // An HTTP/2 client may itself hold a request until it has a free stream.
+                let is_timed = run.case.link.is_fast() && !run.case.shape.http2;
+                let is_late = is_timed && took > plan.think + DELAY_MAX;
                 if is_late || !matches!(record.outcome, Outcome::Complete { .. }) {
                     let (endpoint, verdict) = (plan.endpoint, words::verdict(record, &plan));
                     let detail = format!("waited {took:.1?} for endpoint-{endpoint} and {verdict}");
