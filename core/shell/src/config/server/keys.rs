@@ -12,6 +12,7 @@ use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::keys;
 use pico_core::Limits;
 use pico_core::routing::PublicUrl;
+use std::net::SocketAddr;
 
 /// All configuration keys of `pico server`, grouped by topic.
 pub(crate) static KEYS: Keys<Server> = Keys {
@@ -374,8 +375,8 @@ const ADMIN: &[Key<Server>] = &[
         help: "Address to listen on for health checks, metrics and the status API",
         set: |s, text| {
             s.admin = address(text)?;
-            let host = text.rsplit_once(':').map(|(host, _)| host);
-            s.admin_name = host.and_then(|host| host_name(host).ok());
+            let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
+            s.admin_name = named.and_then(|(host, _)| host_name(host).ok());
             Ok(())
         },
     },
