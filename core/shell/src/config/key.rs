@@ -132,7 +132,7 @@ mod tests {
             "NETWORK..." => vec!["10.0.0.0/8"],
             "METHOD..." => vec!["put"],
             "PATH..." => vec!["/other"],
-            "NAME" | "DIR" | "FILE" | "FILE..." | "TOKEN" => vec!["other"],
+            "NAME" | "NAME..." | "DIR" | "FILE" | "FILE..." | "TOKEN" => vec!["other"],
             "KEY..." => vec!["c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U="],
             "URL" => vec!["http://other:9"],
             "LEVEL" => vec!["error", "warn,process=debug"],
