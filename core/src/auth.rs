@@ -5,6 +5,7 @@
 //! message and authorizes the request with the [`Grant`] that the
 //! verifier returns.
 
+pub(crate) mod index;
 mod revocation;
 
 pub use revocation::{Revocation, Revoked, RevokedName};
@@ -93,6 +94,11 @@ impl Grant {
     pub fn covers(&self, endpoint: &EndpointId) -> bool {
         let covers = self.endpoints.iter().any(|pattern| pattern.fits(endpoint));
         covers && !self.revokes(endpoint)
+    }
+
+    /// Returns the token's issuer, or the name that stands for no issuer.
+    pub(crate) fn issuer(&self) -> RevokedName {
+        self.subject.as_ref().and_then(RevokedName::issuer).unwrap_or_else(RevokedName::no_issuer)
     }
 
     fn revokes(&self, endpoint: &EndpointId) -> bool {

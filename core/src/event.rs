@@ -28,6 +28,22 @@ pub enum Event {
         /// Why the shortcut closed.
         reason: Reason,
     },
+    /// An operator has removed a revocation.
+    #[non_exhaustive]
+    RevocationRemoved {
+        /// The kind of revocation: `token`, `subject` or `endpoint`.
+        what: &'static str,
+        /// The token ID, subject or endpoint.
+        name: String,
+    },
+    /// The revocation list is approaching its limit, at which further revocations fail.
+    #[non_exhaustive]
+    RevocationsNearlyFull {
+        /// The number of unexpired revocations.
+        count: usize,
+        /// The maximum number of unexpired revocations.
+        limit: usize,
+    },
 }
 
 /// An additional tunnel from an agent to an entry node, which bypasses the node that owns the

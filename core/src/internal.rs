@@ -17,7 +17,15 @@ pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;
+    pub use crate::server::status::details::{Details, Receipt, Render};
     pub use crate::server::worker::Worker;
+}
+
+/// The revocations that a node enforces.
+pub mod revocations {
+    pub use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
+    pub use crate::server::node::revocation_list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
+    pub use crate::server::status::route::contains_jwt;
 }
 
 /// Replicated records.

@@ -1,7 +1,7 @@
 //! Revocation of tokens and tunnels by an operator (`spec/tokens.md`).
 //!
-//! A revocation is encoded as an [`entry`](Revocation::entry), which is the key of its replicated
-//! record and also fits in a gossip directory.
+//! A revocation is encoded as the key of its replicated record. Older nodes receive it as an
+//! [`entry`](Revocation::entry) in a gossip directory.
 
 use super::Grant;
 use crate::routing::EndpointId;
@@ -10,6 +10,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
+use core::ops::RangeInclusive;
 
 /// A record that an operator has revoked tokens or tunnels.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -43,28 +44,88 @@ pub enum Revoked {
 /// Bytes other than lowercase letters, digits, `-`, `.` and `_` are escaped as `~` and two hex
 /// digits. If the result is too long, its tail is replaced with a hash. The hash does not need to
 /// resist collisions: a name that collides with a revoked name is only revoked too.
+///
+/// A token ID or subject can be [limited to one issuer](Self::with_issuer).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RevokedName(Arc<str>);
 
 impl Revocation {
     /// Encodes the revocation as a gossip directory entry.
+    ///
+    /// An entry has no issuer. The entry of a revocation that is limited to one issuer is a
+    /// stand-in, which applies to all issuers and does not expire.
     pub fn entry(&self) -> EndpointId {
-        let of = char::from(self.of.letter());
-        let text = format!("{PREFIX}{of}.{:08x}.{:08x}.{}", self.at, self.until, self.name.0);
+        let (name, issuer) = self.name.split();
+        let text = self.encode(if issuer.is_some() { STAND_IN } else { self.until }, name);
         EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
+    }
+
+    /// Encodes the revocation with its issuer, for records, files and page cursors.
+    #[doc(hidden)]
+    pub fn key(&self) -> String {
+        self.encode(self.until, &self.name.0)
+    }
+
+    fn encode(&self, until: u32, name: &str) -> String {
+        format!("{PREFIX}{}.{:08x}.{until:08x}.{name}", char::from(self.of.letter()), self.at)
+    }
+
+    /// Decodes the result of [`key`](Self::key).
+    #[doc(hidden)]
+    pub fn from_key(key: &[u8]) -> Option<Self> {
+        let mut parts = key.splitn(2, |byte| char::from(*byte) == ISSUER).map(EndpointId::parse);
+        let mut revocation = Self::read(&parts.next()?.ok()?)?;
+        if let Some(issuer) = parts.next() {
+            let issuer = issuer.ok().filter(|_| revocation.of.has_issuer())?;
+            revocation.name = revocation.name.join(issuer.as_str());
+        }
+        Some(revocation)
+    }
+
+    /// Creates a revocation that starts at `at` and lasts for `seconds`.
+    pub(crate) fn lasting(of: Revoked, name: RevokedName, at: u32, seconds: u32) -> Self {
+        let until = at.saturating_add(seconds);
+        Self { of, name, at, until: if until == STAND_IN { u32::MAX } else { until } }
+    }
+
+    /// Returns whether this was decoded from the entry of a revocation that has an issuer.
+    pub(crate) const fn is_stand_in(&self) -> bool {
+        self.until == STAND_IN
+    }
+
+    /// Returns the range that holds all revocations of exactly this kind and name.
+    pub(crate) fn named(of: Revoked, name: &RevokedName) -> RangeInclusive<Self> {
+        let bound = |time| Self { of, name: name.clone(), at: time, until: time };
+        bound(0)..=bound(u32::MAX)
     }
 
     /// Returns `true` if the revocation closes a tunnel for `endpoint` that was authorized by
     /// `grant` (`None` for a tunnel without a token).
     pub fn ends(&self, endpoint: &EndpointId, grant: Option<&Grant>) -> bool {
-        let is = |name: &str| RevokedName::new(name) == self.name;
-        let is_old = |grant: &Grant| grant.issued <= u64::from(self.at);
+        let is_endpoint = || RevokedName::new(endpoint.as_str()) == self.name;
         match self.of {
-            Revoked::Token => grant.is_some_and(|grant| grant.id.as_ref() == Some(&self.name)),
-            Revoked::Subject => grant.is_some_and(|grant| is_old(grant) && is(&grant.name)),
-            Revoked::Endpoint => grant.is_some_and(is_old) && is(endpoint.as_str()),
-            Revoked::Tunnels => is(endpoint.as_str()),
+            Revoked::Token | Revoked::Subject => grant.is_some_and(|one| self.revokes_token(one)),
+            Revoked::Endpoint => grant.is_some_and(|one| self.is_newer(one)) && is_endpoint(),
+            Revoked::Tunnels => is_endpoint(),
         }
+    }
+
+    /// Returns whether the revocation invalidates a token for all endpoints.
+    pub(crate) fn revokes_token(&self, grant: &Grant) -> bool {
+        let is = |name: &RevokedName| name.split().0 == self.name.split().0;
+        let is_named = match self.of {
+            Revoked::Token => grant.id.as_ref().is_some_and(is),
+            // `name` may be truncated, and `subject` holds the ID of a token without a subject.
+            Revoked::Subject if self.is_newer(grant) && !grant.name.is_empty() => {
+                grant.subject.as_ref().is_some_and(is) || is(&RevokedName::new(&grant.name))
+            }
+            Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
+        };
+        is_named && self.name.issuer().is_none_or(|issuer| issuer == grant.issuer())
+    }
+
+    fn is_newer(&self, grant: &Grant) -> bool {
+        grant.issued <= u64::from(self.at)
     }
 
     /// Decodes a gossip directory entry. Returns `None` if the entry is not a revocation.
@@ -85,6 +146,11 @@ impl Revocation {
 impl Revoked {
     /// All kinds of revocation.
     pub const ALL: [Self; 4] = [Self::Token, Self::Subject, Self::Endpoint, Self::Tunnels];
+
+    /// Returns whether revocations of this kind can be limited to one issuer.
+    pub(crate) const fn has_issuer(self) -> bool {
+        matches!(self, Self::Token | Self::Subject)
+    }
 
     const fn letter(self) -> u8 {
         match self {
@@ -126,8 +192,43 @@ impl RevokedName {
         Self(name.into())
     }
 
-    /// Returns the decoded name. A truncated name ends with an ellipsis.
+    /// Returns the name that stands for the issuer of tokens without an `iss` claim.
+    pub fn no_issuer() -> Self {
+        Self::new("-")
+    }
+
+    /// Limits the name to the tokens of one issuer (`iss`).
+    #[must_use]
+    pub fn with_issuer(&self, issuer: &Self) -> Self {
+        self.join(issuer.split().0)
+    }
+
+    /// Returns the name for the tokens of all issuers.
+    #[must_use]
+    pub fn without_issuer(&self) -> Self {
+        Self(self.split().0.into())
+    }
+
+    /// Returns the issuer to which the name is limited, if any.
+    pub fn issuer(&self) -> Option<Self> {
+        self.split().1.map(|issuer| Self(issuer.into()))
+    }
+
+    fn join(&self, issuer: &str) -> Self {
+        Self(format!("{}{ISSUER}{issuer}", self.split().0).into())
+    }
+
+    /// Returns the encoded name and the encoded issuer.
+    pub(crate) fn split(&self) -> (&str, Option<&str>) {
+        self.0.split_once(ISSUER).map_or((&self.0, None), |(name, issuer)| (name, Some(issuer)))
+    }
+
+    /// Returns the decoded name, followed by `of` and the issuer if there is one. A truncated name
+    /// ends with an ellipsis.
     pub fn text(&self) -> String {
+        if let Some(issuer) = self.issuer() {
+            return format!("{} of {}", self.without_issuer().text(), issuer.text());
+        }
         let (name, cut) = self.0.split_once("~~").map_or((&*self.0, ""), |(name, _)| (name, "…"));
         let mut parts = name.split('~');
         let mut bytes: Vec<u8> = parts.next().unwrap_or_default().into();
@@ -143,6 +244,10 @@ impl RevokedName {
 /// The prefix that marks an entry in a node's gossiped endpoint list as a revocation rather than an
 /// endpoint.
 const PREFIX: &str = "~.";
+/// The separator between a name and its issuer. Encoded names never contain it.
+const ISSUER: char = '@';
+/// The expiry time that marks an entry as a stand-in. Older nodes republish it unchanged.
+const STAND_IN: u32 = u32::MAX - 1;
 /// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
 /// entry must fit in an ID's 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
@@ -170,6 +275,20 @@ mod tests {
         for of in Revoked::ALL {
             let one = Revocation { of, ..revocation.clone() };
             assert_eq!(Revocation::read(&one.entry()), Some(one));
+        }
+    }
+
+    #[test]
+    fn the_key_keeps_the_issuer_and_the_entry_applies_to_all_issuers() {
+        let mut scoped = said("ci@x");
+        scoped.name = scoped.name.with_issuer(&RevokedName::new("https://a"));
+        assert_eq!(scoped.key(), "~.s.694a5880.f4865700.ci~40x@https~3a~2f~2fa");
+        assert_eq!(Revocation::from_key(scoped.key().as_bytes()), Some(scoped.clone()));
+        assert_eq!(scoped.name.text(), "ci@x of https://a");
+        let stand_in = Revocation::read(&scoped.entry()).unwrap();
+        assert!(stand_in.is_stand_in() && stand_in.name == said("ci@x").name);
+        for key in ["~.s.00000001.00000002.a@", "~.e.00000001.00000002.a@b", "a@b"] {
+            assert_eq!(Revocation::from_key(key.as_bytes()), None, "{key}");
         }
     }
 

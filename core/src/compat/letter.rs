@@ -187,6 +187,7 @@ macro_rules! conversions {
         impl Letter {
             /// Converts the letter, or returns `None` if it means nothing to the recipient `to`.
             #[doc(hidden)]
+            #[allow(unreachable_patterns, reason = "of several rows for a letter, the first applies")]
             pub fn into_message(self, to: Address) -> Option<Message> {
                 Some(match (to, self) {
                     $($(($to, Self::$old $($fields)?) => {
@@ -222,6 +223,7 @@ conversions! {
         [Revoked = Revoked (a)]
         [Usage = Usage (a)]
         [Inquire = StatusQuery (a)]
+        [Inquire = RevokeIfUnambiguous (a)]
         [Drain = Drain]
         [Draining = Draining (a)]
         [Quiet = Idle (a)]

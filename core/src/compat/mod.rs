@@ -6,5 +6,6 @@ pub(crate) mod agent;
 pub(crate) mod aliases;
 pub(crate) mod letter;
 pub mod prefetch;
+mod revocations;
 pub(crate) mod server;
 mod translate;

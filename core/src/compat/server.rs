@@ -1,6 +1,7 @@
 //! The state machines of a node, with the released message type.
 
 use super::letter::Letter;
+use super::revocations::WholeList;
 use super::translate::wrap_host;
 use crate::gossip;
 use crate::host::Address;
@@ -67,14 +68,14 @@ impl Worker {
 /// routing table to all workers.
 #[derive(Debug)]
 #[doc(alias = "ControlPlane")]
-pub struct Node(node::Node);
+pub struct Node(WholeList);
 
 wrap_host!(Node, Letter, |letter| letter.into_message(Address::Node), Letter::from_message);
 
 impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
-        Self(node::Node::new(now, workers, settings))
+        Self(WholeList::new(node::Node::new(now, workers, settings), workers))
     }
 
     /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
@@ -87,7 +88,8 @@ impl Node {
         membership: Membership,
         seed: &Seed,
     ) -> Self {
-        Self(node::Node::clustered(now, workers, settings, membership, seed))
+        let node = node::Node::clustered(now, workers, settings, membership, seed);
+        Self(WholeList::new(node, workers))
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.

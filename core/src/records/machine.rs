@@ -127,6 +127,27 @@ impl Machine {
         self.storage.get_or_insert_default();
     }
 
+    /// Returns whether storage is enabled.
+    pub const fn has_storage(&self) -> bool {
+        self.storage.is_some()
+    }
+
+    /// Returns whether the changes up to `sequence` are durable or their write has failed, or `None`
+    /// while the write is in progress. Without storage, all changes count as durable.
+    pub fn is_stored(&self, sequence: u64) -> Option<bool> {
+        self.storage.as_ref().map_or(Some(true), |storage| storage.is_stored(sequence))
+    }
+
+    /// Returns whether the last write to storage failed.
+    pub fn is_failing(&self) -> bool {
+        self.storage.as_ref().is_some_and(Storage::is_failing)
+    }
+
+    /// Retries a failed write now instead of after its backoff.
+    pub fn retry_storage(&mut self) {
+        self.storage.iter_mut().for_each(Storage::retry_now);
+    }
+
     /// Returns the value of a record, unless the record was deleted or has expired.
     pub fn get(&self, kind: Kind, key: &[u8]) -> Option<&[u8]> {
         self.set.get(kind, key).filter(|record| record.expires > self.wall)?.value.as_deref()
@@ -163,11 +184,23 @@ impl Machine {
 
     /// Deletes a record, if it exists. Returns a sequence number like [`Self::put`].
     pub fn delete(&mut self, kind: Kind, key: &[u8]) -> Result<u64, WriteError> {
-        match self.set.get(kind, key) {
-            // The tombstone must last as long as a copy of the record could.
-            Some(old) if old.value.is_some() => self.write(kind, key, None, old.expires),
-            Some(_) | None => Ok(self.summary().sequence),
+        // The tombstone must last as long as a copy of the record could.
+        let expires = self.set.get(kind, key).map_or(self.wall, |old| old.expires);
+        self.delete_until(kind, key, expires)
+    }
+
+    /// Like [`Self::delete`], but the tombstone can be evicted from `expires` on. After that, a node
+    /// that missed the deletion can bring the record back.
+    pub fn delete_until(
+        &mut self,
+        kind: Kind,
+        key: &[u8],
+        expires: Wall,
+    ) -> Result<u64, WriteError> {
+        if self.set.get(kind, key).is_some_and(|old| old.value.is_some()) {
+            return self.write(kind, key, None, expires);
         }
+        Ok(self.summary().sequence)
     }
 
     fn write(

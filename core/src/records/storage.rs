@@ -21,6 +21,8 @@ pub enum Batch {
 pub(super) struct Storage {
     /// The sequence number up to which all changes have been handed out in batches.
     sent: u64,
+    /// The sequence number up to which all changes are durable.
+    durable: u64,
     writing: bool,
     /// The total cost of the stored records, including superseded versions.
     cost: usize,
@@ -32,7 +34,7 @@ pub(super) struct Storage {
 impl Storage {
     /// Creates the state for storage that holds all changes up to `sequence`, at a total of `cost`.
     pub(super) fn restored(sequence: u64, cost: usize) -> Self {
-        Self { sent: sequence, cost, ..Self::default() }
+        Self { sent: sequence, durable: sequence, cost, ..Self::default() }
     }
 
     /// Returns the next batch, unless a write is in flight or waits for its retry.
@@ -63,13 +65,28 @@ impl Storage {
         debug_assert!(self.writing, "no write is in flight");
         self.writing = false;
         if success {
-            self.failures = 0;
+            (self.durable, self.failures) = (self.sent, 0);
         } else {
             let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(self.failures));
             self.retry_at = Some(now + backoff.min(RETRY_MAX));
             self.failures = self.failures.saturating_add(1);
         }
         self.sent
+    }
+
+    /// Returns whether the changes up to `sequence` are durable, or `None` while a write that covers
+    /// them is in flight or about to start.
+    pub(super) fn is_stored(&self, sequence: u64) -> Option<bool> {
+        if sequence <= self.durable { Some(true) } else { self.retry_at.map(|_| false) }
+    }
+
+    pub(super) const fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// Ends the wait after a failed write.
+    pub(super) fn retry_now(&mut self) {
+        self.retry_at = None;
     }
 
     pub(super) fn tick(&mut self, now: Instant) {

@@ -5,6 +5,7 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The permissions and expiry of a verified token.
@@ -19,15 +20,33 @@ pub(super) struct Access {
     /// When the node stops accepting the token: its expiry plus `leeway`, the allowance for clock
     /// skew.
     accepted_until: Instant,
-    leeway: Duration,
+    /// Those of the connection's current endpoints that have been revoked for the token, or `None`
+    /// if no endpoint at all has been revoked.
+    revoked: Option<Arc<[EndpointId]>>,
 }
 
 impl Access {
     /// Creates the access for a token that was verified at `now`.
     pub(super) fn new(now: Instant, grant: Arc<Grant>) -> Self {
         let expires = now + grant.lasts;
-        let leeway = grant.leeway;
-        Self { grant, expires, accepted_until: expires + leeway, leeway }
+        Self { accepted_until: expires + grant.leeway, grant, expires, revoked: None }
+    }
+
+    /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
+    pub(super) fn without(self, revoked: Vec<EndpointId>) -> Self {
+        Self { revoked: Some(revoked.into()), ..self }
+    }
+
+    /// Returns whether [`to`](Self::to) can also decide on endpoints that the connection had not
+    /// requested when it received this access.
+    pub(super) const fn knows_all_endpoints(&self) -> bool {
+        self.revoked.is_none()
+    }
+
+    /// Checks that the token can admit a new request. The repeated verification of a token ignores
+    /// its expiry, and a new request can share the result.
+    pub(super) fn unexpired(self, now: Instant) -> Result<Self, Reason> {
+        if self.is_over(now) { Err(Reason::Unauthenticated) } else { Ok(self) }
     }
 
     /// Returns whether the token has expired and the leeway for clock skew has passed too.
@@ -53,7 +72,7 @@ impl Access {
     /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:
     /// valid, expired but still accepted, and no longer accepted.
     fn end_of_stage(&self, stage: Stage) -> Instant {
-        let last = self.leeway.saturating_sub(FINAL_RENEWAL_LEAD);
+        let last = self.grant.leeway.saturating_sub(FINAL_RENEWAL_LEAD);
         match stage {
             Stage::Valid => self.expires,
             Stage::Renewing => self.expires + last,
@@ -63,7 +82,8 @@ impl Access {
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
     pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
-        if self.grant.covers(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
+        let revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
+        if self.grant.covers(endpoint) && !revoked { Ok(self) } else { Err(Reason::Forbidden) }
     }
 }
 
@@ -167,7 +187,6 @@ const FINAL_RENEWAL_LEAD: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::vec::Vec;
 
     fn access(lasts: u64) -> Access {
         let (lasts, leeway) = (Duration::from_secs(lasts), Duration::from_mins(1));

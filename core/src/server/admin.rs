@@ -5,7 +5,7 @@ use super::admit::Admission;
 use super::answer::{self, Reply};
 use super::connection::{Action, Connection, Inactivity, Role, Step};
 use super::settings::Settings;
-use super::status::{Format, Page, Query, Route, methods, route};
+use super::status::{Format, Page, Query, Revoke, Route, methods, route};
 use crate::auth::{Revocation, Token};
 use crate::head::RequestHead;
 use crate::host::{Event, Port};
@@ -100,7 +100,7 @@ impl AdminConnection {
         }
         let (is_protected, modifies) = match route(&head) {
             Ok(Route::Metrics(_) | Route::Status(..)) => (true, false),
-            Ok(Route::Revoke(..)) => (true, true),
+            Ok(Route::Revoke(_) | Route::Unrevoke(..) | Route::TokenAsName) => (true, true),
             Ok(_) | Err(_) => (false, false),
         };
         match self.admission.token(Port::Admin, &head.fields, None) {
@@ -125,13 +125,11 @@ impl AdminConnection {
             Ok(Route::Status(query, node)) => {
                 return self.inquire(query, node, Format::Prometheus);
             }
-            Ok(Route::Revoke(of, name, lasts)) => {
-                let Some(wall) = self.wall else {
-                    return self.answer(answer::error_response(Reason::Internal, ""));
-                };
-                let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
-                let revocation = Revocation { of, name, at, until: at.saturating_add(lasts) };
-                return self.inquire(Query::Revoke(revocation), None, Format::Prometheus);
+            Ok(Route::Revoke(request)) => return self.revoke(request),
+            Ok(Route::Unrevoke(of, name)) => return self.wait_for(Action::Unrevoke(of, name)),
+            Ok(Route::TokenAsName) => {
+                let reason = Reason::InvalidQuery;
+                return self.answer(answer::error_with_message(reason, &TOKEN_AS_NAME, ""));
             }
             Ok(Route::Home) => Page::Home,
             Ok(Route::Script) => Page::Script,
@@ -156,15 +154,35 @@ impl AdminConnection {
                 | Route::Description
                 | Route::Metrics(_)
                 | Route::Status(..)
-                | Route::Revoke(..),
+                | Route::Revoke(_)
+                | Route::Unrevoke(..)
+                | Route::TokenAsName,
             ) => refusal(Reason::NotFound, head),
             Err(reason) => refusal(reason, head),
         });
     }
 
     fn inquire(&mut self, query: Query, node: Option<String>, format: Format) {
+        self.wait_for(Action::Inquire(query, node, format));
+    }
+
+    fn revoke(&mut self, Revoke { of, name, lasts, issuer_omitted }: Revoke) {
+        let Some(wall) = self.wall else {
+            return self.answer(answer::error_response(Reason::Internal, ""));
+        };
+        let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
+        let revocation = Revocation::lasting(of, name, at, lasts);
+        if issuer_omitted {
+            self.wait_for(Action::RevokeIfUnambiguous(revocation));
+        } else {
+            self.inquire(Query::Revoke(revocation), None, Format::Prometheus);
+        }
+    }
+
+    /// Requests an action whose result is the response to the current request.
+    fn wait_for(&mut self, action: Action) {
         self.waiting = true;
-        self.actions.push_back(Action::Inquire(query, node, format));
+        self.actions.push_back(action);
     }
 
     fn answer(&mut self, (head, bytes): Reply) {
@@ -265,7 +283,7 @@ impl Connection for AdminConnection {
             return;
         }
         if let Some((_, head)) = self.pending.take_if(|pending| pending.0 == at.1) {
-            match access {
+            match access.and_then(|access| access.unexpired(now)) {
                 Ok(_) => self.dispatch(&head),
                 Err(reason) => self.answer(refusal(reason, &head)),
             }
@@ -289,6 +307,10 @@ const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has 
 /// The error message for a request to a host name that the admin port does not accept.
 const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
     localhost, or add the name to admin.allowed-hosts";
+
+/// The error message for a token in place of a name. It must not repeat the token.
+const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token instead of a \
+    name: pass the ID that pico token show prints, or use pico revoke token";
 
 /// Builds an error response, with an `Allow` header if the method is not allowed.
 fn refusal(reason: Reason, request: &RequestHead) -> Reply {

@@ -10,7 +10,7 @@ use super::status::{Format, Query};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
-use crate::auth::{Revocation, RevokedName, Token};
+use crate::auth::{Revocation, Revoked, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement};
 use crate::endpoints::EndpointRules;
 use crate::head::ResponseHead;
@@ -123,6 +123,11 @@ pub(super) trait Connection {
     /// Handles a revocation by an operator.
     fn revoked(&mut self, _now: Instant, _revocation: &Revocation) {}
 
+    /// Returns the endpoints for which the connection uses tokens or awaits their verification.
+    fn token_endpoints(&self) -> Vec<EndpointId> {
+        Vec::new()
+    }
+
     /// Returns the tokens in use, which must be verified again because keys or rules have changed.
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         Vec::new()
@@ -213,6 +218,12 @@ pub(super) enum Action {
     /// Run this status query, on another node if one is named, and deliver the response with
     /// [`Connection::replied`].
     Inquire(Query, Option<String>, Format),
+    /// Like [`Inquire`](Self::Inquire) for this revocation, but refuse it if it would close the
+    /// tunnels of several issuers.
+    RevokeIfUnambiguous(Revocation),
+    /// Remove the revocations of this kind and name, and deliver the response with
+    /// [`Connection::replied`].
+    Unrevoke(Revoked, RevokedName),
     /// Pass this gossip sync request to the node, and deliver the response with
     /// [`Connection::replied`].
     Consult(Bytes),

@@ -1,7 +1,9 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
+use super::status::details::Details;
 use super::status::{Inquiry, Part};
-use crate::auth::{Grant, Revocation, Token};
+use crate::auth::index::Update;
+use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
 use crate::endpoints::EndpointRules;
 use crate::head::RequestHead;
 use crate::host::{Action, Address, Port};
@@ -106,8 +108,18 @@ pub enum ToNode {
         /// The request body.
         bytes: Bytes,
     },
-    /// Restores a revocation from an earlier run.
+    /// Adds a revocation from an earlier run, or one that a worker has extended to a later time.
     Revoked(Revocation),
+    /// An operator's request to revoke a subject or token ID, unless several issuers use the name.
+    RevokeIfUnambiguous(Box<Inquiry>),
+    /// The response to [`ToWorker::ListIssuers`].
+    Issuers((WorkerId, AskId), BTreeSet<RevokedName>),
+    /// An operator's request to remove all revocations of this kind and name.
+    Unrevoke((WorkerId, AskId), Revoked, RevokedName),
+    /// This worker enforces all revocation updates up to this serial number.
+    Enforced(WorkerId, u64),
+    /// From the verifier: the issuers that the token rules name.
+    TrustedIssuers(BTreeSet<RevokedName>),
     /// Restores the records of an earlier run.
     Restore(Vec<Record>),
     /// Whether the records of the last [`Message::Storage`] are now durable.
@@ -203,10 +215,15 @@ pub enum ToWorker {
         /// The token's permissions, or the reason why it was rejected.
         found: Result<Arc<Grant>, Reason>,
     },
-    /// Keys, rules or revocations have changed, so all tokens in use must be verified again.
+    /// Keys or rules have changed, so all tokens in use must be verified again.
     VerifyAgain,
     /// A token revocation to enforce.
     Revoked(Revocation),
+    /// Changes to the revocations, which the verifier has already applied. The worker responds with
+    /// [`ToNode::Enforced`].
+    UpdateRevocations(Arc<Update>),
+    /// Report the issuers of the tunnels that the revocation of this request would close.
+    ListIssuers((WorkerId, AskId), Revocation),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     /// The new endpoint rules for the proxy port.
@@ -223,6 +240,8 @@ pub enum ToWorker {
     StatusQuery(Box<Inquiry>),
     /// One part of the result of a status query that this worker received.
     StatusPart(AskId, Box<Part>),
+    /// Additions to the result of a status query, sent before the control plane's part.
+    StatusDetails(AskId, Box<Details>),
     /// The readiness that the admin port reports.
     Ready(bool),
     /// Start a graceful shutdown.
@@ -247,13 +266,17 @@ pub enum ToVerifier {
         port: Port,
         /// The token to verify.
         token: Token,
-        /// Whether the token was valid before and is being verified again.
+        /// Whether the token was valid before and is being verified again. Its expiry is then no
+        /// reason for rejection, and results in a grant without any remaining time.
         again: bool,
     },
     /// Keys or rules may have changed.
     VerifyAgain,
     /// The complete set of revocations.
     Revocations(Arc<BTreeSet<Revocation>>),
+    /// Changes to the revocations. The verifier forwards them to the workers, so that they arrive
+    /// after all results that are based on the earlier revocations.
+    UpdateRevocations(Arc<Update>),
     /// The node has stopped.
     Stop,
 }

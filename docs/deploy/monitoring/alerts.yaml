@@ -108,6 +108,21 @@ groups:
           summary: "A certificate for port {{ $labels.port }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: Renew the certificate. Pico reloads changed certificate files within 10 s.
 
+      - alert: PicoStorageFailing
+        expr: pico_storage_failing > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot store its state"
+          description: A restart may lose revocations. Check the log and the free disk space.
+
+      - alert: PicoRevocationsNearlyFull
+        expr: pico_revocations > 0.8 * pico_revocations_limit
+        labels: { severity: ticket }
+        annotations:
+          summary: "The revocation list of {{ $labels.instance }} is nearly full"
+          description: Use pico revoke remove for revocations whose tokens have expired.
+
       - alert: PicoFilesUnusable
         expr: pico_files_unusable > 0
         for: 1m

@@ -10,13 +10,14 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 use http::Method;
-use pico_core::auth::Revocation;
+use pico_core::auth::{Revocation, Revoked};
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Message, Node as Machine, ToNode, ToVerifier, ToWorker};
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 use pico_core::server::{CallId, Membership, PendingCall, Settings};
@@ -55,8 +56,8 @@ pub struct Node {
     peers: BTreeSet<Boot>,
     /// The routing table that the node last sent to its workers.
     routes: Option<Arc<Routes>>,
-    /// The revocations that the node last sent to the token verifier.
-    revoked: Arc<BTreeSet<Revocation>>,
+    /// The revocations that the node has sent to the token verifier.
+    revoked: Index,
     over: bool,
 }
 
@@ -134,7 +135,9 @@ impl Node {
             }
             Message::Worker(ToWorker::Peers(peers)) => self.peers = peers.keys().copied().collect(),
             Message::Worker(ToWorker::Routes(routes)) => self.routes = Some(routes),
-            Message::Verifier(ToVerifier::Revocations(all)) => self.revoked = all,
+            Message::Verifier(ToVerifier::UpdateRevocations(update)) => {
+                update.changes.iter().for_each(|change| self.revoked.apply(change));
+            }
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
             Message::Node(_) | Message::Verifier(_) | Message::Storage(_) | _ => {
                 panic!("unexpected {letter:?} from a node")
@@ -234,7 +237,7 @@ impl Subject for Node {
             sought: BTreeSet::new(),
             peers: BTreeSet::new(),
             routes: None,
-            revoked: Arc::default(),
+            revoked: Index::default(),
             over: false,
         };
         (world, machine)
@@ -372,7 +375,9 @@ impl Subject for Node {
         for boot in live {
             for (endpoint, weight) in gossip.directory(boot).into_iter().flat_map(Replica::iter) {
                 if let Some(revocation) = Revocation::read(endpoint) {
-                    if !self.revoked.contains(&revocation) {
+                    if revocation.of != Revoked::Tunnels
+                        && !self.revoked.all().contains(&revocation)
+                    {
                         return Err(format!("the verifier did not receive {revocation:?}"));
                     }
                     continue;

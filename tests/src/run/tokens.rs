@@ -146,7 +146,11 @@ impl Run {
         let now = self.unix();
         let [at_unix, until] = [now, now + 86_400]
             .map(|time| u32::try_from(time).expect("the Unix time fits in a u32 until 2106"));
-        let name = RevokedName::new(&member.name());
+        // Every other revocation names the issuer, and can then spread only as a record.
+        let mut name = RevokedName::new(&member.name());
+        if self.revocations.len().is_multiple_of(2) {
+            name = name.with_issuer(&RevokedName::no_issuer());
+        }
         let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
         self.world.tell(node, Message::Node(ToNode::Revoked(revocation)));
         // Revocations also spread through the gossip directory. Add a record that can spread only

@@ -14,6 +14,7 @@ pico_sim::once!(
     what_was_revoked_is_refused_after_a_restart,
     revocations_survive_a_restart_of_all_nodes_with_a_state_dir,
     whoever_has_no_token_ends_nothing,
+    a_token_can_stand_for_its_id_and_its_revocation_can_be_removed,
 );
 
 /// Returns a token for the endpoint `a` whose issue time is `issued` seconds from now.
@@ -65,7 +66,7 @@ fn what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not(on: Pair)
     wait_for(&mut agent, "401");
     let listed = operate(on.agent, &first, &folder, &["status", "revocations"]);
     assert!(listed.stdout[1].contains("ci:Build"), "{listed:?}");
-    folder.write("token", &token("pico-upstream", 100));
+    folder.write("token", &token("pico-upstream", 0));
     wait_for(&mut agent, " online ");
     let listed = operate(on.agent, &first, &folder, &["status", "tunnels"]);
     assert!(listed.stdout[1].contains("ci:Build"), "{listed:?}");
@@ -115,13 +116,13 @@ fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
     let ended = operate(on, &server, &folder, &["revoke", "endpoint", "A"]);
     assert!(ended.status.success(), "{ended:?}");
     until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
-    assert_eq!(ask(&server, 100), "no_upstream");
+    assert_eq!(ask(&server, 0), "no_upstream");
     server.process.kill();
     let server = Server::start(on, &args);
     until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
     let ended = operate(on, &server, &folder, &["revoke", "token", "T1"]);
     assert!(ended.status.success(), "{ended:?}");
-    until("refusal of the token", || ask(&server, 100) == "unauthenticated");
+    until("refusal of the token", || ask(&server, 0) == "unauthenticated");
 }
 
 fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {
@@ -169,4 +170,33 @@ fn whoever_has_no_token_ends_nothing(on: &Runtime) {
     assert_eq!(ended.status.code(), Some(1));
     let said = ended.stderr.join(" ");
     assert!(said.contains("has no authentication") && said.contains("unauthenticated"), "{said}");
+}
+
+fn a_token_can_stand_for_its_id_and_its_revocation_can_be_removed(on: &Runtime) {
+    let folder = Folder::new();
+    let (keys, kept) = (folder.write("keys", KEY), folder.write("revoked", ""));
+    let auth = ["--proxy.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
+    let server = Server::start(on, &[&auth[..], &["--cluster.revocations-file", &kept]].concat());
+    let leaked = sign(&json!({"aud": "pico-proxy", "exp": now() + 600, "endpoints": ["a"]}));
+    let file = folder.write("leaked", &leaked);
+    let unused = token("pico-upstream", 0);
+    let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {leaked}\r\n\r\n");
+    for (args, code, refused) in [
+        (&["revoke", "subject", &leaked][..], 2, false),
+        (&["revoke", "token", &leaked, "--lasts", "1m"], 2, false),
+        (&["revoke", "token", &leaked], 0, true),
+        (&["revoke", "remove", "token", &file], 0, false),
+        (&["revoke", "remove", "token", &file], 1, false),
+    ] {
+        let ended = operate(on, &server, &folder, args);
+        assert_eq!(ended.status.code(), Some(code), "{ended:?}");
+        let stored = std::fs::read_to_string(&kept).expect("the file exists");
+        assert!(!format!("{ended:?} {stored}").contains("eyJ"), "{ended:?} {stored}");
+        assert_eq!(!stored.is_empty(), refused, "{stored}");
+        let answer = closing_answer(server.proxy, head.as_bytes());
+        assert_eq!(answer.starts_with(b"HTTP/1.1 401"), refused, "{}", answer.escape_ascii());
+    }
+    // The upstream port requires no tokens, so its tokens cannot be revoked in effect.
+    let ended = operate(on, &server, &folder, &["revoke", "token", &unused]);
+    assert_eq!(ended.status.code(), Some(1), "{ended:?}");
 }

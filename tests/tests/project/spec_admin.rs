@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
-    let mut rig = Rig::among(2, settings);
+    let mut rig = Rig::among(2, settings).with_details();
     let mut agent = Agent::online(&mut rig, 1, "a");
     for endpoint in ["a", "none"] {
         let fields = format!("Host: x\r\nX-Pico-Endpoint: {endpoint}\r\n\r\n");

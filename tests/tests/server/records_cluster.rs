@@ -11,12 +11,14 @@ use bytes::{Bytes, BytesMut};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
-use pico_core::id::{Boot, ConnId, WorkerId};
+use pico_core::id::{AskId, Boot, ConnId, WorkerId};
 use pico_core::internal::records::{Kind, Record, Request};
+use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::server::status::Part;
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +32,10 @@ struct Net {
     elapsed: Duration,
     /// The destination of each node's open connections.
     dialed: BTreeMap<(u16, ConnId), u16>,
-    /// The revocations that each node last sent to its verifier.
-    enforced: BTreeMap<u16, Arc<BTreeSet<Revocation>>>,
+    /// The revocations that each node has sent to its verifier.
+    enforced: BTreeMap<u16, Index>,
+    /// The responses to operators' requests.
+    responses: Vec<Part>,
     /// The number of revocations that each node enforced when it became ready.
     ready: BTreeMap<u16, usize>,
     /// Whether requests for records fail.
@@ -118,11 +122,19 @@ impl Net {
                 self.handle(node, Input::Unreachable { conn, fault: Fault::Refused });
             }
             Action::Write(conn) => self.exchange(node, conn),
-            Action::Letter { letter: Message::Verifier(ToVerifier::Revocations(all)), .. } => {
-                self.enforced.insert(node, all);
+            Action::Letter {
+                letter: Message::Verifier(ToVerifier::UpdateRevocations(update)),
+                ..
+            } => {
+                let index = self.enforced.entry(node).or_default();
+                update.changes.iter().for_each(|change| index.apply(change));
+                self.send(node, ToNode::Enforced(WorkerId(0), update.serial));
+            }
+            Action::Letter { letter: Message::Worker(ToWorker::StatusPart(_, part)), .. } => {
+                self.responses.push(*part);
             }
             Action::Letter { letter: Message::Worker(ToWorker::Ready(true)), .. } => {
-                self.ready.insert(node, self.enforced.get(&node).map_or(0, |all| all.len()));
+                self.ready.insert(node, self.enforced.get(&node).map_or(0, |one| one.all().len()));
             }
             _ => {}
         }
@@ -235,7 +247,7 @@ fn revocations_are_exchanged_with_an_older_node_that_joins_later() {
     net.pass(SECOND * 3);
     let both = [revocation("new"), revocation("old")];
     assert_eq!(net.seen_by_old(1), both);
-    assert_eq!(*net.enforced[&1], both.into());
+    assert_eq!(*net.enforced[&1].all(), both.into());
 }
 
 #[test]
@@ -245,12 +257,47 @@ fn an_older_node_does_not_bring_back_a_deleted_revocation() {
     net.start_old(1);
     net.send_to_old(gossip::Input::Serve { endpoint: revocation("a").entry(), upstreams: 1 });
     net.pass(SECOND * 3);
-    assert_eq!(net.enforced[&1].len(), 1);
-    net.send(1, ToNode::Restore(vec![record("a", None)]));
+    assert_eq!(net.enforced[&1].all().len(), 1);
+    net.send(1, ToNode::Unrevoke((WorkerId(0), AskId(1)), Revoked::Subject, RevokedName::new("a")));
     net.start(2, Some(1));
     net.pass(SECOND * 3);
     for node in [1, 2] {
-        assert!(net.enforced.get(&node).is_none_or(|all| all.is_empty()));
+        assert!(net.enforced.get(&node).is_none_or(|one| one.all().is_empty()));
         assert_eq!(net.seen_by_old(node), []);
     }
+}
+
+#[test]
+fn an_older_node_applies_a_revocation_to_all_issuers_but_does_not_widen_it_for_others() {
+    let mut net = Net::default();
+    net.start(1, None);
+    net.start(2, Some(1));
+    net.start_old(1);
+    let mut scoped = revocation("ci");
+    scoped.name = scoped.name.with_issuer(&RevokedName::new("a"));
+    net.handle(1, request(scoped.clone()));
+    net.pass(SECOND * 3);
+    let [seen] = &net.seen_by_old(1)[..] else { panic!("expected one entry") };
+    assert_eq!(seen.name, RevokedName::new("ci"));
+    net.send_to_old(gossip::Input::Serve { endpoint: seen.entry(), upstreams: 1 });
+    net.pass(SECOND * 3);
+    for node in [1, 2] {
+        assert_eq!(*net.enforced[&node].all(), [scoped.clone()].into());
+    }
+}
+
+#[test]
+fn a_revocation_that_an_older_node_has_no_room_for_is_not_confirmed() {
+    let mut net = Net::default();
+    net.start(1, None);
+    net.start_old(1);
+    net.pass(SECOND * 3);
+    let records = (1..4_096).map(|number| record(&number.to_string(), Some(b"")));
+    net.send(1, ToNode::Restore(records.collect()));
+    for name in ["last", "beyond"] {
+        net.handle(1, request(revocation(name)));
+        net.pass(SECOND / 10);
+    }
+    assert!(matches!(net.responses[..], [Part::Node(..), Part::Other(503, _)]));
+    assert!(net.enforced[&1].all().contains(&revocation("beyond")));
 }

@@ -1,16 +1,24 @@
-//! Which token revocations a node stores, and for how long.
+//! The revocation list of a node, and the admin requests that change it.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use pico_core::auth::{Revocation, Revoked, RevokedName};
-use pico_core::host::{Action, Address, Input, Port};
+use crate::kit::{At, Rig};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use pico_core::event::Event;
+use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
-use pico_core::internal::server::{Message, Node, ToNode, ToVerifier};
-use pico_core::server::Settings;
-use pico_core::server::status::{Inquiry, Query};
+use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
+use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::server::status::{Inquiry, Part, Query};
+use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, Wall};
+use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 
-fn ended(until: u32) -> Revocation {
-    Revocation { of: Revoked::Subject, name: RevokedName::new("ci"), at: 1, until }
+const NOW: u64 = 1_000;
+
+fn subject(name: &str, until: u32) -> Revocation {
+    Revocation { of: Revoked::Subject, name: RevokedName::new(name), at: 1, until }
 }
 
 /// Returns the input for an operator's request to apply `revocation`.
@@ -20,66 +28,232 @@ pub(crate) fn request(revocation: Revocation) -> Input<Message> {
     Input::Letter(Message::Node(ToNode::StatusQuery(Box::new(inquiry))))
 }
 
-/// Feeds a fixed series of revocations to a node that requires tokens on the ports in `tokens`.
-/// Returns the length of each revocation list that the node sends to the verifier.
-fn told(tokens: Vec<Port>) -> Vec<usize> {
-    let settings = Settings { tokens, ..Settings::default() };
-    let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings));
-    let mut told = Vec::new();
-    for input in [
-        Input::Wall(Wall::from_unix(10)),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(10)))),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(20)))),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(20)))),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(30)))),
-        // The clock jumps past all expiry times. An expired revocation is not added again.
-        Input::Wall(Wall::from_unix(40)),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(30)))),
-        Input::Letter(Message::Node(ToNode::Revoked(ended(50)))),
-    ] {
-        node.handle(Instant::ZERO, input);
+fn settings(tokens: &[Port]) -> Settings {
+    let write = Some(pico_shell::admin::write as server::status::Write);
+    Settings { tokens: tokens.into(), write, ..Settings::default() }
+}
+
+/// Passes an input to a node, and returns the messages that the node sends.
+fn feed(node: &mut Node, input: Input<Message>) -> Vec<Message> {
+    node.handle(Instant::ZERO, input);
+    let letter =
+        |action| if let Action::Letter { letter, .. } = action { Some(letter) } else { None };
+    std::iter::from_fn(|| node.poll()).filter_map(letter).collect()
+}
+
+fn changes(messages: &[Message]) -> Vec<Change> {
+    let updates = messages.iter().filter_map(|message| {
+        let Message::Verifier(ToVerifier::UpdateRevocations(update)) = message else { return None };
+        Some(update.changes.clone())
+    });
+    updates.flatten().collect()
+}
+
+#[test]
+fn the_verifier_receives_each_unexpired_revocation_once() {
+    for (tokens, expected) in [(&[Port::Proxy][..], &[20, 30, 50][..]), (&[], &[])] {
+        let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings(tokens)));
+        let mut sent = Vec::new();
+        for (now, until) in [(10, 10), (10, 20), (10, 20), (10, 30), (40, 30), (40, 50)] {
+            sent.extend(feed(&mut node, Input::Wall(Wall::from_unix(now))));
+            let revoked = Message::Node(ToNode::Revoked(subject("ci", until)));
+            sent.extend(feed(&mut node, Input::Letter(revoked)));
+        }
+        let added = expected.iter().map(|until| Change::Add(subject("ci", *until)));
+        assert_eq!(changes(&sent), added.collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
+    let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
+    for number in 0..REVOCATIONS_MAX {
+        let revocation = subject(&number.to_string(), if number == 0 { 10 } else { 99 });
+        node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(revocation))));
+    }
+    assert_eq!(changes(&feed(&mut node, Input::Wall(Wall::from_unix(1)))).len(), REVOCATIONS_MAX);
+    assert!(matches!(node.poll_event(), Some(Event::RevocationsNearlyFull { .. })));
+    assert_eq!(node.poll_event(), None);
+    let refused = feed(&mut node, request(subject("a", 99)));
+    let [Message::Worker(ToWorker::StatusPart(_, part))] = &refused[..] else {
+        panic!("{refused:?}")
+    };
+    assert!(matches!(**part, Part::Other(503, _)));
+    let remove = ToNode::Unrevoke((WorkerId(0), AskId(2)), Revoked::Subject, RevokedName::new("7"));
+    feed(&mut node, Input::Letter(Message::Node(remove)));
+    assert_eq!(changes(&feed(&mut node, request(subject("a", 99)))).len(), 1);
+    assert_eq!(changes(&feed(&mut node, Input::Wall(Wall::from_unix(10)))), []);
+    let swapped = [Change::Add(subject("b", 99)), Change::Remove(subject("0", 10))];
+    assert_eq!(changes(&feed(&mut node, request(subject("b", 99)))), swapped);
+}
+
+#[test]
+fn the_released_node_sends_the_whole_list_and_confirms_a_request_itself() {
+    let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
+    for (name, count) in [("a", 1), ("b", 2)] {
+        node.handle(
+            Instant::ZERO,
+            request(subject(name, 9)).translate(Letter::from_message).unwrap(),
+        );
+        let mut seen = Vec::new();
         while let Some(action) = node.poll() {
-            if let Action::Letter { to, letter: Message::Verifier(ToVerifier::Revocations(all)) } =
-                action
-            {
-                assert_eq!(to, Address::Verifier);
-                told.push(all.len());
+            if let Action::Letter { letter: Letter::Revocations(all), .. } = &action {
+                assert_eq!(all.len(), count);
             }
+            seen.push(format!("{action:?}"));
+        }
+        for letter in ["letter: Revocations", "letter: Revoked", "letter: Reported"] {
+            assert!(seen.iter().any(|action| action.contains(letter)), "{letter}: {seen:?}");
         }
     }
-    told
+}
+
+/// Returns a node with two workers that requires tokens on all ports.
+fn rig() -> Rig {
+    let mut rig =
+        Rig::with(2, settings(&[Port::Proxy, Port::Upstream, Port::Admin])).with_details();
+    set_time(&mut rig, NOW);
+    rig
+}
+
+fn set_time(rig: &mut Rig, now: u64) {
+    rig.node.handle(rig.now, Input::Wall(Wall::from_unix(now)));
+    (0..2).for_each(|worker| rig.input(worker, Input::Wall(Wall::from_unix(now))));
+}
+
+fn grant(name: &str, issuer: &str, issued: u64) -> Grant {
+    Grant {
+        endpoints: vec![EndpointPattern::parse("*").unwrap()],
+        subject: Some(RevokedName::new(name).with_issuer(&RevokedName::new(issuer))),
+        name: name.into(),
+        issued,
+        lasts: Duration::from_hours(1),
+        ..Grant::default()
+    }
+}
+
+/// Opens a tunnel with a token that has this grant.
+fn tunnel(rig: &mut Rig, worker: usize, grant: Grant) -> At {
+    let token = format!("{:?}", (&grant.subject, grant.issued));
+    rig.grant = Some(grant);
+    let at = rig.accept(worker, Port::Upstream);
+    let request = format!(
+        "GET /pico/v1/listener/a HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
+         sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\
+         sec-websocket-protocol: pico.rpc.v1\r\nauthorization: Bearer {token}\r\n\r\n"
+    );
+    rig.receive(at, request.as_bytes());
+    assert!(rig.text(at).starts_with("HTTP/1.1 101"));
+    at
+}
+
+/// Returns whether the node has sent a WebSocket close frame.
+fn is_closed(rig: &mut Rig, tunnel: At) -> bool {
+    rig.bytes(tunnel).contains(&0x88)
+}
+
+/// Sends a request to the admin port.
+fn send(rig: &mut Rig, request: &str) -> At {
+    rig.grant = Some(grant("operator", "-", 0));
+    let at = rig.accept(0, Port::Admin);
+    let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\n\r\n");
+    rig.receive(at, head.as_bytes());
+    at
+}
+
+fn response(rig: &mut Rig, at: At) -> (u16, Value) {
+    let text = rig.text(at);
+    let (head, body) = text.split_once("\r\n\r\n").expect("a response");
+    (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
+}
+
+fn call(rig: &mut Rig, request: &str) -> (u16, Value) {
+    let at = send(rig, request);
+    response(rig, at)
 }
 
 #[test]
-fn the_verifier_is_told_of_what_was_ended_and_is_not_over() {
-    assert_eq!(told(vec![Port::Proxy]), [1, 2, 3]);
+fn a_revocation_is_confirmed_only_when_all_workers_enforce_it() {
+    let mut rig = rig();
+    let open = tunnel(&mut rig, 1, grant("ci", "a", 0));
+    rig.deaf.insert(1);
+    let operator = send(&mut rig, "POST /revocations?subject=ci");
+    // A stuck worker delays the check for several issuers, but does not prevent the revocation.
+    rig.pass(Duration::from_secs(2));
+    assert_eq!(rig.text(operator), "");
+    rig.deaf.clear();
+    for message in std::mem::take(&mut rig.unheard) {
+        rig.write_to(Address::Worker(WorkerId(1)), message);
+    }
+    let (status, body) = response(&mut rig, operator);
+    assert_eq!((status, &body["stored"]), (200, &json!(false)));
+    assert!(body["warnings"][0].as_str().unwrap().contains("state-dir"), "{body}");
+    assert!(is_closed(&mut rig, open));
 }
 
 #[test]
-fn when_there_are_too_many_those_that_are_over_make_room() {
-    let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
-    let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings));
-    node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(10)));
-    let mut revoke = |until| {
-        node.handle(Instant::ZERO, request(ended(until)));
+fn a_revocation_is_confirmed_only_when_it_is_stored() {
+    let mut rig = rig();
+    rig.node = Node::new(rig.now, 2, Arc::new(settings(&[Port::Admin]))).with_storage();
+    set_time(&mut rig, NOW);
+    // The second request is for the same revocation, and must not wait for the backoff.
+    for (writes, success, status) in [(1, false, 500), (2, true, 200)] {
+        let operator = send(&mut rig, "POST /revocations?endpoint=a");
+        assert_eq!((rig.text(operator).as_str(), rig.batches.len()), ("", writes));
+        rig.write_to(Address::Node, Message::Node(ToNode::Stored(success)));
+        let (found, body) = response(&mut rig, operator);
+        assert_eq!(found, status, "{body}");
+        assert!(!success || body["open_ports"] == json!(["upstream", "proxy"]), "{body}");
+    }
+}
+
+#[test]
+fn a_subject_of_two_issuers_is_revoked_only_for_the_named_one() {
+    let mut rig = rig();
+    let [a, b] =
+        [(0, "a"), (1, "b")].map(|(at, issuer)| tunnel(&mut rig, at, grant("ci", issuer, 0)));
+    assert_eq!(call(&mut rig, "POST /revocations?subject=ci").0, 400);
+    let (status, body) = call(&mut rig, "POST /revocations?subject=ci&issuer=a");
+    assert_eq!((status, &body["name"], &body["issuer"]), (200, &json!("ci"), &json!("a")));
+    assert_eq!([a, b].map(|tunnel| is_closed(&mut rig, tunnel)), [true, false]);
+    assert_eq!(call(&mut rig, "POST /revocations?subject=ci&issuer=*").0, 200);
+    assert!(is_closed(&mut rig, b));
+    let first = call(&mut rig, "GET /status/revocations?limit=1").1;
+    let rest = format!("GET /status/revocations?after={}", first["next"].as_str().unwrap());
+    assert_eq!(call(&mut rig, &rest).1["revocations"][0]["issuer"], "a");
+    for status in [200, 404] {
+        assert_eq!(call(&mut rig, "DELETE /revocations?subject=ci&issuer=a").0, status);
+    }
+    assert_eq!(call(&mut rig, "GET /status/revocations").1["revocations"], first["revocations"]);
+}
+
+#[test]
+fn a_revocation_extends_to_a_known_token_whose_issue_time_is_ahead() {
+    for name in ["subject=ci", "endpoint=a"] {
+        let mut rig = rig();
+        let ahead = tunnel(&mut rig, 1, grant("ci", "a", NOW + 30));
+        let (status, body) = call(&mut rig, &format!("POST /revocations?{name}"));
+        assert_eq!((status, &body["at"]), (200, &json!(NOW + 30)));
+        assert!(is_closed(&mut rig, ahead));
+        set_time(&mut rig, NOW + 31);
+        tunnel(&mut rig, 1, grant("ci", "a", NOW + 31));
+    }
+}
+
+#[test]
+fn a_revoked_endpoint_is_refused_on_a_connection_that_uses_others() {
+    let mut rig = rig();
+    let client = rig.accept(1, Port::Proxy);
+    let ask = |rig: &mut Rig, endpoint: &str| {
+        rig.grant = Some(grant("ci", "a", 0));
+        let fields = format!("x-pico-endpoint: {endpoint}\r\nauthorization: Bearer t");
+        rig.receive(client, format!("GET / HTTP/1.1\r\nhost: x\r\n{fields}\r\n\r\n").as_bytes());
+        rig.pass(Duration::from_secs(1));
+        response(rig, client).0
     };
-    (11..=4_106).for_each(&mut revoke);
-    // The list is full, so this revocation is rejected. The next one fits, because ten entries have
-    // expired by then.
-    revoke(5_000);
-    node.handle(Instant::ZERO, Input::Wall(Wall::from_unix(20)));
-    node.handle(Instant::ZERO, request(ended(5_000)));
-    let known = std::iter::from_fn(|| node.poll()).filter_map(|action| {
-        let Action::Letter { letter: Message::Verifier(ToVerifier::Revocations(all)), .. } = action
-        else {
-            return None;
-        };
-        Some(all.len())
-    });
-    assert_eq!(known.last(), Some(4_096 - 10 + 1));
-}
-
-#[test]
-fn where_no_port_asks_for_tokens_nobody_is_told() {
-    assert_eq!(told(Vec::new()), [0_usize; 0]);
+    assert_eq!(ask(&mut rig, "b"), 502);
+    assert_eq!(call(&mut rig, "POST /revocations?endpoint=a").0, 200);
+    assert_eq!(["b", "a", "b", "a"].map(|endpoint| ask(&mut rig, endpoint)), [502, 403, 502, 403]);
+    assert_eq!(call(&mut rig, "DELETE /revocations?endpoint=a").0, 200);
+    assert_eq!(ask(&mut rig, "a"), 502);
 }

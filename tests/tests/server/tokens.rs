@@ -9,38 +9,62 @@ use pico_core::rpc::Word;
 use pico_core::server::Settings;
 use std::time::Duration;
 
+fn grant(pattern: &str, lasts: u64) -> Grant {
+    Grant {
+        endpoints: vec![EndpointPattern::parse(pattern).expect("a pattern")],
+        id: Some(RevokedName::new("1")),
+        lasts: Duration::from_secs(lasts),
+        name: "ci".into(),
+        ..Grant::default()
+    }
+}
+
+const REQUEST: &str =
+    "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\nauthorization: Bearer t\r\n\r\n";
+
+/// Starts a call that outlasts its token, and returns whether `change` aborts the call.
+fn aborts(change: impl FnOnce(&mut Rig)) -> bool {
+    let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
+    let mut rig = Rig::with(1, settings);
+    rig.grant = Some(grant("*", 5));
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    let client = rig.ask(0, REQUEST);
+    let (stream, _) = agent.called(&mut rig);
+    agent.respond(&mut rig, stream, &[], false);
+    rig.pass(Duration::from_secs(10));
+    verify_again(&mut rig, Some(grant("*", 0)));
+    agent.say(&mut rig, stream, data(b"more", false));
+    assert!(rig.text(client).contains("more"), "the call continues after its token has expired");
+    let late = rig.ask(0, REQUEST);
+    assert!(rig.text(late).starts_with("HTTP/1.1 401"), "the token admits no new call");
+    change(&mut rig);
+    agent.heard(&mut rig, stream).iter().any(|word| matches!(word, Word::Reset(_)))
+}
+
+fn verify_again(rig: &mut Rig, result: Option<Grant>) {
+    rig.grant = result;
+    rig.write_to(Address::Worker(WorkerId(0)), Message::Worker(ToWorker::VerifyAgain));
+}
+
 #[test]
-fn a_call_outlives_its_token_and_no_revocation_of_it() {
-    for (of, name, cuts) in [
+fn a_call_that_has_outlasted_its_token_can_be_revoked() {
+    for (of, name, expected) in [
         (Revoked::Subject, "ci", true),
         (Revoked::Token, "1", true),
         (Revoked::Endpoint, "a", true),
         (Revoked::Subject, "somebody", false),
+        (Revoked::Subject, "1", false),
         (Revoked::Endpoint, "b", false),
     ] {
-        let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
-        let mut rig = Rig::with(1, settings);
-        rig.grant = Some(Grant {
-            endpoints: vec![EndpointPattern::parse("*").expect("a pattern")],
-            id: Some(RevokedName::new("1")),
-            lasts: Duration::from_secs(5),
-            name: "ci".into(),
-            ..Grant::default()
-        });
-        let mut agent = Agent::online(&mut rig, 0, "a");
-        let request =
-            "GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: a\r\nauthorization: Bearer t\r\n";
-        let client = rig.ask(0, &format!("{request}\r\n"));
-        let (stream, _) = agent.called(&mut rig);
-        agent.respond(&mut rig, stream, &[], false);
-        rig.pass(Duration::from_secs(10));
-        rig.grant = None;
-        rig.write_to(Address::Worker(WorkerId(0)), Message::Worker(ToWorker::VerifyAgain));
-        agent.say(&mut rig, stream, data(b"more", false));
-        assert!(rig.text(client).contains("more"), "its token has ended, and it goes on");
         let revocation = Revocation { of, name: RevokedName::new(name), at: 1, until: u32::MAX };
-        rig.write_to(Address::Node, Message::Node(ToNode::Revoked(revocation)));
-        let words = agent.heard(&mut rig, stream);
-        assert_eq!(words.iter().any(|word| matches!(word, Word::Reset(_))), cuts, "{of:?} {name}");
+        let revoked = Message::Node(ToNode::Revoked(revocation));
+        assert_eq!(aborts(|rig| rig.write_to(Address::Node, revoked)), expected, "{of:?} {name}");
     }
+}
+
+#[test]
+fn a_call_that_has_outlasted_its_token_still_depends_on_its_rule() {
+    assert!(aborts(|rig| verify_again(rig, None)));
+    assert!(aborts(|rig| verify_again(rig, Some(grant("b", 0)))));
+    assert!(!aborts(|rig| verify_again(rig, Some(grant("a", 0)))));
 }

@@ -2,9 +2,11 @@
 //! `pico status` deserializes them.
 #![expect(clippy::struct_field_names, reason = "field names must match the JSON keys")]
 
+use super::receipt::{Ended, Removed};
 use pico_core::auth;
 use pico_core::gossip::{Counts, Lag, State};
 use pico_core::id::Boot;
+use pico_core::internal::server::Details;
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::Identity;
 use pico_core::server::status::{
@@ -17,7 +19,7 @@ use std::time::Duration;
 
 /// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
 /// module instead.
-pub(super) fn write(node: &str, report: &Report) -> Written {
+pub(super) fn write(node: &str, report: &Report, details: Option<&Details>) -> Written {
     let node = node.to_owned();
     match report {
         Report::Nodes(list) => text(&Nodes::from((node, list))),
@@ -25,8 +27,11 @@ pub(super) fn write(node: &str, report: &Report) -> Written {
         Report::Endpoint(report) => text(&Endpoint::from((node, report))),
         Report::Tunnels(list) => text(&Tunnels::from((node, list))),
         Report::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
-        Report::Revocations(list) => text(&Revocations::from((node, list))),
-        Report::Revoked(one, tunnels) => text(&Ended::from((one, *tunnels))),
+        Report::Revocations(list) => match Removed::new(&list.items, details) {
+            Some(removed) => text(&removed),
+            None => text(&Revocations::from((node, list))),
+        },
+        Report::Revoked(one, tunnels) => text(&Ended::new(one, *tunnels, details)),
         Report::Metrics(..) => text(&()),
     }
 }
@@ -187,21 +192,10 @@ object! {
     /// One entry in the list of active revocations.
     Revocation from revocation: &auth::Revocation {
         of: String = revocation.of.word().into(),
-        name: String = revocation.name.text(),
+        name: String = revocation.name.without_issuer().text(),
+        issuer: Option<String> = revocation.name.issuer().map(|issuer| issuer.text()),
         at: u32 = revocation.at,
         until: u32 = revocation.until,
-    }
-}
-
-object! {
-    /// The response to a revoke or disconnect request: the new revocation, and the number of this
-    /// node's tunnels that it closes.
-    Ended from (revocation, tunnels): (&auth::Revocation, usize) {
-        of: String = revocation.of.word().into(),
-        name: String = revocation.name.text(),
-        at: u32 = revocation.at,
-        until: u32 = revocation.until,
-        tunnels: Option<usize> = Some(tunnels),
     }
 }
 

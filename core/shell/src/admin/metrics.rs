@@ -3,6 +3,8 @@
 
 use super::json::state;
 use pico_core::Reason;
+use pico_core::internal::revocations::REVOCATIONS_MAX;
+use pico_core::internal::server::Details;
 use pico_core::server::status::{Format, GossipNumbers, Metrics, Written};
 use pico_core::server::{ByReason, Histogram};
 use prometheus_client::collector::Collector;
@@ -14,9 +16,9 @@ use prometheus_client::registry::{Registry, Unit};
 use std::fmt::Result;
 
 /// Encodes `metrics` in the given exposition format.
-pub(super) fn write(metrics: &Metrics, format: Format) -> Written {
+pub(super) fn write(metrics: &Metrics, details: Option<&Details>, format: Format) -> Written {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape(metrics.clone())));
+    registry.register_collector(Box::new(Scrape(metrics.clone(), details.cloned())));
     let mut out = String::new();
     let (kind, done) = match format {
         Format::Prometheus => {
@@ -32,7 +34,7 @@ const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct Scrape(Metrics);
+struct Scrape(Metrics, Option<Details>);
 
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
@@ -41,6 +43,7 @@ impl Collector for Scrape {
         self.requests(&mut page)?;
         self.connections(&mut page)?;
         self.calls(&mut page)?;
+        self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
 }
@@ -173,6 +176,14 @@ impl Scrape {
         let help = "Calls from other nodes that are currently in flight.";
         page.gauge("pico_relayed_in_flight", help, relayed.in_flight)
     }
+}
+
+fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+    page.gauge("pico_revocations", "Unexpired revocations.", to_u64(details.revocations))?;
+    let help = "Number of unexpired revocations at which further revocations fail.";
+    page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
+    let help = "1 if the last write to state-dir or the revocations file failed, otherwise 0.";
+    page.gauge("pico_storage_failing", help, details.storage_failing.into())
 }
 
 fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {

@@ -4,6 +4,7 @@ use super::keys::Claims;
 use pico_core::auth::EndpointPattern;
 use pico_core::routing::EndpointId;
 use serde_json::Value;
+use std::fmt;
 
 /// A reference to a claim, either by name or as a JSON Pointer (RFC 6901).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,6 +78,24 @@ impl Template {
         Ok(Self(pieces))
     }
 
+    /// Returns whether the template matches every endpoint.
+    pub(super) fn is_any(&self) -> bool {
+        matches!(&self.0[..], [Piece::Text(text)] if text == "*")
+    }
+
+    /// Returns whether different claim values are likely to produce patterns that overlap.
+    ///
+    /// That is the case if two variable parts, which are the wildcard and the claims that are not
+    /// fixed, have no separator between them that is unusual in names.
+    pub(super) fn overlaps(&self, is_fixed: impl Fn(&Claim) -> bool) -> bool {
+        let shape = self.0.iter().map(|piece| match piece {
+            Piece::Text(text) => text.as_str(),
+            Piece::Claim(claim) if is_fixed(claim) => "",
+            Piece::Claim(_) => "*",
+        });
+        shape.collect::<String>().split(['.', '~']).any(|part| part.matches('*').count() > 1)
+    }
+
     /// Substitutes claim values for the placeholders. Returns `None` unless each value is a valid
     /// endpoint ID, which prevents a claim from injecting a `*`.
     pub(super) fn fill(&self, claims: &Claims) -> Option<EndpointPattern> {
@@ -92,6 +111,15 @@ impl Template {
             }
         }
         EndpointPattern::parse(&filled).ok()
+    }
+}
+
+impl fmt::Display for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|piece| match piece {
+            Piece::Text(text) => f.write_str(text),
+            Piece::Claim(claim) => write!(f, "{{{}}}", claim.name()),
+        })
     }
 }
 

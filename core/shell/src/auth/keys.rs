@@ -9,6 +9,10 @@ use std::collections::HashSet;
 /// The claims of a JWT.
 pub(crate) type Claims = Map<String, Value>;
 
+/// The error for a well-formed JWKS whose keys are all unusable.
+pub(super) const NO_SIGNING_KEY: &str =
+    "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
+
 /// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
 pub(super) struct KeySet(Vec<Key>);
@@ -51,9 +55,7 @@ impl KeySet {
         let keys: Vec<_> = listed.iter().filter_map(|key| Key::from_jwk(key, public)).collect();
         // An empty set is valid: it means that the issuer has withdrawn all keys.
         if keys.is_empty() && !listed.is_empty() {
-            let why =
-                "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
-            return Err(why.into());
+            return Err(NO_SIGNING_KEY.into());
         }
         Ok(Self(keys))
     }

@@ -15,8 +15,8 @@ pub(crate) mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
 pub(crate) use keys::Claims;
-pub(crate) use policy::{Refusal, date, token_expiry};
-pub(crate) use revocations::Saved;
+pub(crate) use policy::{Refusal, date, has_audience, token_expiry};
+pub(crate) use revocations::{issue_time, token_id};
 pub use token::sign;
 pub use verifier::Timer;
 
@@ -34,9 +34,11 @@ use pico_core::gossip::Ring;
 use pico_core::host::Port;
 use pico_core::internal::server::{Message, ToVerifier};
 use policy::Policy;
+use rules::Endpoints;
 use source::Source;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// The files that configure which tokens a port accepts.
@@ -68,8 +70,15 @@ impl AuthPort {
         if all.is_empty() {
             return Ok(None);
         }
-        let (files, known) = (files.clone(), Mutex::default());
-        let policy = Reloaded::open(all, move || files.load(name, &known).map(Arc::new))?;
+        let (files, known, was_blank) = (files.clone(), Mutex::default(), AtomicBool::new(false));
+        let endpoints =
+            if name == token::ADMIN { Endpoints::Unsupported } else { Endpoints::Required };
+        let policy = Reloaded::open(all, move || {
+            // An emptied file withdraws all its keys or rules. A file is also empty while it is
+            // being rewritten, so wait for a second poll. At startup, an empty file is an error.
+            let allow_blank = was_blank.swap(files.has_blank(), Ordering::Relaxed);
+            files.load(name, endpoints, allow_blank, &known).map(Arc::new)
+        })?;
         Ok(Some(Arc::new(Self { name, port, policy })))
     }
 
@@ -95,7 +104,10 @@ impl AuthPort {
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
         match &change {
-            Some(Change::Applied) => log::tokens_reloaded(self.name),
+            Some(Change::Applied) => {
+                log::tokens_reloaded(self.name);
+                self.warnings().iter().for_each(|warning| log::suspicious_setting(warning));
+            }
             Some(Change::Invalid(why)) => log::tokens_unusable(self.name, why),
             None => {}
         }
@@ -133,8 +145,8 @@ pub(crate) fn explain<P: Platform>(
     now: u64,
 ) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
-    // Load the rules as for the admin port, where rules need not list endpoints.
-    let policy = files.load(token::ADMIN, &Mutex::default()).map_err(|wrong| wrong.join("; "))?;
+    let policy = files.load("", Endpoints::Optional, false, &Mutex::default());
+    let policy = policy.map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
         // missing.
@@ -152,16 +164,37 @@ pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Message>) -
     ports.iter().map(|port| port.unusable()).sum()
 }
 
+/// Returns whether a file of keys or rules contains only blank lines and comments.
+fn is_blank(text: &[u8]) -> bool {
+    let mut lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
+    lines.all(|line| line.is_empty() || line.starts_with(b"#") || line == b"---")
+}
+
+fn is_blank_file(file: &Path) -> bool {
+    read(file).is_ok_and(|text| is_blank(&text))
+}
+
 impl Files {
+    fn has_blank(&self) -> bool {
+        self.keys.iter().chain(&self.rules).any(|file| is_blank_file(file))
+    }
+
     /// Builds a port's token policy from its key and rules files. Key sources that are already in
     /// `known` are reused, so that their cached keys survive a reload.
-    fn load(&self, name: &str, known: &Mutex<Vec<Weak<Source>>>) -> Result<Policy, Vec<String>> {
+    fn load(
+        &self,
+        name: &str,
+        endpoints: Endpoints,
+        allow_blank: bool,
+        known: &Mutex<Vec<Weak<Source>>>,
+    ) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
         let text = |file: &PathBuf| {
             let text = read(file).and_then(|text| decode(&text));
             text.map_err(|why| format!("{}: {why}", file.display()))
         };
-        if let Some(file) = &self.keys {
+        let is_used = |file: &&PathBuf| !(allow_blank && is_blank_file(file));
+        if let Some(file) = self.keys.as_ref().filter(is_used) {
             match text(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Ring = keys.into_iter().collect();
@@ -170,12 +203,12 @@ impl Files {
                 Err(why) => wrong.push(format!("keys-file: {why}")),
             }
         }
-        if let Some(file) = &self.rules {
+        if let Some(file) = self.rules.as_ref().filter(is_used) {
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             policy.sources = known.iter().filter_map(Weak::upgrade).collect();
-            let rules = text(file).map_err(|why| vec![why]).and_then(|text| {
-                rules::parse(file, &text, name != token::ADMIN, &mut policy.sources)
-            });
+            let rules = text(file)
+                .map_err(|why| vec![why])
+                .and_then(|text| rules::parse(file, &text, endpoints, &mut policy.sources));
             match rules {
                 Ok(rules) => policy.rules = rules,
                 Err(all) => wrong.extend(all.iter().map(|why| format!("rules-file: {why}"))),

@@ -2,13 +2,14 @@
 //! time.
 
 use super::keys::{Claims, KeySet, Unverified};
-use super::revocations::Revocations;
+use super::revocations::{self, identifier, issue_time, token_id};
 use super::rule_index::Rules;
 use super::rules::Rule;
 use super::source::Source;
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
+use pico_core::internal::revocations::{CLOCK_SKEW, Index};
 use serde_json::Value;
 use std::fmt;
 use std::sync::Arc;
@@ -23,6 +24,23 @@ pub(crate) struct Policy {
     pub(super) rules: Rules,
     /// The reloadable key sources that the rules use.
     pub(super) sources: Vec<Arc<Source>>,
+}
+
+/// The circumstances of a verification.
+#[derive(Clone, Copy)]
+pub(super) struct Occasion {
+    /// The time, in Unix seconds.
+    pub(super) now: u64,
+    /// Whether the token is already in use. Its expiry is then no reason for refusal, so that changes
+    /// to keys and rules also apply to the calls that have outlasted it.
+    pub(super) again: bool,
+}
+
+impl Occasion {
+    /// Returns the occasion of a token that is presented at `now`.
+    pub(super) const fn first(now: u64) -> Self {
+        Self { now, again: false }
+    }
 }
 
 /// The reason why a token is refused.
@@ -42,6 +60,10 @@ pub(crate) enum Refusal {
     Expired(String),
     /// The token is not valid yet (`nbf`).
     NotYetValid,
+    /// The token's issue time (`iat`) is in the future, so revocations could not apply to it.
+    NotYetIssued,
+    /// The named claim, `sub` or `jti`, is neither a string nor an integer.
+    Identifier(&'static str),
     /// An operator revoked the token or its subject.
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
@@ -54,6 +76,8 @@ pub(crate) enum Refusal {
     Keys(Arc<Source>),
     /// The issuer's keys have never been fetched successfully.
     NoKeys(Arc<Source>),
+    /// The token is in use, and the only rule that could still accept it has failed to get its keys.
+    Unconfirmed,
 }
 
 impl Refusal {
@@ -68,9 +92,17 @@ impl Refusal {
             | Self::Audience(_)
             | Self::Expired(_)
             | Self::NotYetValid
+            | Self::NotYetIssued
+            | Self::Identifier(_)
+            | Self::Unconfirmed
             | Self::Revoked(_)
             | Self::Rule(..) => Reason::Unauthenticated,
         }
+    }
+
+    /// Describes the refusal without any text from the token, so that there are few such texts.
+    pub(super) fn category(&self) -> String {
+        if let Self::Expired(_) = self { "expired".into() } else { self.to_string() }
     }
 }
 
@@ -103,6 +135,13 @@ impl fmt::Display for Refusal {
                 );
             }
             Self::NotYetValid => "the token is not valid yet (nbf)",
+            Self::NotYetIssued => {
+                "the token's issue time (iat) is more than a minute in the future; check the clocks \
+                 of the issuer and the node"
+            }
+            Self::Identifier(claim) => {
+                return write!(f, "the token's claim {claim} must be a string or a 64-bit integer");
+            }
             Self::Revoked(Revoked::Token) => "this token was revoked (jti)",
             Self::Revoked(_) => "the tokens of this subject were revoked (sub)",
             Self::Rule(name, claim) => {
@@ -112,23 +151,31 @@ impl fmt::Display for Refusal {
             Self::Keys(_) => {
                 "the issuer's cached keys include none that matches the token (kid); retry later"
             }
-            Self::NoKeys(_) => "the issuer's keys (JWKS) could not be fetched",
+            Self::NoKeys(_) | Self::Unconfirmed => "the issuer's keys (JWKS) could not be fetched",
         })
     }
 }
 
 impl Policy {
-    /// Verifies a token at `now`, in Unix seconds, and returns what it allows.
+    /// Verifies a token and returns what it allows, apart from revoked endpoints.
     pub(super) fn verify(
         &self,
         token: &Token,
-        now: u64,
-        revocations: &Revocations,
+        occasion: Occasion,
+        revocations: &Index,
     ) -> Result<Grant, Refusal> {
         let header = decode_header(token.as_bytes()).map_err(|_| Refusal::Malformed)?;
+        let unrevoked_id = |claims: &Claims| {
+            let id = token_id(claims, token.as_bytes());
+            revocations::check(revocations, claims, &id, occasion.now)?;
+            Ok(Some(RevokedName::new(&id)))
+        };
         if let Some((keys, audience)) = &self.own {
             match keys.verify(&header, token.as_bytes()) {
-                Ok(claims) => return revocations.apply(&claims, own(&claims, audience, now)?),
+                Ok(claims) => {
+                    let grant = own(&claims, audience, occasion)?;
+                    return Ok(Grant { id: unrevoked_id(&claims)?, ..grant });
+                }
                 // Fall through to the rules: an external issuer may also use symmetric keys.
                 Err(Unverified::Signature | Unverified::UnknownKey) => {}
             }
@@ -136,9 +183,8 @@ impl Policy {
         let claimed = jsonwebtoken::dangerous::insecure_decode_claims::<Claims>(token.as_bytes());
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
         // Check revocations first, so that they apply even while the issuer's keys are unavailable.
-        revocations.apply(&claimed, Grant::default())?;
-        let grant = self.by_rules(&header, &claimed, token, now)?;
-        revocations.apply(&claimed, grant)
+        let id = unrevoked_id(&claimed)?;
+        Ok(Grant { id, ..self.by_rules(&header, &claimed, token, occasion)? })
     }
 
     /// Evaluates all rules for the token's claimed issuer and merges the endpoints that they allow.
@@ -147,10 +193,12 @@ impl Policy {
         header: &Header,
         claimed: &Claims,
         token: &Token,
-        now: u64,
+        occasion: Occasion,
     ) -> Result<Grant, Refusal> {
         let (mut granted, mut refused) = (None::<Grant>, Refusal::Unknown);
-        for (_, found) in each_rule(self.rules.candidates(claimed), header, token, now) {
+        for (_, found) in
+            each_rule(self.rules.candidates(claimed), header, claimed, token, occasion)
+        {
             match found {
                 Ok(grant) => match &mut granted {
                     Some(all) => all.endpoints.extend(grant.endpoints),
@@ -174,7 +222,7 @@ impl Policy {
         let claimed = claimed.ok()?;
         let issuer = claimed.get("iss").and_then(Value::as_str);
         let rules = self.rules.iter().filter(|rule| Some(&*rule.issuer) == issuer);
-        let found = each_rule(rules.collect(), &header, &token, now);
+        let found = each_rule(rules.collect(), &header, &claimed, &token, Occasion::first(now));
         Some(found.map(|(name, found)| (name.to_owned(), found)).collect())
     }
 }
@@ -183,14 +231,26 @@ impl Policy {
 fn each_rule<'a>(
     rules: Vec<&'a Rule>,
     header: &Header,
+    claimed: &Claims,
     token: &Token,
-    now: u64,
+    occasion: Occasion,
 ) -> impl Iterator<Item = (&'a str, Result<Grant, Refusal>)> {
     // Cache the result per key set: rules often share keys, and signature checks are expensive.
     let mut known = Vec::new();
     rules.into_iter().map(move |rule| {
-        let claims = rule.claims(header, token, &mut known);
-        (&*rule.name, claims.and_then(|claims| rule.grant(&claims, now)))
+        let verdict = match rule.claims(header, token, &mut known) {
+            Ok(claims) => rule.grant(&claims, occasion),
+            // A token in use is kept only during the first fetch of a rule that may accept it.
+            // Otherwise an unreachable issuer would outweigh the removal of a rule.
+            Err(Refusal::NoKeys(source)) if occasion.again => {
+                let why =
+                    if source.is_new() { Refusal::NoKeys(source) } else { Refusal::Unconfirmed };
+                rule.grant(claimed, occasion).and(Err(why))
+            }
+            Err(Refusal::Keys(_)) if occasion.again => Err(Refusal::NoSuchKey),
+            Err(why) => Err(why),
+        };
+        (&*rule.name, verdict)
     })
 }
 
@@ -230,11 +290,11 @@ impl Rule {
     }
 
     /// Checks verified claims against this rule and returns what they allow.
-    fn grant(&self, claims: &Claims, now: u64) -> Result<Grant, Refusal> {
+    fn grant(&self, claims: &Claims, occasion: Occasion) -> Result<Grant, Refusal> {
         if !self.audience.iter().any(|audience| has_audience(claims, audience)) {
             return Err(Refusal::Audience(self.audience.join(" or ")));
         }
-        let grant = check_validity(claims, now)?;
+        let grant = check_validity(claims, occasion)?;
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
@@ -244,17 +304,18 @@ impl Rule {
 }
 
 /// Checks the claims of a cluster-signed token and returns what they allow.
-pub(super) fn own(claims: &Claims, audience: &str, now: u64) -> Result<Grant, Refusal> {
+pub(super) fn own(claims: &Claims, audience: &str, occasion: Occasion) -> Result<Grant, Refusal> {
     if !has_audience(claims, audience) {
         return Err(Refusal::Audience(audience.to_owned()));
     }
-    let grant = check_validity(claims, now)?;
+    let grant = check_validity(claims, occasion)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
     Ok(Grant { endpoints: endpoints.collect(), ..grant })
 }
 
-pub(super) fn has_audience(claims: &Claims, audience: &str) -> bool {
+/// Returns whether the token's `aud` claim is or contains `audience`.
+pub(crate) fn has_audience(claims: &Claims, audience: &str) -> bool {
     match claims.get("aud") {
         Some(Value::String(one)) => one == audience,
         Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(audience)),
@@ -262,46 +323,43 @@ pub(super) fn has_audience(claims: &Claims, audience: &str) -> bool {
     }
 }
 
-/// Checks the token's validity period (`exp` and `nbf`). Returns a `Grant` with the token's
-/// identity and remaining lifetime.
-fn check_validity(claims: &Claims, now: u64) -> Result<Grant, Refusal> {
-    let name = claims.get("sub").and_then(Value::as_str).unwrap_or_default();
-    let name: String = name.chars().take(NAME_MAX).collect();
+/// Checks the token's validity period (`exp`, `nbf` and `iat`). Returns a `Grant` with the token's
+/// subject and remaining lifetime.
+fn check_validity(claims: &Claims, Occasion { now, again }: Occasion) -> Result<Grant, Refusal> {
+    let (subject, id) = (identifier(claims, "sub")?, identifier(claims, "jti")?);
+    let name: String = subject.iter().flat_map(|name| name.chars()).take(NAME_MAX).collect();
     let expired = || Refusal::Expired(name.clone());
     let ends = date(claims, "exp").ok_or_else(expired)?;
-    let over = ends.saturating_add(LEEWAY);
-    if over <= now {
+    let (over, latest) = (ends.saturating_add(CLOCK_SKEW), now.saturating_add(CLOCK_SKEW));
+    if over <= now && !again {
         return Err(expired());
     }
-    if claims.contains_key("nbf")
-        && date(claims, "nbf").is_none_or(|begins| begins > now.saturating_add(LEEWAY))
-    {
+    if claims.contains_key("nbf") && date(claims, "nbf").is_none_or(|begins| begins > latest) {
         return Err(Refusal::NotYetValid);
     }
+    let issued = issue_time(claims).unwrap_or(0);
+    // The time is 0 until the driver has reported it.
+    if issued > latest && now > 0 && !again {
+        return Err(Refusal::NotYetIssued);
+    }
+    // Two issuers may use the same name for different subjects.
+    let owner = RevokedName::new(&subject.or(id).unwrap_or_default());
+    let scoped = revocations::issuer(claims).map(|issuer| owner.with_issuer(&issuer));
     Ok(Grant {
-        id: claims.get("jti").and_then(Value::as_str).map(RevokedName::new),
-        issued: date(claims, "iat").unwrap_or(0),
-        subject: Some(subject(claims)),
+        issued,
+        subject: Some(scoped.unwrap_or(owner)),
         notice: Duration::from_secs(warning_period(claims, ends, now)),
         name,
         lasts: Duration::from_secs(ends.saturating_sub(now)),
-        leeway: Duration::from_secs(over - ends.max(now)),
+        leeway: Duration::from_secs(over.saturating_sub(ends.max(now))),
         ..Grant::default()
     })
-}
-
-/// Returns the token's subject qualified by its issuer, because two issuers may use the same name
-/// for different subjects.
-fn subject(claims: &Claims) -> RevokedName {
-    let text = |claim| claims.get(claim).and_then(Value::as_str);
-    let name = text("sub").or_else(|| text("jti")).unwrap_or_default();
-    RevokedName::new(&text("iss").map_or_else(|| name.to_owned(), |iss| format!("{name} of {iss}")))
 }
 
 /// Returns how many seconds before expiry to start warning: a tenth of the token's lifetime, up to
 /// one week.
 fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
-    let issued = date(claims, "iat").unwrap_or(now);
+    let issued = issue_time(claims).unwrap_or(now);
     (ends.saturating_sub(issued) / 10).min(WEEK)
 }
 
@@ -323,5 +381,6 @@ pub(crate) fn date(claims: &Claims, name: &str) -> Option<u64> {
 /// Maximum number of characters of a token's subject in logs and status output.
 const NAME_MAX: usize = 256;
 const WEEK: u64 = 7 * 24 * 60 * 60;
-/// Allowed clock skew, in seconds.
-const LEEWAY: u64 = 60;
+
+#[cfg(test)]
+mod tests;

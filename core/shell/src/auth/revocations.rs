@@ -1,104 +1,65 @@
-//! Token revocations: an index for checking tokens, and the file that preserves revocations across
-//! restarts.
+//! The claims by which a token can be revoked, and the check against the revocations.
 
 use super::keys::Claims;
 use super::policy::{Refusal, date};
-use pico_core::auth::{Grant, Revocation, Revoked, RevokedName};
-use pico_core::routing::EndpointId;
+use data_encoding::HEXLOWER;
+use pico_core::auth::{Revoked, RevokedName};
+use pico_core::internal::revocations::Index;
+use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::PathBuf;
 
-/// The latest revocation time of each token, subject and endpoint, in Unix seconds.
-#[derive(Default)]
-pub(crate) struct Revocations(BTreeMap<(Revoked, RevokedName), u32>);
-
-impl Revocations {
-    pub(super) fn new(all: &BTreeSet<Revocation>) -> Self {
-        let mut found = BTreeMap::new();
-        for one in all {
-            let at = found.entry((one.of, one.name.clone())).or_insert(one.at);
-            *at = one.at.max(*at);
+/// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].
+/// Revoked endpoints are left to the workers.
+pub(super) fn check(index: &Index, claims: &Claims, id: &str, now: u64) -> Result<(), Refusal> {
+    let issuer = issuer(claims).unwrap_or_else(RevokedName::no_issuer);
+    let issued = issue_time(claims).unwrap_or(0);
+    let subject = identifier(claims, "sub")?;
+    for (of, name) in [(Revoked::Token, Some(id)), (Revoked::Subject, subject.as_deref())] {
+        let names = name.map(RevokedName::new).map(|name| [name.with_issuer(&issuer), name]);
+        if names.iter().flatten().any(|name| index.revokes(of, name, issued, now)) {
+            return Err(Refusal::Revoked(of));
         }
-        Self(found)
     }
+    Ok(())
+}
 
-    /// Checks a verified token against the revocations. Fails if the token or its subject is
-    /// revoked. Otherwise, adds to `grant` the endpoints that were revoked since the token was
-    /// issued.
-    pub(super) fn apply(&self, claims: &Claims, grant: Grant) -> Result<Grant, Refusal> {
-        if self.0.is_empty() {
-            return Ok(grant);
-        }
-        let issued = date(claims, "iat").unwrap_or(0);
-        let named = |of, claim| {
-            let name = claims.get(claim).and_then(Value::as_str)?;
-            self.0.get(&(of, RevokedName::new(name)))
-        };
-        if named(Revoked::Token, "jti").is_some() {
-            return Err(Refusal::Revoked(Revoked::Token));
-        }
-        if named(Revoked::Subject, "sub").is_some_and(|at| issued <= u64::from(*at)) {
-            return Err(Refusal::Revoked(Revoked::Subject));
-        }
-        let newer = self
-            .0
-            .iter()
-            .filter(|((of, _), at)| *of == Revoked::Endpoint && issued <= u64::from(**at));
-        let revoked = newer.map(|((_, name), _)| name.clone()).collect();
-        Ok(Grant { revoked, ..grant })
+/// Returns the token's issuer (`iss`), if it has one.
+pub(super) fn issuer(claims: &Claims) -> Option<RevokedName> {
+    claims.get("iss")?.as_str().filter(|issuer| !issuer.is_empty()).map(RevokedName::new)
+}
+
+/// Returns the text of the claim `sub` or `jti`. Some issuers use integers. Other types are
+/// refused, because they have no single text that an operator could revoke.
+pub(super) fn identifier(claims: &Claims, claim: &'static str) -> Result<Option<String>, Refusal> {
+    match claims.get(claim) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
+        Some(Value::Number(number)) if !number.is_f64() => Ok(Some(number.to_string())),
+        Some(_) => Err(Refusal::Identifier(claim)),
     }
 }
 
-/// The revocations file. It has one entry per line, in the format that nodes use in gossip.
-#[derive(Clone, Debug)]
-pub(crate) struct Saved(PathBuf);
-
-impl Saved {
-    /// Refers to the revocations file at a path. The file need not exist yet.
-    pub(crate) const fn new(file: PathBuf) -> Self {
-        Self(file)
-    }
-
-    /// Reads the saved revocations. A missing file counts as empty.
-    pub(crate) fn read(&self) -> Result<BTreeSet<Revocation>, String> {
-        let file = self.0.display();
-        let text = match fs::read_to_string(&self.0) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-            Err(error) => return Err(format!("{file}: cannot be read: {error}")),
-        };
-        let lines = text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty());
-        let read = lines.map(|(at, line)| {
-            let entry = EndpointId::parse(line.trim().as_bytes()).ok();
-            let wrong = || {
-                format!(
-                    "{file}: line {} is not a valid revocation entry; fix or remove the line",
-                    at + 1
-                )
-            };
-            entry.as_ref().and_then(Revocation::read).ok_or_else(wrong)
-        });
-        read.collect()
-    }
-
-    /// Replaces the file atomically, so a concurrent reader or a restart after a crash sees either
-    /// the old or the new contents.
-    pub(crate) fn write(&self, all: &BTreeSet<Revocation>) -> Result<(), String> {
-        let mut text = String::new();
-        for one in all {
-            let _ = writeln!(text, "{}", one.entry());
-        }
-        let mut new = self.0.clone().into_os_string();
-        new.push(".new");
-        let written = File::create(&new).and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&new, &self.0)
-        });
-        written.map_err(|error| format!("{}: cannot be written: {error}", self.0.display()))
-    }
+/// Returns the ID under which a token is revoked: its `jti`, or else its [`fingerprint`].
+pub(crate) fn token_id(claims: &Claims, token: &[u8]) -> String {
+    identifier(claims, "jti").ok().flatten().unwrap_or_else(|| fingerprint(token))
 }
+
+/// Returns a hash of the token's header and claims. It leaves out the signature, of which anyone
+/// can compute a second valid form for some algorithms.
+fn fingerprint(token: &[u8]) -> String {
+    let signed = token.rsplitn(2, |byte| *byte == b'.').last().unwrap_or_default();
+    let suite = TLS13_AES_128_GCM_SHA256.tls13().expect("the suite belongs to TLS 1.3");
+    let hash = suite.common.hash_provider.hash(signed);
+    format!("sha256-{}", HEXLOWER.encode(&hash.as_ref()[..16]))
+}
+
+/// Returns the token's issue time (`iat`) in Unix seconds. Some issuers mistakenly use
+/// milliseconds or smaller units.
+pub(crate) fn issue_time(claims: &Claims) -> Option<u64> {
+    let in_larger_units = |time: &u64| Some(time / 1_000);
+    std::iter::successors(date(claims, "iat"), in_larger_units).find(|time| *time < SECONDS_END)
+}
+
+/// The smallest issue time that is not taken for seconds: the year 5138 in seconds, or 1973 in
+/// milliseconds.
+const SECONDS_END: u64 = 100_000_000_000;

@@ -32,6 +32,17 @@ pub(super) struct Rule {
     pub(super) endpoints: Vec<Template>,
 }
 
+/// What a port's rules must state about endpoints.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Endpoints {
+    /// Each rule lists the endpoints that it allows.
+    Required,
+    /// The port cannot limit a token to endpoints, so a rule must not appear to do so.
+    Unsupported,
+    /// The port is unknown.
+    Optional,
+}
+
 /// A rule as deserialized from YAML, before validation.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
@@ -61,12 +72,12 @@ enum RawKeys {
 /// Parses `text`, the contents of the rules file `file`, or returns all errors with their line
 /// numbers.
 ///
-/// If `for_endpoints` is set, each rule must list the endpoints that it allows. `sources` holds
-/// the key sources of the previous rules, and is replaced with those of the new rules.
+/// `sources` holds the key sources of the previous rules, and is replaced with those of the new
+/// rules.
 pub(super) fn parse(
     file: &Path,
     text: &str,
-    for_endpoints: bool,
+    endpoints: Endpoints,
     sources: &mut Vec<Arc<Source>>,
 ) -> Result<Rules, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
@@ -74,15 +85,43 @@ pub(super) fn parse(
     let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
-        if for_endpoints && value.endpoints.as_ref().is_none_or(|given| given.value.is_empty()) {
+        let given =
+            value.endpoints.as_ref().map(|given| (given.referenced.line(), given.value.is_empty()));
+        if endpoints == Endpoints::Required && given.is_none_or(|(_, is_empty)| is_empty) {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
-        rules.extend(value.read(line, folder, &mut keys, &mut flaws));
+        let rule = value.read(line, folder, &mut keys, &mut flaws);
+        if let Some((at, _)) = given.filter(|_| endpoints == Endpoints::Unsupported)
+            && rule.as_ref().is_some_and(|rule| !rule.endpoints.iter().any(Template::is_any))
+        {
+            let why = "endpoints: an admin token cannot be limited to endpoints, and would have full \
+                access; remove endpoints, and use match to choose the operators";
+            flaws.add(at, why.into());
+        }
+        rules.extend(rule.inspect(|rule| {
+            warn_of_overlaps(rule, given.map_or(line, |(at, _)| at), &mut flaws);
+        }));
     }
     let warnings = flaws.warnings(file);
     flaws.into_result(file)?;
     *sources = keys.into_sources();
     Ok(Rules::new(rules, warnings))
+}
+
+/// Warns about each endpoint pattern with which one token can reach another's endpoints.
+fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
+    let is_fixed = |claim: &Claim| {
+        rule.claims.iter().any(|(matched, value)| matched == claim && !value.contains('*'))
+    };
+    for template in rule.endpoints.iter().filter(|template| template.overlaps(is_fixed)) {
+        let why = format!(
+            "endpoints: {:?} lets different claim values reach the same endpoint, because one value \
+             can be a prefix or suffix of another (shop and shop-a); separate the parts with a . or \
+             ~ that the values cannot contain",
+            template.to_string()
+        );
+        flaws.warn(line, why);
+    }
 }
 
 /// Two fragments for error messages about the rules file: an example of a rule's first line, and
@@ -188,11 +227,44 @@ pub(super) fn check(address: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
+    fn parse_rule(more: &str, endpoints: Endpoints) -> Result<Rules, Vec<String>> {
+        let text = format!("- {{issuer: a, audience: a, keys: {{keys: []}}, {more}}}");
+        parse(Path::new("r"), &text, endpoints, &mut Vec::new())
+    }
+
+    #[test]
+    fn an_admin_rule_cannot_be_limited_to_endpoints() {
+        for (more, valid) in [
+            ("name: a", true),
+            ("endpoints: '*'", true),
+            ("endpoints: shop", false),
+            ("endpoints: '{owner}'", false),
+            ("endpoints: []", false),
+        ] {
+            assert_eq!(parse_rule(more, Endpoints::Unsupported).is_ok(), valid, "{more}");
+        }
+    }
+
+    #[test]
+    fn patterns_in_which_claim_values_overlap_get_a_warning() {
+        for (more, count) in [
+            ("endpoints: ['{a}-*', '{a}*', '*_{a}', '{a}-{b}', 'x.{a}{b}', '{a}-x-*']", 6),
+            ("endpoints: ['{a}', 'x-{a}-y', 'x-*', '{a}.*', '*~{a}', '{a}.{b}']", 0),
+            ("endpoints: '{a}-*', match: {a: shop}", 0),
+            ("endpoints: '{a}-*', match: {a: 'shop*'}", 1),
+        ] {
+            let rules = parse_rule(more, Endpoints::Required).unwrap();
+            assert_eq!(rules.warnings.len(), count, "{more}");
+        }
+    }
+
     #[test]
     fn all_that_is_wrong_is_told_with_its_line() {
         let text = "- issuer: https://a.example\n  audience: a\n  keyz: [x]\n  algorithms: [ES256, X]\n  \
                     endpoints:\n  - b\n  - a b\n- audience: b\n  endpoints: a\n";
-        let wrong = parse(Path::new("r"), text, true, &mut Vec::new()).map(|_| ()).unwrap_err();
+        let wrong = parse(Path::new("r"), text, Endpoints::Required, &mut Vec::new())
+            .map(|_| ())
+            .unwrap_err();
         let starts =
             ["r:3: unknown key keyz", "r:4: algorithms: ", "r:7: endpoints: ", "r:8: issuer"];
         assert_eq!(wrong.len(), starts.len(), "{wrong:?}");

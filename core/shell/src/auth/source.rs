@@ -1,6 +1,7 @@
 //! The location of an issuer's signing keys, and a cache of the keys last loaded from there.
 
-use super::keys::KeySet;
+use super::is_blank;
+use super::keys::{KeySet, NO_SIGNING_KEY};
 use crate::sys::reload::read;
 use crate::transport::tls::ClientTls;
 use pico_core::Instant;
@@ -51,6 +52,7 @@ pub(super) struct Remote {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct State {
     keys: Option<Arc<KeySet>>,
     /// The raw bytes that the keys were parsed from.
@@ -61,6 +63,8 @@ struct State {
     missed: Option<Instant>,
     /// Whether a fetch is in progress.
     fetching: bool,
+    /// Whether any fetch has finished.
+    fetched: bool,
     /// The start times of the latest fetch and of the latest successful fetch.
     fetch_starts: [Option<Instant>; 2],
     /// Whether the key file is invalid and the error has been reported.
@@ -127,7 +131,15 @@ impl Source {
 
     /// Marks the fetch as finished, whether or not it succeeded.
     pub(super) fn finish_fetch(&self) {
-        self.state().fetching = false;
+        let mut state = self.state();
+        // Tokens in use remain accepted until the first fetch finishes, so even its failure counts.
+        state.changed |= !state.fetched;
+        (state.fetching, state.fetched) = (false, true);
+    }
+
+    /// Returns whether the first fetch has yet to finish.
+    pub(super) fn is_new(&self) -> bool {
+        !self.state().fetched
     }
 
     /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
@@ -153,9 +165,19 @@ impl Source {
 
     /// Parses and stores keys that were read or fetched.
     pub(super) fn take(&self, text: Vec<u8>) -> Result<(), String> {
-        if self.state().text != text {
+        let (is_same, had_keys, was_invalid) = {
+            let state = self.state();
+            (state.text == text, state.keys.is_some(), state.error_reported)
+        };
+        if !(is_same && had_keys) {
             let public = matches!(self.at, Location::Url(_));
-            let keys = Some(Arc::new(KeySet::read(&text, public)?));
+            // Removing the last usable key must not leave it in effect. A file is also empty while
+            // it is being rewritten, so wait for a second poll.
+            let is_withdrawn = |why: &str| why == NO_SIGNING_KEY || was_invalid && is_blank(&text);
+            let keys = Some(Arc::new(match KeySet::read(&text, public) {
+                Err(why) if had_keys && is_withdrawn(&why) => KeySet::default(),
+                read => read?,
+            }));
             let mut state = self.state();
             (state.keys, state.text, state.changed) = (keys, text, true);
         }

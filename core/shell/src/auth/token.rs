@@ -6,6 +6,7 @@ use crate::sys::clock::Clock;
 use jsonwebtoken::{EncodingKey, Header, decode_header, encode};
 use pico_core::auth::EndpointPattern;
 use pico_core::gossip::Key;
+use pico_core::internal::revocations::CLOCK_SKEW;
 use pico_core::routing::EndpointId;
 use serde_json::Value;
 
@@ -57,6 +58,9 @@ pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> 
         }
         (Some(_), _) => {}
     }
+    if let Some(issued) = super::issue_time(&claims).filter(|at| *at > now + CLOCK_SKEW) {
+        return Some(format!("the token's issue time (iat) is in the future: {}", utc(issued)));
+    }
     let port = PORTS.into_iter().find(|port| policy::has_audience(&claims, &audience(port)))?;
     if port != "upstream" {
         return Some(format!("the token is for the {port} port, not the upstream port"));
@@ -74,7 +78,7 @@ pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> 
 pub(crate) fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
-        match policy::own(claims, &audience(port), now) {
+        match policy::own(claims, &audience(port), policy::Occasion::first(now)) {
             Ok(grant) if port == ADMIN || !grant.endpoints.is_empty() => return None,
             Ok(_) => flaw = Some("the token allows no endpoints".into()),
             Err(policy::Refusal::Audience(_)) => {}

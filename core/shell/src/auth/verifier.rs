@@ -1,17 +1,17 @@
 //! The state machine that verifies tokens on behalf of the workers.
 
-use super::policy::{Policy, Refusal};
-use super::revocations::{Revocations, Saved};
+use super::policy::{Occasion, Policy, Refusal};
 use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
 use pico_core::Instant;
-use pico_core::auth::{Grant, Token};
+use pico_core::auth::{Grant, RevokedName, Token};
 use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::server::{Message, ToVerifier, ToWorker};
+use pico_core::internal::revocations::Index;
+use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
 use pico_core::throttle::Throttle;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,10 +32,10 @@ pub struct Verifier {
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
     /// The revocations currently in effect.
-    revocations: Revocations,
-    /// The file that revocations are saved to, if configured.
-    saved: Option<Saved>,
-    /// Rate limiters for logging refused tokens, one per port and reason.
+    revocations: Index,
+    /// The issuers that were last reported to the control plane.
+    issuers: BTreeSet<RevokedName>,
+    /// Rate limiters for logging refused tokens, one per port and category of refusal.
     log_throttles: BTreeMap<(Port, String), Throttle>,
 }
 
@@ -48,6 +48,8 @@ struct VerifyRequest {
     presented: Instant,
     /// The request's place among those that wait for the same keys, while it waits.
     slot: Option<WaitSlot>,
+    /// Whether the token is already in use.
+    again: bool,
 }
 
 /// The verifier's timers.
@@ -65,20 +67,14 @@ pub enum Timer {
 impl Verifier {
     /// Creates a verifier for `workers` workers. `fetch` must send `VerifyAgain` when a
     /// fetch finishes.
-    pub(crate) fn new(
-        now: Instant,
-        ports: Vec<Arc<AuthPort>>,
-        workers: u16,
-        fetch: Fetch,
-        saved: Option<Saved>,
-    ) -> Self {
+    pub(crate) fn new(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16, fetch: Fetch) -> Self {
         let mut io = Io::default();
         io.clock.advance(now);
         io.timers.set(Timer::Refresh, now);
         io.timers.set(Timer::Clock, now + CLOCK_CHECK_INTERVAL);
         let known = ports.iter().map(|port| port.policy.get()).collect();
         let (waiting, log_throttles) = (VecDeque::new(), BTreeMap::new());
-        let revocations = Revocations::default();
+        let revocations = Index::default();
         let (wall, wall_offset) = (0, 0);
         Self {
             io,
@@ -90,33 +86,33 @@ impl Verifier {
             wall_offset,
             waiting,
             revocations,
-            saved,
+            issuers: BTreeSet::new(),
             log_throttles,
         }
     }
 
-    /// Creates a verifier that neither fetches keys nor saves revocations.
+    /// Creates a verifier that fetches no keys.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
-        Self::new(now, ports, workers, Arc::new(|_| ()), None)
+        Self::new(now, ports, workers, Arc::new(|_| ()))
     }
 
     fn receive(&mut self, message: ToVerifier) {
         match message {
             ToVerifier::Verify { worker, port, token, again } => {
                 let now = self.io.clock.now();
-                // When a worker asks to recheck a cached token (`again`), the token was valid under
-                // earlier keys. A missing key then means that the issuer withdrew it, so backdate
-                // the request to avoid a key fetch.
-                let presented = if again { Instant::ZERO } else { now };
-                let request = VerifyRequest { worker, port, token, presented, slot: None };
+                let request =
+                    VerifyRequest { worker, port, token, presented: now, again, slot: None };
                 self.verify(now + KEY_WAIT_TIMEOUT, request);
             }
             ToVerifier::VerifyAgain => self.changed(),
             ToVerifier::Revocations(all) => {
-                self.revocations = Revocations::new(&all);
+                self.revocations = Arc::unwrap_or_clone(all).into();
                 self.notify_workers();
-                if let Some(Err(why)) = self.saved.as_ref().map(|saved| saved.write(&all)) {
-                    log::revocations_unsaved(&why);
+            }
+            ToVerifier::UpdateRevocations(update) => {
+                update.changes.iter().for_each(|change| self.revocations.apply(change));
+                for worker in (0..self.workers).map(WorkerId) {
+                    self.write(worker, ToWorker::UpdateRevocations(Arc::clone(&update)));
                 }
             }
             ToVerifier::Stop => self.io.actions.push_back(Action::Done),
@@ -137,6 +133,8 @@ impl Verifier {
         }
         if let Err(Refusal::Keys(source) | Refusal::NoKeys(source)) = &found
             && until > now
+            // A token in use need not wait, because it is verified again when the fetch finishes.
+            && !request.again
         {
             if source.begin_fetch_on_miss(now) {
                 (self.fetch)(source);
@@ -153,14 +151,15 @@ impl Verifier {
     fn evaluate(&self, request: &VerifyRequest) -> Result<Grant, Refusal> {
         let port = self.ports.iter().find(|port| port.port == request.port);
         port.map_or(Err(Refusal::Unknown), |port| {
-            port.policy.get().verify(&request.token, self.wall, &self.revocations)
+            let occasion = Occasion { now: self.wall, again: request.again };
+            port.policy.get().verify(&request.token, occasion, &self.revocations)
         })
     }
 
     fn answer(&mut self, request: VerifyRequest, found: Result<Grant, Refusal>) {
         let VerifyRequest { worker, port, token, .. } = request;
         if let Err(why) = &found {
-            let throttle = self.log_throttles.entry((port, why.to_string())).or_default();
+            let throttle = self.log_throttles.entry((port, why.category())).or_default();
             if let Some(suppressed) = throttle.tell(self.io.clock.now(), LOG_INTERVAL) {
                 log::token_refused(port, why, suppressed);
             }
@@ -200,6 +199,8 @@ impl Verifier {
         if !same {
             // The new rules may name new issuers, so fetch keys now.
             self.io.timers.set(Timer::Refresh, self.io.clock.now());
+            // Categories of refusals name rules, which may be gone now.
+            self.log_throttles.clear();
         }
         fetched || !same
     }
@@ -212,6 +213,12 @@ impl Verifier {
             }
         }
         self.io.timers.set(Timer::Refresh, now + REFRESH_INTERVAL);
+        let rules = self.known.iter().flat_map(|policy| policy.rules.iter());
+        let issuers: BTreeSet<_> = rules.map(|rule| RevokedName::new(&rule.issuer)).collect();
+        if issuers != self.issuers {
+            self.issuers.clone_from(&issuers);
+            self.io.actions.push_back(ToNode::TrustedIssuers(issuers).send());
+        }
     }
 }
 

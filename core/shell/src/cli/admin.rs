@@ -80,6 +80,11 @@ impl Session {
         self.request(Method::POST, target)
     }
 
+    /// Sends a DELETE request and returns the response body. Any status other than 200 is an error.
+    pub(super) fn delete(&mut self, target: &str) -> io::Result<String> {
+        self.request(Method::DELETE, target)
+    }
+
     fn request(&mut self, method: Method, target: &str) -> io::Result<String> {
         let request = self.build(method, target).map_err(|why| self.failure(&why))?;
         match self.client.send(request) {

@@ -1,57 +1,74 @@
 //! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::admin::{self, Session};
-use crate::admin::json::{Ended, Endpoint};
+use crate::admin::json::{Endpoint, Revocation};
+use crate::admin::receipt::{Ended, Extent, Removed};
+use crate::auth::{self, Claims, token};
 use crate::config::{Refusal, long_duration};
 use crate::log;
+use crate::parse::secret::read_secret_line;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use pico_core::internal::revocations::{CLOCK_SKEW, contains_jwt};
+use std::fmt::Write as _;
 use std::io;
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let sub = |of: &'static str, shown: &'static str, about: &'static str| {
-        let help = match of {
-            "token" => "ID (jti) of the token, not the token itself".to_owned(),
-            _ => format!("Name of the {of}"),
-        };
-        let name = Arg::new(NAME).value_name(shown).required(true).help(help);
-        Command::new(of)
-            .about(about)
-            .after_help(HELP)
-            .arg(name.value_parser(NonEmptyStringValueParser::new()))
-            .arg(
-                Arg::new(LASTS)
-                    .long(LASTS)
-                    .value_name("DURATION")
-                    .value_parser(parse_lifetime)
-                    .help(
-                        "How long to keep the revocation; must outlast the affected tokens \
-                           [default: 10 years]",
-                    ),
-            )
-            .args(admin::arguments())
-    };
+    let lasts =
+        Arg::new(LASTS).long(LASTS).value_name("DURATION").value_parser(long_duration).help(
+            "How long to keep the revocation; must outlast the affected tokens [default: 10 years]",
+        );
+    let revoke = subcommands([
+        "Revoke one token",
+        "Revoke all tokens issued so far to a subject (sub)",
+        "Revoke access to an endpoint for all tokens issued so far",
+    ]);
+    let remove = Command::new(REMOVE)
+        .about("Remove a revocation, which makes its tokens valid again")
+        .after_help(HELP)
+        .subcommand_required(true)
+        .subcommands(subcommands([
+            "Remove the revocations of one token",
+            "Remove the revocations of a subject",
+            "Remove the revocations of an endpoint",
+        ]));
     Command::new("revoke")
         .about("Revoke tokens on all nodes immediately")
         .after_help(HELP)
         .subcommand_required(true)
-        .subcommand(sub(
-            "token",
-            "ID",
-            "Revoke the token with this ID (jti), as printed by pico token show",
-        ))
-        .subcommand(sub("subject", "NAME", "Revoke all tokens issued so far to a subject (sub)"))
-        .subcommand(sub(
-            "endpoint",
-            "ENDPOINT",
-            "Revoke access to an endpoint for all tokens issued so far",
-        ))
+        .subcommands(revoke.map(|command| command.arg(lasts.clone())))
+        .subcommand(remove)
+}
+
+/// Defines the subcommands `token`, `subject` and `endpoint`, with these descriptions.
+fn subcommands([token, subject, endpoint]: [&'static str; 3]) -> [Command; 3] {
+    let issuer = Arg::new(ISSUER)
+        .long(ISSUER)
+        .value_name("ISSUER")
+        .value_parser(NonEmptyStringValueParser::new())
+        .help("Only tokens with this issuer (iss); - for tokens without one, '*' for all issuers");
+    let command =
+        |of: &'static str, shown: &'static str, help: &'static str, about: &'static str| {
+            let name = Arg::new(NAME).value_name(shown).required(true).help(help);
+            Command::new(of)
+                .about(about)
+                .after_help(HELP)
+                .arg(name.value_parser(NonEmptyStringValueParser::new()))
+                .args(admin::arguments())
+        };
+    let id = "ID of the token (see pico token show), a file that contains it, or the token itself";
+    [
+        command("token", "ID", id, token).arg(issuer.clone()),
+        command("subject", "NAME", "Name of the subject", subject).arg(issuer),
+        command("endpoint", "ENDPOINT", "Name of the endpoint", endpoint),
+    ]
 }
 
 pub(super) fn disconnect_command() -> Command {
@@ -63,33 +80,159 @@ pub(super) fn disconnect_command() -> Command {
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let Some((of, matches)) = matches.subcommand() else {
+    let removal = matches.subcommand_matches(REMOVE);
+    let Some((of, matches)) = removal.unwrap_or(matches).subcommand() else {
         return Err(Refusal("expected pico revoke token, subject or endpoint".into()).into());
     };
-    let lasts = matches.get_one::<Duration>(LASTS);
-    let lasts = lasts.map(|lasts| format!("&lasts={}", lasts.as_secs().max(1)));
-    let name = encoded(matches);
-    let target = format!("/revocations?{of}={name}{}", lasts.unwrap_or_default());
-    let answer = Session::open::<P>(matches)?.post(&target)?;
-    let Ended { name, tunnels, .. } = serde_json::from_str(&answer).map_err(io::Error::other)?;
-    if of != "token" {
+    let target = Target::read(of, matches)?;
+    if removal.is_some() { remove::<P>(&target, matches) } else { revoke::<P>(&target, matches) }
+}
+
+/// What the command line asks to revoke.
+struct Target<'a> {
+    of: &'a str,
+    /// The token ID, subject or endpoint. It is never a token.
+    name: String,
+    issuer: Option<&'a String>,
+    /// The token's claims, if the token itself was given.
+    claims: Option<Claims>,
+}
+
+impl<'a> Target<'a> {
+    fn read(of: &'a str, matches: &'a ArgMatches) -> Result<Self, Refusal> {
+        let issuer = matches.try_get_one::<String>(ISSUER).ok().flatten();
+        let name = matches.get_one::<String>(NAME).cloned().unwrap_or_default();
+        let mut target = Self { of, name, issuer, claims: None };
+        let file = Path::new(&target.name);
+        let in_file = (of == "token" && file.is_file()).then(|| read_secret_line("ID", file));
+        let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| target.name.clone());
+        if !contains_jwt(&text) && text == target.name {
+            return Ok(target);
+        }
+        if of != "token" {
+            return Err(Refusal(format!(
+                "expected the name of the {of}, not a token; use pico revoke token to revoke a \
+                 token, or pico token show to see its claims"
+            )));
+        }
+        // Skip a prefix such as `Authorization: Bearer`.
+        let text = text.split_whitespace().last().unwrap_or_default();
+        let claims = token::claims(text).ok_or_else(|| {
+            Refusal("ID: expected a token ID, or one complete JSON Web Token (JWT)".into())
+        })?;
+        let actual = claims.get("iss").and_then(|issuer| issuer.as_str()).unwrap_or("-");
+        if issuer.is_some_and(|issuer| issuer != "*" && issuer != actual) {
+            return Err(Refusal("--issuer: the token has another issuer (iss)".into()));
+        }
+        target.name = auth::token_id(&claims, text.as_bytes());
+        Ok(Self { claims: Some(claims), ..target })
+    }
+
+    /// Returns the request target for the admin port.
+    fn path(&self) -> String {
+        let issuer = self.issuer.map(|issuer| format!("&issuer={}", encode(issuer)));
+        format!("/revocations?{}={}{}", self.of, encode(&self.name), issuer.unwrap_or_default())
+    }
+
+    /// Returns the number of seconds until the token is no longer accepted, if that is known.
+    fn remaining(&self) -> Option<u64> {
+        let expires = auth::date(self.claims.as_ref()?, "exp")?;
+        Some(expires.saturating_add(CLOCK_SKEW).saturating_sub(now()).min(u32::MAX.into()))
+    }
+
+    /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
+    fn ineffective(&self, extent: Option<&Extent>) -> Option<&'static str> {
+        let has_jti = |claims: &Claims| claims.get("jti").is_some_and(|id| *id == *self.name);
+        let needs_upgrade = self.of == "token"
+            && self.claims.as_ref().map_or(self.name.starts_with("sha256-"), |all| !has_jti(all));
+        if needs_upgrade && extent.is_none_or(|extent| extent.older_nodes > 0) {
+            return Some(
+                "nodes older than 0.1.2 can revoke a token only by a jti claim that is a string; \
+                 upgrade them, or revoke the token's subject or endpoint",
+            );
+        }
+        let open = &extent?.open_ports;
+        let is_open = |port: &&str| open.iter().any(|open| open == port);
+        let is_affected = |port: &&str| match &self.claims {
+            Some(claims) => auth::has_audience(claims, &token::audience(port)),
+            None => self.of == "endpoint" && *port != token::ADMIN,
+        };
+        let mut ports = token::PORTS.into_iter().filter(is_affected).peekable();
+        (ports.peek().is_some() && ports.all(|port| is_open(&port))).then_some(
+            "no port that it applies to requires tokens; set upstream.auth.keys-file or \
+             proxy.auth.keys-file",
+        )
+    }
+}
+
+fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let asked = matches.get_one::<Duration>(LASTS).map(|lasts| lasts.as_secs().max(1));
+    if asked.zip(target.remaining()).is_some_and(|(lasts, remaining)| lasts < remaining) {
+        let why = "--lasts: the token would be valid again when the revocation expires; choose a \
+            longer duration, or omit --lasts";
+        return Err(Refusal(why.into()).into());
+    }
+    let mut path = target.path();
+    if let Some(lasts) = asked.or(target.remaining().filter(|remaining| *remaining > TEN_YEARS)) {
+        let _ = write!(path, "&lasts={lasts}");
+    }
+    let answer = Session::open::<P>(matches)?.post(&path)?;
+    let Ended { revocation, tunnels, extent } =
+        serde_json::from_str(&answer).map_err(io::Error::other)?;
+    if let Some(why) = target.ineffective(extent.as_ref()) {
+        let error = format!("the revocation was recorded, but is not in effect: {why}");
+        return Err(io::Error::other(error).into());
+    }
+    if target.of != "token" {
         wait_for_next_second();
     }
-    let what = match of {
-        "token" => format!("token {name}"),
-        "subject" => format!("all tokens issued so far to {name}"),
-        _ => format!("access to {name} for all tokens issued so far"),
-    };
-    let what = log::escape(&what);
     let closed = match tunnels {
         Some(0) => "no tunnels on this node".into(),
         Some(1) => "1 tunnel on this node".into(),
         Some(tunnels) => format!("{tunnels} tunnels on this node"),
         None => "the connections that used the revoked tokens".into(),
     };
-    let others = "other nodes apply the revocation within a second or two";
-    log::write_stdout(&format!("Revoked: {what}.\nClosed: {closed}; {others}.\n"))?;
+    let until = Clock::utc(revocation.until.into()).unwrap_or_default();
+    log::write_stdout(&format!(
+        "Revoked: {}.\nClosed: {closed}; other nodes apply the revocation within a second or two.\n\
+         Expires: {until}; a token that outlasts the revocation becomes valid again.\n",
+        describe(&revocation)
+    ))?;
+    if u64::from(revocation.at) > now() {
+        let at = Clock::utc(revocation.at.into()).unwrap_or_default();
+        warn(&format!("a clock is ahead, so tokens with an issue time up to {at} are revoked too"));
+    }
+    extent.iter().flat_map(|extent| &extent.warnings).for_each(|warning| warn(warning));
     Ok(())
+}
+
+fn remove<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {
+    let answer = Session::open::<P>(matches)?.delete(&target.path())?;
+    let Removed { removed, extent } = serde_json::from_str(&answer).map_err(io::Error::other)?;
+    if let Some(revocation) = removed.first() {
+        log::write_stdout(&format!("Removed the revocation of {}.\n", describe(revocation)))?;
+    }
+    extent.warnings.iter().for_each(|warning| warn(warning));
+    Ok(())
+}
+
+/// Describes what a revocation applies to.
+fn describe(Revocation { of, name, issuer, .. }: &Revocation) -> String {
+    let by = match issuer.as_deref() {
+        None => "from any issuer".into(),
+        Some("-") => "without an issuer".into(),
+        Some(issuer) => format!("from {issuer}"),
+    };
+    let text = match of.as_str() {
+        "token" => format!("token {name}, {by}"),
+        "subject" => format!("all tokens issued so far to {name}, {by}"),
+        _ => format!("access to {name} for all tokens issued so far"),
+    };
+    log::escape(&text).into_owned()
+}
+
+fn warn(warning: &str) {
+    log::write_stderr(&format!("warning: {}", log::escape(warning)));
 }
 
 /// Sleeps until the next full second. A token's issue time has one-second resolution, so a token
@@ -100,7 +243,8 @@ fn wait_for_next_second() {
 }
 
 pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let (endpoint, mut session) = (encoded(matches), Session::open::<P>(matches)?);
+    let endpoint = encode(&Target::read("endpoint", matches)?.name);
+    let mut session = Session::open::<P>(matches)?;
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         let is_unknown = error.to_string().contains("not_found");
         if is_unknown {
@@ -120,18 +264,21 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     Ok(())
 }
 
-/// Returns the name argument, percent-encoded for use in a URL.
-fn encoded(matches: &ArgMatches) -> String {
-    let name = matches.get_one::<String>(NAME).map(String::as_str).unwrap_or_default();
-    utf8_percent_encode(name, RESERVED).to_string()
+/// Percent-encodes the value of a query parameter.
+fn encode(value: &str) -> String {
+    utf8_percent_encode(value, RESERVED).to_string()
 }
 
-fn parse_lifetime(text: &str) -> Result<Duration, String> {
-    long_duration(text)
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
 }
 
 const NAME: &str = "name";
 const LASTS: &str = "lasts";
+const ISSUER: &str = "issuer";
+const REMOVE: &str = "remove";
+/// A lower bound of the default retention of a revocation, in seconds.
+const TEN_YEARS: u64 = 10 * 365 * 24 * 60 * 60;
 /// The characters to percent-encode: all except the unreserved ones (RFC 3986, section 2.3).
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
@@ -141,8 +288,10 @@ token. Tokens issued later are not affected. The admin port must have authentica
 (admin.auth.keys-file), and this command needs an admin token.
 
 Examples:
-  pico revoke subject ci --token-file admin.token
+  pico revoke token leaked.token --token-file admin.token
+  pico revoke subject ci --issuer https://ci.example.com --token-file admin.token
   pico revoke endpoint shop --token-file admin.token
+  pico revoke remove endpoint shop --token-file admin.token
   pico status revocations --token-file admin.token";
 
 const DISCONNECT: &str = "\

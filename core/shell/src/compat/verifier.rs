@@ -1,10 +1,12 @@
 //! The token verifier, with the released message type.
 
 use crate::auth::{AuthPort, Timer, verifier};
-use pico_core::host::{Address, App, Event, Input, Io, Raw};
+use pico_core::auth::{Revocation, Revoked};
+use pico_core::host::{Action, Address, App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::server::Letter;
 use pico_core::{Instant, Machine as _};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Verifies the tokens presented to a node. It exchanges messages with the workers and owns no
@@ -12,16 +14,27 @@ use std::sync::Arc;
 pub struct Verifier {
     io: Io<Self>,
     inner: verifier::Verifier,
+    revocations: Arc<BTreeSet<Revocation>>,
 }
 
 impl Verifier {
     /// Creates a verifier that neither fetches keys nor saves revocations.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
         let inner = verifier::Verifier::offline(now, ports, workers);
-        let mut verifier = Self { io: Io::default(), inner };
+        let mut verifier = Self { io: Io::default(), inner, revocations: Arc::default() };
         verifier.io.clock.advance(now);
         verifier.settle();
         verifier
+    }
+
+    /// Lists the revoked endpoints in a grant. The wrapped verifier leaves them to the workers.
+    fn add_revoked_endpoints(&self, action: &mut Action<Letter>) {
+        if let Action::Letter { letter: Letter::Verified { found: Ok(grant), .. }, .. } = action {
+            let endpoints = self.revocations.iter().filter(|one| one.of == Revoked::Endpoint);
+            let newer = endpoints.filter(|one| grant.issued <= u64::from(one.at));
+            let revoked = newer.map(|one| one.name.clone()).collect();
+            Arc::make_mut(grant).revoked = revoked;
+        }
     }
 }
 
@@ -40,6 +53,9 @@ impl App for Verifier {
     }
 
     fn react(&mut self, input: Input<Letter>) {
+        if let Input::Letter(Letter::Revocations(all)) = &input {
+            self.revocations = Arc::clone(all);
+        }
         if let Some(input) = input.translate(|letter| letter.into_message(Address::Verifier)) {
             self.inner.handle(self.io.clock.now(), input);
         }
@@ -53,7 +69,10 @@ impl App for Verifier {
 
     fn settle(&mut self) {
         while let Some(action) = self.inner.poll() {
-            self.io.actions.extend(action.translate(Letter::from_message));
+            if let Some(mut action) = action.translate(Letter::from_message) {
+                self.add_revoked_endpoints(&mut action);
+                self.io.actions.push_back(action);
+            }
         }
         // One timer stands for all timers of the wrapped verifier.
         if let Some(deadline) = self.inner.deadline() {

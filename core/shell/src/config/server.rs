@@ -10,19 +10,18 @@ use super::auth::Auth;
 use super::layers::Sources;
 use super::tls::Tls;
 use super::{ConfigErrors, Refusal, Setting};
-use crate::auth::{AuthPort, Saved};
+use crate::auth::AuthPort;
 use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
 use crate::parse::cluster_keys::{read_key_file, ring};
+use crate::state::RevocationsFile;
 use crate::transport::tls::TlsPort;
 use pico_core::Limits;
-use pico_core::auth::Revocation;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
-use std::collections::BTreeSet;
 use std::mem;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -72,7 +71,7 @@ pub struct Server {
     pub(crate) state_dir: Option<PathBuf>,
     revocations_file: Option<PathBuf>,
     /// The revocations file and the revocations loaded from it.
-    pub(crate) revocations: Option<(Saved, BTreeSet<Revocation>)>,
+    pub(crate) revocations: Option<RevocationsFile>,
     /// The ports that require tokens.
     pub(crate) auth_ports: Vec<Arc<AuthPort>>,
     /// The path of the file with per-endpoint rules. It is held here only until the file is loaded
@@ -169,9 +168,9 @@ impl Server {
         self.tls.proxy.http2 = self.node.http2;
         self.tls_ports = self.tls.open(errors);
         self.auth_ports = self.auth.open(errors);
-        if let Some(saved) = self.revocations_file.take().map(Saved::new) {
-            let kept = saved.read().map_err(|why| format!("cluster.revocations-file: {why}"));
-            self.revocations = errors.take(kept).map(|kept| (saved, kept));
+        if let Some(read) = self.revocations_file.take().map(RevocationsFile::read) {
+            let read = read.map_err(|why| format!("cluster.revocations-file: {why}"));
+            self.revocations = errors.take(read);
         }
         self.node.tokens = self.auth_ports.iter().map(|port| port.port()).collect();
         self.node.quotas.workers = self.workers;

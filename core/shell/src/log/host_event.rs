@@ -1,8 +1,9 @@
 //! Converts the events that hosts report beside their notes ([`Event`]) to `tracing` events.
 
 use super::Part;
+use super::event::PROCESS;
 use pico_core::event::{Event, Shortcut};
-use tracing::info;
+use tracing::{info, warn};
 
 /// Logs an event under a component. This is a macro because a `tracing` target is a constant.
 macro_rules! log_event {
@@ -27,7 +28,15 @@ macro_rules! log_event {
 
 /// Writes a node's event to the log.
 pub fn node_event(event: &Event) {
-    log_event!(Part::Upstream, event);
+    if let Event::RevocationRemoved { what, name, .. } = event {
+        info!(target: PROCESS, what, name, "revocation removed");
+    } else if let Event::RevocationsNearlyFull { count, limit, .. } = event {
+        let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
+            have expired";
+        warn!(target: PROCESS, count, limit, hint, "the revocation list is nearly full");
+    } else {
+        log_event!(Part::Upstream, event);
+    }
 }
 
 /// Writes an agent's event to the log.

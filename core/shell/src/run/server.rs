@@ -7,7 +7,7 @@ use crate::config::{Refusal, Server, Warning};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, Notes, Wiring};
-use crate::state::{StateDir, StoringNode};
+use crate::state::{RevocationsFile, StateDir, StoringNode};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
 use crate::sys::hangup;
@@ -105,8 +105,9 @@ impl Plan {
         let state = state.map_err(|why| Refusal(format!("state-dir: {why}")))?;
         // Write the revocations file now, so that an unwritable file fails at startup and not at
         // the first revocation.
-        if let Some((saved, kept)) = &server.revocations {
-            let written = saved.write(kept);
+        if let Some(file) = &mut server.revocations {
+            let records = state.as_ref().map_or(&[][..], |(_, records)| records);
+            let written = file.start(records, Clock::milliseconds_since_1970() / 1_000);
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
@@ -219,23 +220,23 @@ impl Plan {
         let (now, workers) = (self.clock.now(), self.server.workers);
         let mut node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
         let (dir, records) = self.state.take().unzip();
-        if dir.is_some() {
+        let file = self.server.revocations.take();
+        if dir.is_some() || file.is_some() {
             node = node.with_storage();
         }
         node.handle(now, Input::Wall(Wall::from_unix(Clock::milliseconds_since_1970() / 1_000)));
-        let from_file = self.server.revocations.iter().flat_map(|(_, kept)| kept).cloned();
+        let from_file = file.iter().flat_map(RevocationsFile::entries).cloned();
         for message in
             records.map(ToNode::Restore).into_iter().chain(from_file.map(ToNode::Revoked))
         {
             node.handle(now, Input::Letter(Message::Node(message)));
         }
         // The verifier must have the revocations before any worker can send it a token.
-        let revocations = node.revocations();
-        if !revocations.is_empty() && !self.server.auth_ports.is_empty() {
-            self.post.to_verifier(ToVerifier::Revocations(revocations));
+        if let Some(update) = node.take_revocation_update() {
+            self.post.to_verifier(update);
         }
         let post = self.post.clone();
-        StoringNode::new(node, dir, move |success| post.to_node(ToNode::Stored(success)))
+        StoringNode::new(node, (dir, file), move |success| post.to_node(ToNode::Stored(success)))
     }
 
     /// Starts the token verifier thread, if any port requires tokens.
@@ -245,8 +246,7 @@ impl Plan {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
-            let saved = self.server.revocations.as_ref().map(|(saved, _)| saved.clone());
-            let make = move || Verifier::new(clock.now(), ports, workers, fetch, saved);
+            let make = move || Verifier::new(clock.now(), ports, workers, fetch);
             threads.spawn::<P, _>("pico-tokens".into(), wiring, make, |_| ())?;
         }
         Ok(threads)
@@ -256,7 +256,11 @@ impl Plan {
         let (clock, seed) = (self.clock, self.seed.clone());
         let settings = Arc::new(self.server.node.clone());
         let options = Arc::new(self.server.options.clone());
-        move || Worker::new(clock.now(), id, settings, &seed).with_options(options)
+        move || {
+            Worker::new(clock.now(), id, settings, &seed)
+                .with_options(options)
+                .with_renderer(admin::render)
+        }
     }
 
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,

@@ -181,7 +181,7 @@ fn create_dir(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the entries of a directory durable. Only Unix can open a directory for this.
-fn sync_dir(path: &Path) -> io::Result<()> {
+pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
 }
 

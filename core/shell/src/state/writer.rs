@@ -1,6 +1,6 @@
 //! Writes a node's records on a thread of their own, so that a slow disk delays no requests.
 
-use super::StateDir;
+use super::{RevocationsFile, StateDir};
 use crate::log;
 use pico_core::event::Event;
 use pico_core::host::{Action, Host, Input};
@@ -12,8 +12,8 @@ use std::io;
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, JoinHandle};
 
-/// A control plane whose messages to storage go to the state directory, if there is one. Dropping
-/// it waits for the pending writes.
+/// A control plane whose messages to storage go to the state directory and the revocations file,
+/// if it has any. Dropping it waits for the pending writes.
 pub(crate) struct StoringNode {
     node: Node,
     /// The channel needs no limit, because the node waits for the result of each batch.
@@ -21,25 +21,29 @@ pub(crate) struct StoringNode {
 }
 
 impl StoringNode {
-    /// Starts the thread that writes to `dir`. It calls `report` with the success of each write.
+    /// Starts the thread that writes to `dir` and `file`. It calls `report` with the success of each
+    /// batch.
     pub(crate) fn new(
         node: Node,
-        dir: Option<StateDir>,
+        (mut dir, mut file): (Option<StateDir>, Option<RevocationsFile>),
         report: impl Fn(bool) + Send + 'static,
     ) -> io::Result<Self> {
-        let Some(mut dir) = dir else { return Ok(Self { node, writer: None }) };
+        if dir.is_none() && file.is_none() {
+            return Ok(Self { node, writer: None });
+        }
         let (sender, batches) = mpsc::channel();
         let thread = thread::Builder::new().name("pico-state".into()).spawn(move || {
             let mut failing = false;
             for batch in batches {
-                let written = dir.write(&batch);
-                match &written {
-                    Err(why) => log::state_unsaved(why),
-                    Ok(()) if failing => log::state_saved(),
-                    Ok(()) => {}
+                let in_dir = dir.as_mut().map_or(Ok(()), |dir| dir.write(&batch));
+                let in_dir = in_dir.inspect_err(|why| log::state_unsaved(why));
+                let in_file = file.as_mut().map_or(Ok(()), |file| file.write(&batch));
+                let in_file = in_file.inspect_err(|why| log::revocations_unsaved(why));
+                let failed = in_dir.and(in_file).is_err();
+                if std::mem::replace(&mut failing, failed) && !failed {
+                    log::state_saved();
                 }
                 log::flush();
-                failing = written.is_err();
                 report(!failing);
             }
         })?;

@@ -171,6 +171,11 @@ impl Replica {
         self.state.iter().map(|(endpoint, weight)| (endpoint, *weight))
     }
 
+    /// Iterates over the reserved names, which start with `~`.
+    pub(crate) fn reserved(&self) -> impl Iterator<Item = &EndpointId> {
+        self.state.range::<str, _>((Bound::Included("~"), Bound::Unbounded)).map(|(name, _)| name)
+    }
+
     /// Returns the number of endpoint names in the replica, including reserved names.
     pub fn len(&self) -> usize {
         self.state.len()
@@ -179,8 +184,7 @@ impl Replica {
     /// Returns the number of endpoints that agents serve, excluding reserved names starting with
     /// `~`.
     pub fn endpoints(&self) -> usize {
-        let others = self.state.range::<str, _>((Bound::Included("~"), Bound::Unbounded));
-        self.state.len() - others.count()
+        self.state.len() - self.reserved().count()
     }
 
     /// Returns `true` if the replica has no entries.

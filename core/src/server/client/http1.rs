@@ -14,6 +14,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
+use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -344,6 +345,10 @@ impl Connection for Http1Connection {
 
     fn mark_over_quota(&mut self) {
         self.client.admission.mark_over_quota();
+    }
+
+    fn token_endpoints(&self) -> Vec<EndpointId> {
+        self.exchange.token_endpoint().into_iter().collect()
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {

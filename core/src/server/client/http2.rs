@@ -12,6 +12,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
 use crate::reason::Reason;
+use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -230,6 +231,10 @@ impl Connection for Http2Connection {
         }
     }
 
+    fn token_endpoints(&self) -> Vec<EndpointId> {
+        self.streams.values().filter_map(Exchange::token_endpoint).collect()
+    }
+
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         self.presented = None;
         let used: BTreeSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
@@ -238,6 +243,7 @@ impl Connection for Http2Connection {
 
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
+        self.presented = None;
         self.with_all(|one, client| one.revoked(client, revocation));
         self.pump();
     }

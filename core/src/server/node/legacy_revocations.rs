@@ -5,31 +5,82 @@
 //! revocations before it becomes ready.
 
 use crate::auth::Revocation;
-use crate::gossip::{self, directory::Op};
-use alloc::collections::BTreeSet;
+use crate::gossip::{self, NOTE_PROGRAM, directory::Op};
+use crate::id::Boot;
+use crate::routing::EndpointId;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
-/// The revocations that this node publishes in its gossip directory.
+/// The entries that this node publishes in its gossip directory.
 #[derive(Debug, Default)]
-pub(super) struct LegacyEntries(BTreeSet<Revocation>);
+pub(super) struct LegacyEntries {
+    /// The revocations that each entry stands for. Those that differ only in the issuer share one.
+    published: BTreeMap<EndpointId, Vec<Revocation>>,
+    /// The revocations for which the directory has no room.
+    waiting: BTreeSet<Revocation>,
+}
 
 impl LegacyEntries {
-    /// Returns the gossip input that publishes a revocation, unless the directory is full.
-    pub(super) fn publish(&mut self, revocation: &Revocation) -> Option<gossip::Input> {
-        let added = self.0.len() < ENTRIES_MAX && self.0.insert(revocation.clone());
-        added.then(|| gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 1 })
+    /// Publishes or withdraws a revocation. Returns the inputs for gossip.
+    pub(super) fn set(&mut self, revocation: &Revocation, active: bool) -> Vec<gossip::Input> {
+        let mut inputs = Vec::new();
+        let endpoint = revocation.entry();
+        if active {
+            self.waiting.insert(revocation.clone());
+        } else if !self.waiting.remove(revocation)
+            && let Some(sources) = self.published.get_mut(&endpoint)
+        {
+            sources.retain(|source| source != revocation);
+            if sources.is_empty() {
+                self.published.remove(&endpoint);
+                inputs.push(gossip::Input::Serve { endpoint, upstreams: 0 });
+            }
+        }
+        while self.published.len() < ENTRIES_MAX
+            && let Some(next) = self.waiting.pop_first()
+        {
+            let endpoint = next.entry();
+            self.published.entry(endpoint.clone()).or_default().push(next);
+            inputs.push(gossip::Input::Serve { endpoint, upstreams: 1 });
+        }
+        inputs
     }
 
-    /// Returns the gossip input that withdraws a revocation, if it was published.
-    pub(super) fn withdraw(&mut self, revocation: &Revocation) -> Option<gossip::Input> {
-        let removed = self.0.remove(revocation);
-        removed.then(|| gossip::Input::Serve { endpoint: revocation.entry(), upstreams: 0 })
+    /// Returns whether the older node `boot` has `revocation` or has room for it. Such a node
+    /// republishes every entry that it holds, so its directory shows both.
+    pub(super) fn reaches(
+        &self,
+        revocation: &Revocation,
+        (gossip, boot): (&gossip::Machine, Boot),
+        now: u64,
+    ) -> bool {
+        let entry = revocation.entry();
+        let has_room = gossip.directory(boot).is_none_or(|directory| {
+            let held = directory.reserved().filter_map(Revocation::read);
+            directory.len() < ENTRIES_MAX
+                || directory.get(&entry) > 0
+                || held.filter(|one| u64::from(one.until) > now).count() < ENTRIES_MAX
+        });
+        has_room && self.published.contains_key(&entry)
     }
 }
 
-/// Returns the revocation that a change in another node's directory publishes. Withdrawals are
-/// ignored, because each node expires revocations on its own.
+/// Iterates over the live nodes that predate records. Both such releases advertise version 0.1.0.
+pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
+    let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
+    let older = live.filter(|member| {
+        let version = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
+        version.is_none_or(|(_, version)| &**version == "0.1.0")
+    });
+    older.map(|member| member.boot)
+}
+
+/// Returns the revocation that a change in another node's directory publishes.
+///
+/// Withdrawals are ignored, because each node expires revocations on its own. Stand-ins are ignored
+/// too, because they would widen a revocation to all issuers.
 pub(super) fn read(op: &Op) -> Option<Revocation> {
-    Revocation::read(&op.endpoint).filter(|_| op.weight > 0)
+    Revocation::read(&op.endpoint).filter(|revocation| op.weight > 0 && !revocation.is_stand_in())
 }
 
 /// The number of revocations that an older node can hold.

@@ -8,7 +8,9 @@ mod pending_calls;
 mod quotas;
 mod replication;
 mod report;
+pub(crate) mod revocation_list;
 mod revocations;
+mod revoke_requests;
 mod seeds;
 mod silent_tunnels;
 
@@ -16,6 +18,7 @@ pub use cluster::Membership;
 
 use super::message::{Message, ToNode, ToWorker};
 use super::settings::Settings;
+use crate::event::{self, Events};
 use crate::gossip;
 use crate::host::{Action, Host, Input};
 use crate::id::{ConnId, WorkerId};
@@ -35,6 +38,7 @@ use cluster::{Cluster, Event};
 use pending_calls::PendingCalls;
 use quotas::PendingClaim;
 use revocations::Revocations;
+use revoke_requests::RevokeRequests;
 
 /// The control plane of a node.
 ///
@@ -58,6 +62,7 @@ pub struct Node {
     suspected: BTreeSet<Place>,
     records: records::Machine,
     revocations: Revocations,
+    revoke_requests: RevokeRequests,
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
     pending_claims: VecDeque<PendingClaim>,
@@ -67,6 +72,7 @@ pub struct Node {
     cluster: Option<Cluster>,
     clock: Monotonic,
     actions: VecDeque<Action<Message>>,
+    events: Events,
     settings: Arc<Settings>,
 }
 
@@ -150,6 +156,7 @@ impl Node {
             suspected: BTreeSet::new(),
             records: records::Machine::new(records),
             revocations: Revocations::default(),
+            revoke_requests: RevokeRequests::default(),
             holdings: Holdings::default(),
             pending_claims: VecDeque::new(),
             rates: Rates::default(),
@@ -157,6 +164,7 @@ impl Node {
             cluster,
             clock,
             actions: VecDeque::new(),
+            events: Events::default(),
             settings,
         }
     }
@@ -215,7 +223,12 @@ impl Node {
                     self.send_to_worker(worker, ToWorker::MoveAgents(since));
                 }
             }
-            ToNode::Revoked(revocation) => self.import_revocation(&revocation),
+            ToNode::Revoked(revocation) => self.extend_revocation(&revocation),
+            ToNode::RevokeIfUnambiguous(inquiry) => self.survey_issuers(inquiry),
+            ToNode::Issuers(request, issuers) => self.add_issuers(request, issuers),
+            ToNode::Unrevoke(request, of, name) => self.unrevoke(request, of, &name),
+            ToNode::Enforced(worker, serial) => self.on_enforced(worker, serial),
+            ToNode::TrustedIssuers(issuers) => self.revoke_requests.trusted_issuers = issuers,
             ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::Usage(usage) => self.handle_usage(usage),
@@ -431,7 +444,7 @@ impl Machine for Node {
             return;
         }
         if let Input::Wall(wall) = input {
-            self.revocations.wall(wall);
+            self.expire_revocations(wall);
             self.send_to_records(records::Input::Wall(wall));
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
@@ -462,6 +475,7 @@ impl Machine for Node {
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
         if !matches!(self.lifecycle, Lifecycle::Over) {
+            self.finish_surveys();
             self.records.tick(now);
             self.pump_records();
             self.pump();
@@ -500,6 +514,7 @@ impl Machine for Node {
         let balance = self.balance.deadline().filter(|_| balances);
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
         let own = own.into_iter().chain(waiting).chain(self.records.deadline());
+        let own = own.chain(self.revoke_requests.deadline());
         own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
     }
 }
@@ -516,6 +531,10 @@ impl Host for Node {
 
     fn room(&self, conn: ConnId) -> usize {
         self.cluster.as_ref().map_or(0, |cluster| cluster.room(conn))
+    }
+
+    fn poll_event(&mut self) -> Option<event::Event> {
+        self.events.poll()
     }
 }
 

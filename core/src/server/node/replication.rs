@@ -33,8 +33,9 @@ impl Node {
                     }
                 }
                 Action::Store(batch) => self.actions.push_back(batch.send()),
-                // Records of unknown kinds are only relayed, and storage logs its own failures.
-                Action::Changed(_) | Action::Stored { .. } => {}
+                Action::Stored { .. } => self.confirm_requests(),
+                // Records of unknown kinds are only relayed.
+                Action::Changed(_) => {}
             }
         }
         if let Some(cluster) = &mut self.cluster {

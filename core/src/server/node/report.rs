@@ -43,15 +43,16 @@ impl Node {
         }
         // Revoke only after sending the query, so that workers count the affected tunnels before
         // closing them.
-        if let Query::Revoke(revocation) = &inquiry.query
-            && let Err(reason) = self.revoke(revocation)
-        {
-            return self.report(by, ask, Part::Refused(reason));
+        if let Query::Revoke(revocation) = &inquiry.query {
+            return self.revoke((by, ask), revocation);
+        }
+        if inquiry.query == Query::Metrics {
+            self.send_details(by, ask, None);
         }
         self.report(by, ask, Part::Node(part, self.workers));
     }
 
-    fn report(&mut self, to: WorkerId, ask: AskId, part: Part) {
+    pub(super) fn report(&mut self, to: WorkerId, ask: AskId, part: Part) {
         self.send_to_worker(to, ToWorker::StatusPart(ask, Box::new(part)));
     }
 
@@ -62,7 +63,7 @@ impl Node {
             Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
             Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging)),
             Query::Endpoint(endpoint) => NodePart::Endpoint(self.endpoint(endpoint)),
-            Query::Revocations(paging) => NodePart::Revocations(self.revocations.list(paging)),
+            Query::Revocations(paging) => NodePart::Revocations(self.revocations.list.page(paging)),
             Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
         }
     }

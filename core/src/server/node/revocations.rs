@@ -1,147 +1,172 @@
-//! Revocations by operators. Each revocation is a replicated record, whose key is the revocation's
-//! [entry](Revocation::entry) and whose value is empty.
+//! Keeps the enforced revocations in step with the replicated records. Each revocation is a record
+//! whose key is the revocation's [key](Revocation::key) and whose value is empty.
 
 use super::legacy_revocations::LegacyEntries;
+use super::revocation_list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
 use super::{Lifecycle, Node};
+use crate::auth::index::{Change, Update};
 use crate::auth::{Revocation, Revoked};
+use crate::event::Event;
 use crate::host::Action;
 use crate::note::Note;
-use crate::reason::Reason;
-use crate::records::{Kind, Record};
-use crate::routing::EndpointId;
+use crate::records::{Kind, Record, WriteError};
 use crate::server::message::{ToVerifier, ToWorker};
-use crate::server::status::{Listing, Paging, listing};
 use crate::wall::Wall;
-use alloc::collections::BTreeSet;
-use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The revocations that the node enforces, decoded from its records.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
-    all: Arc<BTreeSet<Revocation>>,
-    /// Whether the set has changed since it was last sent to the verifier.
-    changed: bool,
-    wall: Option<Wall>,
-    /// The time at which expired revocations were last removed.
-    swept: Option<Wall>,
-    legacy: LegacyEntries,
+    pub(super) list: List,
+    pub(super) legacy: LegacyEntries,
+    /// The changes that have not been sent to the verifier yet.
+    changes: Vec<Change>,
+    /// The serial number of the last update that was sent.
+    sent: u64,
+    /// Whether the node has warned that the list is filling up.
+    warned: bool,
 }
 
 impl Revocations {
-    /// Sets the wall-clock time.
-    pub(super) fn wall(&mut self, wall: Wall) {
-        self.wall = Some(wall);
-    }
-
-    /// Returns the requested page of unexpired revocations.
-    pub(super) fn list(&self, paging: &Paging) -> Listing<Revocation> {
-        let after =
-            paging.after.as_deref().and_then(|after| Revocation::read(&after.parse().ok()?));
-        let all = || self.all.iter().filter(|one| !self.is_over(one));
-        let behind = all().filter(|one| after.as_ref().is_none_or(|after| *one > after));
-        listing(all().count(), behind.cloned(), paging.limit, |one| one.entry().to_string())
-    }
-
-    fn is_over(&self, one: &Revocation) -> bool {
-        self.wall.is_some_and(|wall| u64::from(one.until) <= wall.as_unix())
+    /// Returns the serial number of the update that covers all changes so far.
+    pub(super) fn serial(&self) -> u64 {
+        self.sent + u64::from(!self.changes.is_empty())
     }
 }
 
 impl Node {
-    /// Returns the revocations that the node enforces.
-    pub fn revocations(&self) -> Arc<BTreeSet<Revocation>> {
-        Arc::clone(&self.revocations.all)
+    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
+    /// restores revocations must deliver this message before it starts the workers.
+    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
+        let revocations = &mut self.revocations;
+        if revocations.changes.is_empty() {
+            return None;
+        }
+        revocations.sent += 1;
+        let (serial, changes) = (revocations.sent, core::mem::take(&mut revocations.changes));
+        Some(ToVerifier::UpdateRevocations(Arc::new(Update { serial, changes })))
+    }
+
+    pub(super) fn publish_revocations(&mut self) {
+        if let Some(update) = self.take_revocation_update() {
+            self.actions.push_back(update.send());
+        }
+    }
+
+    /// Sets the wall-clock time by which revocations expire.
+    pub(super) fn expire_revocations(&mut self, wall: Wall) {
+        for revocation in self.revocations.list.set_time(wall.as_unix()) {
+            self.sync_legacy_entry(&revocation);
+        }
     }
 
     /// Writes the revocation that an operator of this node has requested.
-    pub(super) fn revoke(&mut self, revocation: &Revocation) -> Result<(), Reason> {
-        let known = &self.revocations;
-        if known.is_over(revocation) || known.all.contains(revocation) {
+    pub(super) fn write_revocation(&mut self, revocation: &Revocation) -> Result<(), WriteError> {
+        let list = &self.revocations.list;
+        if list.is_expired(revocation) || list.contains(revocation) {
             return Ok(());
         }
-        self.forget_expired_revocations();
-        if self.revocations.all.len() >= REVOCATIONS_MAX {
-            return Err(Reason::Overloaded);
+        if list.len() >= REVOCATIONS_MAX && revocation.of != Revoked::Tunnels {
+            return Err(WriteError::Full);
         }
-        let (entry, expires) = (revocation.entry(), Wall::from_unix(revocation.until.into()));
-        let written = self.records.put(Kind::REVOCATION, entry.as_str().as_bytes(), &[], expires);
+        let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+        self.records.put(Kind::REVOCATION, key.as_bytes(), &[], expires)?;
         self.pump_records();
-        written.map(drop).map_err(|_| Reason::Overloaded)
+        Ok(())
     }
 
-    /// Adds a revocation from another node's gossip directory or from the revocations file.
+    /// Deletes a revocation on all nodes.
+    pub(super) fn delete_revocation(&mut self, revocation: &Revocation) -> Result<(), WriteError> {
+        // An expired tombstone stays in force until its space is needed. Letting it expire early
+        // thus changes nothing, except that removals make room in a full list.
+        let expires = Wall::from_unix(self.revocations.list.now() + TOMBSTONE_SECONDS);
+        self.records.delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)?;
+        self.pump_records();
+        // The record of an expired revocation may have been evicted already.
+        self.forget_revocation(revocation);
+        Ok(())
+    }
+
+    /// Adds a revocation that no operator of this node has requested. A removal takes precedence.
     pub(super) fn import_revocation(&mut self, revocation: &Revocation) {
-        if self.revocations.is_over(revocation) {
+        if self.revocations.list.is_expired(revocation) {
             return;
         }
-        let (entry, expires) = (revocation.entry(), Wall::from_unix(revocation.until.into()));
+        let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
         // Ignore a full list here: the node that received the operator's request reports it.
-        _ = self.records.import(Kind::REVOCATION, entry.as_str().as_bytes(), &[], expires);
+        _ = self.records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
         self.pump_records();
     }
 
     /// Enforces or lifts the revocation in a changed record.
     pub(super) fn apply_revocation(&mut self, record: &Record) {
-        let entry = EndpointId::parse(&record.key).ok();
-        let Some(revocation) = entry.as_ref().and_then(Revocation::read) else { return };
+        let Some(revocation) = Revocation::from_key(&record.key) else { return };
+        let what = revocation.of.word();
         if record.value.is_none() {
-            return self.forget_revocation(&revocation);
-        }
-        if self.revocations.is_over(&revocation) || self.revocations.all.contains(&revocation) {
+            if self.forget_revocation(&revocation) {
+                self.events.push(Event::RevocationRemoved { what, name: revocation.name.text() });
+            }
             return;
         }
-        self.forget_expired_revocations();
-        Arc::make_mut(&mut self.revocations.all).insert(revocation.clone());
-        self.revocations.changed = true;
-        if let Some(input) = self.revocations.legacy.publish(&revocation) {
-            self.send_to_gossip(input);
+        if !self.revocations.list.insert(&revocation) {
+            return;
         }
+        self.sync_legacy_entry(&revocation);
+        self.queue_change(&revocation, Change::Add);
+        if let Some(expired) = self.revocations.list.surplus() {
+            self.forget_revocation(&expired);
+        }
+        self.warn_if_nearly_full();
         // A node that is still joining the cluster has nothing to close: all its connections were
         // opened after the revocation was issued.
         if matches!(self.lifecycle, Lifecycle::Joining) {
             return;
         }
-        let (what, name) = (revocation.of.word(), revocation.name.text());
-        if revocation.of != Revoked::Tunnels {
-            self.broadcast(&ToWorker::Revoked(revocation));
-        } else if let Ok(endpoint) = name.parse() {
+        let name = revocation.name.text();
+        if revocation.of == Revoked::Tunnels
+            && let Ok(endpoint) = name.parse()
+        {
             self.broadcast(&ToWorker::Disconnect(endpoint));
         }
         self.actions.push_back(Action::Note(Note::Revoked { what, name }));
     }
 
-    /// Removes expired revocations, but only if the list is full, so that a briefly wrong clock
-    /// cannot make revoked tokens valid again.
-    fn forget_expired_revocations(&mut self) {
-        let revocations = &mut self.revocations;
-        if revocations.all.len() < REVOCATIONS_MAX || revocations.swept == revocations.wall {
-            return;
+    /// Stops enforcing a revocation. Returns `false` if it was not in the list.
+    fn forget_revocation(&mut self, revocation: &Revocation) -> bool {
+        let removed = self.revocations.list.remove(revocation);
+        if removed {
+            self.sync_legacy_entry(revocation);
+            self.queue_change(revocation, Change::Remove);
         }
-        revocations.swept = revocations.wall;
-        let over = revocations.all.iter().filter(|one| revocations.is_over(one));
-        for one in over.cloned().collect::<Vec<_>>() {
-            self.forget_revocation(&one);
+        removed
+    }
+
+    /// Queues a change for the verifier. There is no verifier if no port requires tokens.
+    fn queue_change(&mut self, revocation: &Revocation, change: fn(Revocation) -> Change) {
+        if revocation.of != Revoked::Tunnels && !self.settings.tokens.is_empty() {
+            self.revocations.changes.push(change(revocation.clone()));
         }
     }
 
-    fn forget_revocation(&mut self, revocation: &Revocation) {
-        self.revocations.changed |= Arc::make_mut(&mut self.revocations.all).remove(revocation);
-        if let Some(input) = self.revocations.legacy.withdraw(revocation) {
+    /// Publishes a revocation for older nodes if it is active, and withdraws it otherwise.
+    fn sync_legacy_entry(&mut self, revocation: &Revocation) {
+        let Revocations { list, legacy, .. } = &mut self.revocations;
+        for input in legacy.set(revocation, list.contains(revocation)) {
             self.send_to_gossip(input);
         }
     }
 
-    /// Sends the revocations to the verifier if they have changed. There is no verifier if no port
-    /// requires tokens.
-    pub(super) fn publish_revocations(&mut self) {
-        if core::mem::take(&mut self.revocations.changed) && !self.settings.tokens.is_empty() {
-            let message = ToVerifier::Revocations(Arc::clone(&self.revocations.all));
-            self.actions.push_back(message.send());
+    fn warn_if_nearly_full(&mut self) {
+        let count = self.revocations.list.len();
+        // Warn again only after the list has become clearly shorter.
+        self.revocations.warned &= count > REVOCATIONS_WARNING / 10 * 9;
+        if count >= REVOCATIONS_WARNING && !core::mem::replace(&mut self.revocations.warned, true) {
+            self.events.push(Event::RevocationsNearlyFull { count, limit: REVOCATIONS_MAX });
         }
     }
 }
 
-/// The number of revocations at which operators cannot add more. Older nodes hold no more than this.
-const REVOCATIONS_MAX: usize = 4_096;
+/// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
+/// removal.
+const TOMBSTONE_SECONDS: u64 = 60 * 60;

@@ -4,12 +4,13 @@
 //! forwards it to the other workers. Each of them replies with its part of the result, and a
 //! timeout bounds the wait. `spec/admin.md` specifies which parts of the API are stable.
 
+pub(crate) mod details;
 mod paging;
-mod route;
+pub(crate) mod route;
 
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
-pub(super) use route::{PREFIX, Route, inquiry, methods, route, target, tunnel_key};
+pub(super) use route::{PREFIX, Revoke, Route, inquiry, methods, route, target, tunnel_key};
 
 use super::tally::{LinkState, Tally};
 use crate::auth::Revocation;

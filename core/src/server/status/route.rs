@@ -1,7 +1,7 @@
 //! Request routing for the admin port.
 
 use super::{Format, Paging, Query};
-use crate::auth::{Revoked, RevokedName};
+use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::gossip::NodeId;
 use crate::head::{RequestHead, elements};
 use crate::id::WorkerId;
@@ -31,8 +31,23 @@ pub(in crate::server) enum Route {
     Metrics(Format),
     /// A status query, and the name of the node to query if one was given.
     Status(Query, Option<String>),
-    /// A revocation, and the number of seconds to retain it.
-    Revoke(Revoked, RevokedName, u32),
+    /// A request to revoke tokens or close tunnels.
+    Revoke(Revoke),
+    /// A request to remove the revocations of this kind and name.
+    Unrevoke(Revoked, RevokedName),
+    /// A request to change revocations that contains a token in place of a name.
+    TokenAsName,
+}
+
+/// A request to revoke tokens or close tunnels.
+#[derive(PartialEq, Eq, Debug)]
+pub(in crate::server) struct Revoke {
+    pub(in crate::server) of: Revoked,
+    pub(in crate::server) name: RevokedName,
+    /// The number of seconds to retain the revocation.
+    pub(in crate::server) lasts: u32,
+    /// Whether the request could choose one issuer or all issuers, but does not.
+    pub(in crate::server) issuer_omitted: bool,
 }
 
 /// Determines the route of a request to the admin port.
@@ -47,10 +62,11 @@ pub(in crate::server) fn route(head: &RequestHead) -> Result<Route, Reason> {
         "/health" => Route::Health,
         "/ready" => Route::Ready,
         "/metrics" => Route::Metrics(format(head)),
+        REVOCATIONS if head.method == Method::DELETE => return revoke(target, true),
         REVOCATIONS | DISCONNECT if head.method != Method::POST => {
             return Err(Reason::MethodNotAllowed);
         }
-        REVOCATIONS | DISCONNECT => return revoke(target),
+        REVOCATIONS | DISCONNECT => return revoke(target, false),
         _ => {
             let (query, node) = inquiry(target)?;
             Route::Status(query, node)
@@ -63,39 +79,63 @@ pub(in crate::server) fn route(head: &RequestHead) -> Result<Route, Reason> {
 /// Returns the value of the `Allow` header for the request's path.
 pub(in crate::server) fn methods(head: &RequestHead) -> &'static [u8] {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-    let acts = [REVOCATIONS, DISCONNECT].iter().any(|one| one.as_bytes() == path);
-    if acts { b"POST" } else { b"GET, HEAD" }
+    match core::str::from_utf8(path) {
+        Ok(REVOCATIONS) => b"POST, DELETE",
+        Ok(DISCONNECT) => b"POST",
+        Ok(_) | Err(_) => b"GET, HEAD",
+    }
 }
 
-/// Parses the target of a revoke or disconnect request.
-fn revoke(target: &str) -> Result<Route, Reason> {
+/// Parses the target of a request to revoke or disconnect, or to `remove` revocations.
+fn revoke(target: &str, remove: bool) -> Result<Route, Reason> {
     let (path, text) = target.split_once('?').unwrap_or((target, ""));
-    let (mut found, mut lasts) = (None, None);
+    let (mut found, mut lasts, mut issuer) = (None, None, None);
     for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').ok_or(Reason::InvalidQuery)?;
-        let of = match (path, name) {
-            (REVOCATIONS, "token") => Revoked::Token,
-            (REVOCATIONS, "subject") => Revoked::Subject,
-            (REVOCATIONS, "endpoint") => Revoked::Endpoint,
-            (DISCONNECT, "endpoint") => Revoked::Tunnels,
-            (REVOCATIONS, "lasts") if lasts.is_none() => {
+        let (key, value) = pair.split_once('=').ok_or(Reason::InvalidQuery)?;
+        let value = percent_decoded(value).filter(|value| !value.is_empty());
+        let value = value.ok_or(Reason::InvalidQuery)?;
+        if contains_jwt(&value) {
+            return Ok(Route::TokenAsName);
+        }
+        let endpoint = || value.parse::<EndpointId>().map(|id| id.to_string());
+        let repeated = match (path, key) {
+            (REVOCATIONS, "token") => found.replace((Revoked::Token, value)).is_some(),
+            (REVOCATIONS, "subject") => found.replace((Revoked::Subject, value)).is_some(),
+            (REVOCATIONS, "endpoint") => found.replace((Revoked::Endpoint, endpoint()?)).is_some(),
+            (DISCONNECT, "endpoint") => found.replace((Revoked::Tunnels, endpoint()?)).is_some(),
+            (REVOCATIONS, "issuer") => issuer.replace(value).is_some(),
+            (REVOCATIONS, "lasts") if !remove => {
                 let seconds = value.parse().ok().filter(|seconds| *seconds > 0);
-                lasts = Some(seconds.ok_or(Reason::InvalidQuery)?);
-                continue;
+                lasts.replace(seconds.ok_or(Reason::InvalidQuery)?).is_some()
             }
             _ => return Err(Reason::InvalidQuery),
         };
-        let name = percent_decoded(value).filter(|name| !name.is_empty());
-        let name = name.ok_or(Reason::InvalidQuery)?;
-        let of_endpoint = matches!(of, Revoked::Endpoint | Revoked::Tunnels);
-        let name = if of_endpoint { name.parse::<EndpointId>()?.to_string() } else { name };
-        if found.replace((of, RevokedName::new(&name))).is_some() {
+        if repeated {
             return Err(Reason::InvalidQuery);
         }
     }
     let (of, name) = found.ok_or(Reason::InvalidQuery)?;
+    let name = RevokedName::new(&name);
+    let name = match issuer.as_deref() {
+        Some(_) if !of.has_issuer() => return Err(Reason::InvalidQuery),
+        Some("*") | None => name,
+        Some(issuer) => name.with_issuer(&RevokedName::new(issuer)),
+    };
+    if remove {
+        return Ok(Route::Unrevoke(of, name));
+    }
     let lasts = lasts.unwrap_or(if of == Revoked::Tunnels { DISCONNECTED } else { REVOKED });
-    Ok(Route::Revoke(of, name, lasts))
+    let issuer_omitted = of.has_issuer() && issuer.is_none();
+    Ok(Route::Revoke(Revoke { of, name, lasts, issuer_omitted }))
+}
+
+/// Returns whether `text` contains a JWT or the start of one, and must be treated as a secret.
+pub fn contains_jwt(text: &str) -> bool {
+    let is_separator = |sign: char| !sign.is_ascii_alphanumeric() && !"-_.".contains(sign);
+    text.split(is_separator).filter_map(|word| word.split_once('.')).any(|(header, _)| {
+        let json = data_encoding::BASE64URL_NOPAD.decode(header.as_bytes()).unwrap_or_default();
+        json.trim_ascii_start().starts_with(b"{") && json.windows(5).any(|key| key == b"\"alg\"")
+    })
 }
 
 /// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
@@ -123,6 +163,7 @@ pub(in crate::server) fn inquiry(target: &str) -> Result<(Query, Option<String>)
     let Parameters { paging, node } = Parameters::read(text, listed)?;
     let fits = paging.after.as_deref().is_none_or(|after| match name {
         "nodes" => NodeId::parse(after.as_bytes()).is_ok(),
+        "revocations" if Revocation::from_key(after.as_bytes()).is_some() => true,
         "endpoints" | "revocations" => EndpointId::parse(after.as_bytes()).is_ok(),
         _ => tunnel_key(after).is_some(),
     });
@@ -327,8 +368,20 @@ mod tests {
 
     #[test]
     fn what_is_ended_is_named_once() {
-        let ended = |of, name, lasts| Ok(Route::Revoke(of, RevokedName::new(name), lasts));
+        let revoke = |of, name, lasts, issuer_omitted| {
+            Ok(Route::Revoke(Revoke { of, name, lasts, issuer_omitted }))
+        };
+        let ended = |of, name, lasts| revoke(of, RevokedName::new(name), lasts, of.has_issuer());
+        let name = RevokedName::new("a");
+        let scoped = name.with_issuer(&RevokedName::new("b"));
+        let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");
+        assert_eq!(removal, Ok(Route::Unrevoke(Revoked::Token, scoped.clone())));
         for (target, expected) in [
+            ("/revocations?issuer=b&token=a", revoke(Revoked::Token, scoped, REVOKED, false)),
+            ("/revocations?token=a&issuer=*", revoke(Revoked::Token, name, REVOKED, false)),
+            ("/revocations?endpoint=a&issuer=b", Err(Reason::InvalidQuery)),
+            ("/revocations?token=eyJhbGciOiJIUzI1NiJ9.e30.c2ln", Ok(Route::TokenAsName)),
+            ("/revocations?subject=Bearer+eyJhbGciOiJIUzI1NiJ9.e3", Ok(Route::TokenAsName)),
             ("/revocations?subject=a%3Ab", ended(Revoked::Subject, "a:b", REVOKED)),
             ("/revocations?token=X&lasts=60", ended(Revoked::Token, "X", 60)),
             ("/revocations?endpoint=Shop", ended(Revoked::Endpoint, "shop", REVOKED)),

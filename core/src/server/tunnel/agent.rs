@@ -125,6 +125,11 @@ impl AgentConnection {
         }
     }
 
+    /// Returns whether the tunnel accepts calls.
+    pub(in crate::server) fn is_serving(&self) -> bool {
+        self.registration.as_ref().is_some_and(|one| one.serves)
+    }
+
     /// Returns whether the tunnel is registered for `endpoint`, even if it no longer accepts calls.
     pub(in crate::server) fn is_for(&self, endpoint: &EndpointId) -> bool {
         self.registration.as_ref().is_some_and(|one| one.endpoint == *endpoint)
@@ -396,6 +401,7 @@ impl Connection for AgentConnection {
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
         let now = self.clock.advance(now);
         self.handle_revocation(now, revocation);
+        self.open(now);
     }
 
     fn quota_decided(&mut self, now: Instant, _serial: u64, ruling: Result<(), Quota>) {
@@ -420,13 +426,17 @@ impl Connection for AgentConnection {
         self.admission.mark_over_quota();
     }
 
+    fn token_endpoints(&self) -> Vec<EndpointId> {
+        let waiting = self.waiting.as_deref().map(|waiting| match waiting {
+            Waiting::Token(admitted, _) | Waiting::Quotas(admitted) => &admitted.endpoint,
+        });
+        let registered = self.registration.as_ref().map(|one| &one.endpoint);
+        waiting.or(registered).cloned().into_iter().collect()
+    }
+
     fn tokens(&mut self) -> Vec<(Port, Token)> {
-        let lease =
-            self.registration.iter().filter_map(|registration| registration.lease.as_deref());
-        // Do not verify a token again once it has expired and is no longer accepted. The tunnel's
-        // calls in flight are left to finish.
-        let lasting = lease.filter(|(_, lease)| !lease.is_over());
-        lasting.map(|(token, _)| (Port::Upstream, token.clone())).collect()
+        let token = self.credentials().map(|(_, token, _)| (Port::Upstream, token.clone()));
+        token.into_iter().collect()
     }
 
     fn wall(&mut self, now: Instant, wall: Wall) {

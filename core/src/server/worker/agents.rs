@@ -26,6 +26,7 @@ impl Worker {
         let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
+        self.index_holder(conn, None);
         self.count(conn);
         self.recount(Role::Client);
         self.sync_drain_step(conn);

@@ -236,6 +236,8 @@ impl Worker {
                 | connection::Action::Avoid(_)
                 | connection::Action::Busy(_)
                 | connection::Action::Inquire(..)
+                | connection::Action::RevokeIfUnambiguous(_)
+                | connection::Action::Unrevoke(..)
                 | connection::Action::Consult(_)
                 | connection::Action::Verify(..)
                 | connection::Action::Register(_)

@@ -6,10 +6,12 @@ mod count;
 mod drain;
 mod endpoints;
 mod eviction;
+mod holders;
 mod links;
 mod overload;
 mod quotas;
 mod refusals;
+mod revocations;
 mod shortcuts;
 mod status;
 mod tokens;
@@ -47,6 +49,7 @@ use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use links::Links;
 use refusals::Refusals;
+use revocations::Revocations;
 use status::StatusQueries;
 use tokens::Tokens;
 
@@ -88,6 +91,7 @@ pub struct Worker {
     tally: Tally,
     refusals: Refusals,
     tokens: Tokens,
+    revocations: Revocations,
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
     /// The token buckets for rate limits.
@@ -132,6 +136,7 @@ impl Worker {
             tally: Tally::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
+            revocations: Revocations::default(),
             endpoints: Arc::clone(&settings.endpoints),
             rates: Rates::default(),
             status_queries: StatusQueries::default(),
@@ -288,6 +293,10 @@ impl Worker {
             connection::Action::Inquire(query, node, format) => {
                 self.inquire(conn, query, node, format);
             }
+            connection::Action::RevokeIfUnambiguous(revocation) => {
+                self.revoke_if_unambiguous(conn, revocation);
+            }
+            connection::Action::Unrevoke(of, name) => self.unrevoke(conn, of, name),
             connection::Action::Consult(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
@@ -331,6 +340,7 @@ impl Worker {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
         self.agenda.forget(conn);
+        self.revocations.holders.remove(conn);
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
@@ -360,6 +370,7 @@ impl Worker {
             ToWorker::SyncResponse { to, bytes } => self.reply(to, answer::bytes(&bytes)),
             ToWorker::StatusQuery(inquiry) => self.report_part(&inquiry),
             ToWorker::StatusPart(ask, part) => self.reported(ask, *part),
+            ToWorker::StatusDetails(ask, details) => self.add_details(ask, details),
             ToWorker::Ready(ready) => {
                 self.ready = ready;
                 self.each(|entry, _| {
@@ -386,7 +397,9 @@ impl Worker {
             ToWorker::Verified { port, token, found } => self.verified(&(port, token), found),
             ToWorker::VerifyAgain => self.verify_again(),
             ToWorker::Disconnect(endpoint) => self.disconnect(&endpoint),
-            ToWorker::Revoked(revocation) => self.revoked(&revocation),
+            ToWorker::Revoked(revocation) => self.enforce(&revocation),
+            ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
+            ToWorker::ListIssuers(request, revocation) => self.report_issuers(request, &revocation),
             ToWorker::Endpoints(rules) => self.replace_rules(rules),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }

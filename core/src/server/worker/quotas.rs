@@ -62,9 +62,6 @@ impl Worker {
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
         if !is_new {
             entry.connection_mut().quota_decided(now, 0, allowed);
-            // Verify the connection's token again, because keys or rules may have changed while it
-            // waited for the quota decision.
-            self.reverify(conn);
         } else if allowed.is_err() {
             entry.connection_mut().mark_over_quota();
         }

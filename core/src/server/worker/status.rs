@@ -2,11 +2,13 @@
 //! that the control plane and the other workers report before a timeout.
 
 use super::Worker;
+use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::id::{AskId, ConnId, WorkerId};
 use crate::reason::Reason;
 use crate::server::answer::{self, Reply};
 use crate::server::connection::Kind;
 use crate::server::message::{ToNode, ToWorker};
+use crate::server::status::details::{Details, Render};
 use crate::server::status::{
     Format, Inquiry, Listing, Metrics, NodePart, NodeRow, Numbers, Page, Paging, Part, Query,
     Report, TunnelRow, WorkerPart, listing, tunnel_key,
@@ -29,6 +31,7 @@ pub(super) struct StatusQueries {
     /// The counters that each worker last reported. They stand in for a worker that does not reply,
     /// so that no counter ever decreases.
     last: BTreeMap<WorkerId, Tally>,
+    render: Option<Render>,
 }
 
 /// One status query, and the parts of its result received so far.
@@ -41,6 +44,7 @@ struct StatusQuery {
     parts: BTreeMap<WorkerId, WorkerPart>,
     /// The control plane's part, and the number of worker parts to expect.
     node: Option<(NodePart, u16)>,
+    details: Option<Box<Details>>,
     due: Instant,
 }
 
@@ -56,6 +60,14 @@ impl StatusQuery {
 }
 
 impl Worker {
+    /// Renders the results of status queries with `render` instead of
+    /// [`Settings::write`](crate::server::Settings::write), which cannot receive their details.
+    #[must_use]
+    pub fn with_renderer(mut self, render: Render) -> Self {
+        self.status_queries.render = Some(render);
+        self
+    }
+
     /// Starts a status query, whose response goes to the connection `asker`. If `node` is set, the
     /// query is forwarded to the node with that name.
     pub(super) fn inquire(
@@ -65,11 +77,48 @@ impl Worker {
         node: Option<String>,
         format: Format,
     ) {
+        if let Some(inquiry) = self.open_query(asker, query, node, format) {
+            self.send_to_node(ToNode::StatusQuery(inquiry));
+        }
+    }
+
+    /// Starts a request to revoke a name that only one issuer's tunnels may have.
+    pub(super) fn revoke_if_unambiguous(&mut self, asker: ConnId, revocation: Revocation) {
+        let query = Query::Revoke(revocation);
+        if let Some(inquiry) = self.open_query(asker, query, None, Format::Prometheus) {
+            self.send_to_node(ToNode::RevokeIfUnambiguous(inquiry));
+        }
+    }
+
+    /// Starts a request to remove revocations. Its result is the list of removed revocations.
+    pub(super) fn unrevoke(&mut self, asker: ConnId, of: Revoked, name: RevokedName) {
+        // Without a renderer for details, the node uses the released messages, which have no
+        // removals.
+        if self.status_queries.render.is_none() {
+            return self.reply(asker, answer::error_response(Reason::NotImplemented, ""));
+        }
+        let query = Query::Revocations(Paging::default());
+        if let Some(inquiry) = self.open_query(asker, query, None, Format::Prometheus) {
+            self.send_to_node(ToNode::Unrevoke((self.id, inquiry.ask), of, name));
+        }
+    }
+
+    /// Registers a query that waits for its parts, or refuses it if too many are in progress.
+    fn open_query(
+        &mut self,
+        asker: ConnId,
+        query: Query,
+        node: Option<String>,
+        format: Format,
+    ) -> Option<Box<Inquiry>> {
         if self.status_queries.open.len() >= QUERIES_MAX {
-            return self.reply(asker, answer::error_response(Reason::Overloaded, ""));
+            self.reply(asker, answer::error_response(Reason::Overloaded, ""));
+            return None;
         }
         let limits = &self.settings.limits;
-        let far = if node.is_some() { limits.status_remote_timeout } else { limits.status_timeout };
+        // Changes to revocations wait for the disk, which can take as long as another node.
+        let is_slow = node.is_some() || matches!(query, Query::Revoke(_) | Query::Revocations(_));
+        let far = if is_slow { limits.status_remote_timeout } else { limits.status_timeout };
         let due = self.clock.now() + limits.status_timeout + far;
         let mut parts = BTreeMap::new();
         if query.concerns_workers() {
@@ -77,9 +126,24 @@ impl Worker {
         }
         self.status_queries.asked += 1;
         let ask = AskId(self.status_queries.asked);
-        let pending = StatusQuery { asker, query: query.clone(), format, parts, node: None, due };
+        let pending = StatusQuery {
+            asker,
+            query: query.clone(),
+            format,
+            parts,
+            node: None,
+            details: None,
+            due,
+        };
         self.status_queries.open.insert(ask, pending);
-        self.send_to_node(ToNode::StatusQuery(Box::new(Inquiry { by: self.id, ask, query, node })));
+        Some(Box::new(Inquiry { by: self.id, ask, query, node }))
+    }
+
+    /// Stores the control plane's additions to the result of a query.
+    pub(super) fn add_details(&mut self, ask: AskId, details: Box<Details>) {
+        if let Some(pending) = self.status_queries.open.get_mut(&ask) {
+            pending.details = Some(details);
+        }
     }
 
     /// Sends this worker's part of a status query to the worker that assembles the result.
@@ -126,11 +190,15 @@ impl Worker {
     }
 
     fn finish(&mut self, ask: AskId) {
-        let Some(pending) = self.status_queries.open.remove(&ask) else { return };
-        let asker = pending.asker;
+        let Some(mut pending) = self.status_queries.open.remove(&ask) else { return };
+        let (asker, details) = (pending.asker, pending.details.take());
         let reply = match (self.assemble(pending), self.settings.write) {
             (Ok(report), Some(write)) => {
-                answer::page(&write(Page::Report(&self.settings.node_id, &report)))
+                let page = Page::Report(&self.settings.node_id, &report);
+                answer::page(&match self.status_queries.render {
+                    Some(render) => render(page, details.as_deref()),
+                    None => write(page),
+                })
             }
             (Ok(_), None) => answer::error_response(Reason::NotFound, ""),
             (Err(reason), _) => answer::error_response(reason, ""),
@@ -153,11 +221,7 @@ impl Worker {
             Query::Nodes(_) => WorkerPart::Links(self.link_states()),
             Query::Tunnels(paging) => self.tunnels(paging),
             Query::Revoke(revocation) => {
-                let ends = |conn: &&ConnId| {
-                    let kind = self.conns.get(**conn).map(|entry| &entry.kind);
-                    matches!(kind, Some(Kind::Agent(agent)) if agent.is_revoked_by(revocation))
-                };
-                WorkerPart::Tunnels(Vec::new(), self.serving.values().filter(ends).count())
+                WorkerPart::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
             }
             Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
                 WorkerPart::Nothing

@@ -1,7 +1,7 @@
 //! Token verification in a worker: sends tokens to the verifier and caches the results.
 
 use super::Worker;
-use crate::auth::{Grant, Revocation, Token};
+use crate::auth::{Grant, Token};
 use crate::host::Port;
 use crate::id::ConnId;
 use crate::quotas::Owner;
@@ -34,6 +34,13 @@ struct Pending {
     share: Option<Share>,
 }
 
+impl Tokens {
+    /// Forgets all results, so that each token is verified again on its next use.
+    pub(super) fn clear_cache(&mut self) {
+        self.valid.clear();
+    }
+}
+
 impl Worker {
     /// Verifies a token for a connection. The result is delivered immediately from the cache, or
     /// when the verifier replies, which it always does.
@@ -47,7 +54,7 @@ impl Worker {
 
     /// Verifies the tokens that a connection uses again. They were valid before, which exempts them
     /// from the limit on pending verifications.
-    pub(super) fn reverify(&mut self, conn: ConnId) {
+    fn reverify(&mut self, conn: ConnId) {
         let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
         for presented in used.unwrap_or_default() {
             self.ask_verifier(conn, presented, None);
@@ -90,6 +97,9 @@ impl Worker {
             self.tokens.shares.release(&share);
         }
         let now = self.clock.now();
+        if let Ok(grant) = &found {
+            self.note_issue_time(grant);
+        }
         let access = found.map(|grant| Access::new(now, grant));
         if let Ok(access) = &access {
             if self.tokens.valid.len() >= VALID_MAX {
@@ -107,24 +117,12 @@ impl Worker {
         }
     }
 
-    /// Clears the cache and verifies all tokens in use again, after keys, rules or revocations have
-    /// changed.
+    /// Clears the cache and verifies all tokens in use again, after keys or rules have changed.
     pub(super) fn verify_again(&mut self) {
         self.tokens.valid.clear();
         let ids: Vec<ConnId> = self.conns.ids().collect();
         for conn in ids {
             self.reverify(conn);
-        }
-    }
-
-    /// Applies a revocation to every connection, which aborts the affected calls in flight.
-    pub(super) fn revoked(&mut self, revocation: &Revocation) {
-        let (now, ids) = (self.clock.now(), self.conns.ids().collect::<Vec<_>>());
-        for conn in ids {
-            if let Some(entry) = self.conns.get_mut(conn) {
-                entry.with_wall_clock(now, self.wall).revoked(now, revocation);
-                self.touch(conn);
-            }
         }
     }
 
@@ -135,8 +133,10 @@ impl Worker {
         access: Result<Access, Reason>,
     ) {
         let now = self.clock.now();
+        let access = access.map(|access| self.without_revoked_endpoints(conn, access));
         if let Some(entry) = self.conns.get_mut(conn) {
-            entry.with_wall_clock(now, self.wall).verified(now, presented, access);
+            entry.with_wall_clock(now, self.wall).verified(now, presented, access.clone());
+            self.index_holder(conn, access.as_ref().ok());
             self.touch(conn);
         }
     }

@@ -16,6 +16,7 @@ use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::records::Batch;
 use pico_core::internal::server::{Message, Node, Options, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
@@ -62,6 +63,8 @@ pub struct Rig {
     pub deaf: BTreeSet<usize>,
     /// The messages withheld from the recipients in `deaf`.
     pub unheard: Vec<Message>,
+    /// The batches that the node has sent to storage.
+    pub batches: Vec<Batch>,
     letters: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
@@ -119,6 +122,7 @@ impl Rig {
             grant: None,
             deaf: BTreeSet::new(),
             unheard: Vec::new(),
+            batches: Vec::new(),
             letters: VecDeque::new(),
             done: vec![false; count + 1],
         };
@@ -131,6 +135,13 @@ impl Rig {
         let options = Arc::new(options);
         let workers = self.workers.into_iter();
         self.workers = workers.map(|worker| worker.with_options(Arc::clone(&options))).collect();
+        self
+    }
+
+    /// Makes the admin port render the details of its responses, as `pico server` does.
+    pub fn with_details(mut self) -> Self {
+        let workers = std::mem::take(&mut self.workers).into_iter();
+        self.workers = workers.map(|one| one.with_renderer(pico_shell::admin::render)).collect();
         self
     }
 
@@ -329,6 +340,11 @@ impl Rig {
             let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
             self.letters.push_back((Address::Worker(worker), answer));
+        } else if let Message::Verifier(ToVerifier::UpdateRevocations(update)) = letter {
+            for worker in (0..).map(WorkerId).take(self.workers.len()) {
+                let update = Message::Worker(ToWorker::UpdateRevocations(Arc::clone(&update)));
+                self.letters.push_back((Address::Worker(worker), update));
+            }
         }
     }
 
@@ -343,6 +359,7 @@ impl Rig {
                 self.unlistened.push((who, port));
                 self.workers[who].handle(self.now, Input::Unlistened(port));
             }
+            Action::Letter { letter: Message::Storage(batch), .. } => self.batches.push(batch),
             Action::Letter { to, letter } => {
                 if let (Address::Node, Message::Node(ToNode::LinkLost(boot))) = (to, &letter) {
                     self.lost.push(*boot);

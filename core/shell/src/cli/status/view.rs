@@ -80,12 +80,13 @@ pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
 
 /// Formats the output of `pico status revocations`.
 pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
-    let table =
-        Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL"]).with_optional_columns(&["REVOKED"]);
+    let table = Table::new(&["TYPE", "NAME", "REVOKED", "UNTIL", "ISSUER"])
+        .with_optional_columns(&["REVOKED"]);
     list(fetch, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
-            table.row([one.of, one.name, date(one.at), date(one.until)]);
+            let issuer = one.issuer.unwrap_or_else(|| "*".into());
+            table.row([one.of, one.name, date(one.at), date(one.until), issuer]);
         }
         Page { total: found.total, next: found.next, complete: true }
     })

@@ -29,7 +29,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
         Refusal(format!("{}: {why}", file.display()))
     })?;
-    let mut output = format_claims(&claims);
+    let mut output = format_claims(&claims, &auth::token_id(&claims, text.as_bytes()));
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
         let found = auth::explain::<P>(rules, text, now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
@@ -90,11 +90,14 @@ fn read(file: &Path) -> Result<String, Failure> {
     Ok(text.map_err(|why| Refusal(format!("cannot read standard input: {why}")))?)
 }
 
-/// Formats one line per claim, with the well-known claims first.
-fn format_claims(claims: &Claims) -> String {
+/// Formats one line per claim, with the well-known claims first. `id` is shown in place of `jti`,
+/// because a token without that claim has an ID too.
+fn format_claims(claims: &Claims, id: &str) -> String {
     let mut output = String::new();
     for (name, label) in KNOWN {
-        if let Some(value) = claims.get(name) {
+        if name == "jti" {
+            row(&mut output, label, id);
+        } else if let Some(value) = claims.get(name) {
             let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
             if name == "exp" && date(claims, name).is_some_and(|expires| expires <= now()) {
                 text += " (expired)";
@@ -116,8 +119,11 @@ fn row(output: &mut String, label: &str, value: &str) {
 
 /// Formats a time claim (`exp`, `iat` or `nbf`) in UTC. Returns `None` for other claims.
 fn time(claims: &Claims, name: &str) -> Option<String> {
-    let is_time = ["exp", "iat", "nbf"].contains(&name);
-    Clock::utc(date(claims, name).filter(|_| is_time)?)
+    Clock::utc(match name {
+        "iat" => auth::issue_time(claims)?,
+        "exp" | "nbf" => date(claims, name)?,
+        _ => return None,
+    })
 }
 
 fn format_value(value: &Value) -> String {

@@ -19,12 +19,21 @@ pub(in crate::server::client) struct PresentedToken {
     at: (Port, Token),
     /// The token's permissions, once it is verified.
     access: Option<Access>,
-    /// Whether keys or rules have changed since the token was verified.
-    stale: bool,
+    freshness: Freshness,
     /// The request that is waiting for the verification.
     pub(super) operation: Option<Operation>,
     /// The endpoint that was last requested with the token.
     endpoint: EndpointId,
+}
+
+/// Whether the result of verifying a token is still current.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Freshness {
+    Current,
+    /// The next request needs a new result.
+    Stale,
+    /// Keys or rules have changed, and the next result also decides on the request in flight.
+    Rechecking,
 }
 
 impl PresentedToken {
@@ -36,9 +45,15 @@ impl PresentedToken {
     /// Copies the token and its verification result, so that a later request with the same token
     /// can skip verification. Returns `None` if the result is missing or stale.
     pub(in crate::server::client) fn known(&self) -> Option<Box<Self>> {
-        let access = self.access.clone().filter(|_| !self.stale)?;
+        let access = self.access.clone().filter(|_| self.freshness == Freshness::Current)?;
         let (at, endpoint) = (self.at.clone(), self.endpoint.clone());
-        Some(Box::new(Self { at, access: Some(access), stale: false, operation: None, endpoint }))
+        Some(Box::new(Self {
+            at,
+            access: Some(access),
+            freshness: self.freshness,
+            operation: None,
+            endpoint,
+        }))
     }
 }
 
@@ -80,8 +95,10 @@ impl Exchange {
         };
         let (now, at) = (client.clock.now(), (at, token));
         // Fast path: most clients present the same token on every request.
-        if let Some(presented) =
-            self.presented.as_mut().filter(|presented| !presented.stale && presented.at == at)
+        if let Some(presented) = self
+            .presented
+            .as_mut()
+            .filter(|one| one.freshness == Freshness::Current && one.at == at)
             && let Some(access) = presented.access.as_ref().filter(|access| !access.is_over(now))
         {
             // Most clients also request the same endpoint each time. The token is already known to
@@ -89,9 +106,11 @@ impl Exchange {
             if matches!(&operation, Operation::Call(id, ..) if *id == presented.endpoint) {
                 return self.decide(client, operation, Ok(None));
             }
-            let access = access.clone();
-            presented.endpoint = operation.endpoint().clone();
-            return self.decide(client, operation, Ok(Some((at.1, access))));
+            if access.knows_all_endpoints() {
+                let access = access.clone();
+                presented.endpoint = operation.endpoint().clone();
+                return self.decide(client, operation, Ok(Some((at.1, access))));
+            }
         }
         let (port, token) = at.clone();
         let endpoint = operation.endpoint().clone();
@@ -102,7 +121,7 @@ impl Exchange {
         self.presented = Some(Box::new(PresentedToken {
             at,
             access: None,
-            stale: false,
+            freshness: Freshness::Current,
             operation: Some(operation),
             endpoint,
         }));
@@ -181,17 +200,23 @@ impl Exchange {
             return;
         };
         if let Some(operation) = presented.operation.take() {
-            presented.access = access.clone().ok();
+            let access = access.and_then(|access| access.unexpired(now));
+            (presented.access, presented.freshness) = (access.clone().ok(), Freshness::Current);
             let token = at.1.clone();
             return self.decide(client, operation, access.map(|access| Some((token, access))));
         }
+        // Other results are for new requests on this connection, whose token may have expired.
+        if presented.freshness != Freshness::Rechecking {
+            return;
+        }
+        presented.freshness = Freshness::Stale;
         match access.and_then(|access| access.to(&presented.endpoint)) {
-            Ok(access) => (presented.access, presented.stale) = (Some(access), false),
-            // The token of a request in flight was verified again. Let the request continue if the
-            // verifier is unavailable, or if the token has merely expired since the request
-            // started.
+            Ok(access) => {
+                (presented.access, presented.freshness) = (Some(access), Freshness::Current);
+            }
+            // The token of a request in flight was verified again. Let the request continue while
+            // the verifier is waiting for keys.
             Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
-            Err(_) if presented.access.as_ref().is_some_and(|access| access.is_over(now)) => {}
             Err(reason) => self.refuse(client, reason),
         }
     }
@@ -203,14 +228,21 @@ impl Exchange {
         client: &mut Client,
         revocation: &Revocation,
     ) {
-        let presented = self.presented.as_ref().filter(|presented| presented.operation.is_none());
-        let ends = |presented: &PresentedToken| {
-            let grant = presented.access.as_ref().map(Access::grant);
-            revocation.ends(&presented.endpoint, grant)
+        let Some(presented) = self.presented.as_mut().filter(|one| one.operation.is_none()) else {
+            return;
         };
-        if presented.is_some_and(|presented| ends(presented)) {
+        // The next request may be for another endpoint, so it needs a new result in any case.
+        if presented.freshness == Freshness::Current {
+            presented.freshness = Freshness::Stale;
+        }
+        if revocation.ends(&presented.endpoint, presented.access.as_ref().map(Access::grant)) {
             self.refuse(client, Reason::Unauthenticated);
         }
+    }
+
+    /// Returns the endpoint for which the token was last presented.
+    pub(in crate::server::client) fn token_endpoint(&self) -> Option<EndpointId> {
+        self.presented.as_ref().map(|presented| presented.endpoint.clone())
     }
 
     /// Marks the token's verification result as stale after keys or rules have changed. Returns the
@@ -218,7 +250,7 @@ impl Exchange {
     pub(in crate::server::client) fn token(&mut self) -> Option<(Port, Token)> {
         let used = self.call.is_some() || self.registration.is_some();
         let presented = self.presented.as_mut()?;
-        presented.stale = true;
+        presented.freshness = if used { Freshness::Rechecking } else { Freshness::Stale };
         Some(presented.at.clone()).filter(|_| used)
     }
 }

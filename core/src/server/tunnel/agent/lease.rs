@@ -1,9 +1,10 @@
 //! Binds the lifetime of an agent's tunnel to its token (`spec/tokens.md`).
 
 use super::{AgentConnection, Stage, Waiting};
-use crate::auth::{Revocation, Token};
+use crate::auth::{Revocation, Revoked, Token};
 use crate::host::Port;
 use crate::reason::Reason;
+use crate::routing::EndpointId;
 use crate::server::access::{Access, Due, Lease};
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -26,7 +27,7 @@ impl AgentConnection {
             self.waiting.take_if(is_asked).map(|waiting| *waiting)
         {
             let subject = access.as_ref().map_or_else(|_| String::new(), |one| one.name().into());
-            match access.and_then(|access| access.to(&admitted.endpoint)) {
+            match access.and_then(|access| access.unexpired(now)?.to(&admitted.endpoint)) {
                 Ok(access) => {
                     admitted.token = Some((token, access));
                     self.claim(now, admitted);
@@ -43,7 +44,8 @@ impl AgentConnection {
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
             };
-            if let Ok(access) = access.and_then(|access| access.to(&registration.endpoint))
+            if let Ok(access) =
+                access.and_then(|one| one.unexpired(now)?.to(&registration.endpoint))
                 && registration
                     .lease
                     .as_deref()
@@ -51,41 +53,58 @@ impl AgentConnection {
             {
                 registration.lease = Some(Box::new((*token, Lease::new(now, access))));
             }
-        } else if let Some(registration) = &mut self.registration
-            && let Some((token, lease)) = registration.lease.as_deref_mut()
-            && (Port::Upstream, &*token) == (at.0, &at.1)
+        } else if let Some((endpoint, token, _)) = self.credentials()
+            && (Port::Upstream, token) == (at.0, &at.1)
         {
-            match access.and_then(|access| access.to(&registration.endpoint)) {
-                Ok(access) => lease.renew(access),
-                // The token was valid before and the verifier is temporarily unable to check it, so
-                // keep the tunnel open.
-                Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
-                Err(reason) => {
-                    self.leave(reason);
-                    self.stage.close(now, reason);
+            match access.and_then(|access| access.to(endpoint)) {
+                Ok(access) => {
+                    let lease = self.registration.as_mut().and_then(|one| one.lease.as_deref_mut());
+                    if let Some((_, lease)) = lease {
+                        lease.renew(access);
+                    }
                 }
+                // The token was valid before and the verifier is waiting for keys, so keep the
+                // tunnel open.
+                Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
+                Err(reason) => self.deny(now, reason),
             }
         }
     }
 
-    /// Closes the tunnel if `revocation` applies to it and its token has expired, so that it is
-    /// only finishing calls in flight.
-    pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
-        // A revocation normally takes effect when the tunnel's token is verified again. A token
-        // that is no longer accepted is not verified again, so check it here.
-        let mut lease = self.registration.iter().filter_map(|one| one.lease.as_deref());
-        if lease.any(|(_, lease)| lease.is_over()) && self.is_revoked_by(revocation) {
-            self.leave(Reason::Unauthenticated);
-            self.stage.close(now, Reason::Unauthenticated);
+    /// Returns the endpoint and the verified token of the tunnel, or of a registration that is
+    /// waiting for a quota decision.
+    pub(in crate::server) fn credentials(&self) -> Option<(&EndpointId, &Token, &Access)> {
+        if let Some(Waiting::Quotas(admitted)) = self.waiting.as_deref() {
+            let (token, access) = admitted.token.as_ref()?;
+            return Some((&admitted.endpoint, token, access));
+        }
+        let registration = self.registration.as_ref()?;
+        let (token, lease) = registration.lease.as_deref()?;
+        Some((&registration.endpoint, token, lease.access()))
+    }
+
+    /// Closes the tunnel, or refuses the registration, because its token is no longer accepted.
+    fn deny(&mut self, now: Instant, reason: Reason) {
+        if let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|waiting| *waiting) {
+            let subject = admitted.token.as_ref().map_or("", |(_, access)| access.name());
+            self.refuse_agent(now, reason, &admitted.endpoint, subject);
+        } else {
+            self.leave(reason);
+            self.stage.close(now, reason);
         }
     }
 
-    /// Returns whether `revocation` applies to this tunnel.
+    /// Closes the tunnel if `revocation` applies to it.
+    pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
+        if self.is_revoked_by(revocation) {
+            let still_valid = revocation.of == Revoked::Endpoint;
+            self.deny(now, if still_valid { Reason::Forbidden } else { Reason::Unauthenticated });
+        }
+    }
+
+    /// Returns whether `revocation` applies to this tunnel's token.
     pub(in crate::server) fn is_revoked_by(&self, revocation: &Revocation) -> bool {
-        self.registration.as_ref().is_some_and(|one| {
-            let grant = one.lease.as_deref().map(|(_, lease)| lease.access().grant());
-            revocation.ends(&one.endpoint, grant)
-        })
+        self.credentials().is_some_and(|(id, _, access)| revocation.ends(id, Some(access.grant())))
     }
 
     /// Performs the actions that are due because the token has expired.

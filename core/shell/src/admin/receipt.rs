@@ -1,0 +1,96 @@
+//! The responses to requests that add or remove revocations.
+
+use super::json::Revocation;
+use pico_core::auth::{self, Revoked};
+use pico_core::host::Port;
+use pico_core::internal::revocations::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
+use pico_core::internal::server::{Details, Receipt};
+use serde::{Deserialize, Serialize};
+
+/// The response to a revoke or disconnect request.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct Ended {
+    #[serde(flatten)]
+    pub(crate) revocation: Revocation,
+    /// The number of this node's tunnels that the revocation closes.
+    pub(crate) tunnels: Option<usize>,
+    /// Missing for a disconnect request, and in the responses of older nodes.
+    #[serde(flatten)]
+    pub(crate) extent: Option<Extent>,
+}
+
+/// The response to a request that removes revocations.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct Removed {
+    pub(crate) removed: Vec<Revocation>,
+    #[serde(flatten)]
+    pub(crate) extent: Extent,
+}
+
+/// How far a change to the revocations extends.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct Extent {
+    pub(crate) stored: bool,
+    pub(crate) open_ports: Vec<String>,
+    pub(crate) older_nodes: usize,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Ended {
+    pub(super) fn new(asked: &auth::Revocation, tunnels: usize, details: Option<&Details>) -> Self {
+        let receipt = details.and_then(|details| details.receipt.as_ref());
+        let added = receipt.and_then(|receipt| receipt.added.as_ref());
+        let extent = details.zip(receipt).map(|(details, receipt)| Extent::new(details, receipt));
+        Self { revocation: added.unwrap_or(asked).into(), tunnels: Some(tunnels), extent }
+    }
+}
+
+impl Removed {
+    /// Returns the response if `details` belong to a removal.
+    pub(super) fn new(removed: &[auth::Revocation], details: Option<&Details>) -> Option<Self> {
+        let extent = Extent::new(details?, details?.receipt.as_ref()?);
+        Some(Self { removed: removed.iter().map(Revocation::from).collect(), extent })
+    }
+}
+
+impl Extent {
+    fn new(details: &Details, receipt: &Receipt) -> Self {
+        let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
+        let open_ports: Vec<String> = receipt.open_ports.iter().map(name).map(Into::into).collect();
+        let (stored, older_nodes) = (receipt.stored, receipt.older_nodes);
+        let mut warnings = Vec::new();
+        if let Some(added) = &receipt.added {
+            if !stored {
+                warnings.push(NOT_STORED.into());
+            }
+            // A public proxy port is common, and matters only if an endpoint is to be locked.
+            let is_relevant = |port: &&String| *port != "proxy" || added.of == Revoked::Endpoint;
+            warnings.extend(open_ports.iter().filter(is_relevant).map(|port| {
+                format!("the {port} port requires no tokens, so revocations have no effect there")
+            }));
+            if receipt.unknown_issuer {
+                warnings
+                    .push("no token rule of this node has this issuer; check its spelling".into());
+            }
+        }
+        if older_nodes > 0 {
+            let limitation = match &receipt.added {
+                None => "they enforce removed revocations until they are upgraded or restarted",
+                Some(added) if added.name.issuer().is_some() => "they apply this to all issuers",
+                Some(_) => "they miss tokens with a numeric sub or jti, or with a future iat",
+            };
+            warnings.push(format!("{older_nodes} of the nodes are older than 0.1.2: {limitation}"));
+        }
+        if details.revocations >= REVOCATIONS_WARNING {
+            warnings.push(format!(
+                "the list holds {} of at most {REVOCATIONS_MAX} revocations; remove those whose \
+                 tokens have expired",
+                details.revocations
+            ));
+        }
+        Self { stored, open_ports, older_nodes, warnings }
+    }
+}
+
+const NOT_STORED: &str = "this node does not store revocations, so this one lasts only while a node \
+    of the cluster is running; set state-dir to keep revocations across restarts";

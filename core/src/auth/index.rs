@@ -1,0 +1,90 @@
+//! The revocations as the verifier and the workers use them: an index for lookups, and the updates
+//! that keep it current.
+
+use super::{Revocation, Revoked, RevokedName};
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+/// A set of revocations in which every operation takes logarithmic time.
+#[derive(Clone, Debug, Default)]
+pub struct Index(BTreeSet<Revocation>);
+
+/// A batch of changes to the revocations that a node enforces.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Update {
+    /// The number of this update, counted from 1. Workers acknowledge the update with this number.
+    pub serial: u64,
+    /// The changes, in order.
+    pub changes: Vec<Change>,
+}
+
+/// One change to the revocations that a node enforces.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// Enforce this revocation.
+    Add(Revocation),
+    /// Stop enforcing this revocation.
+    Remove(Revocation),
+}
+
+impl Index {
+    /// Applies one change.
+    pub fn apply(&mut self, change: &Change) {
+        match change {
+            Change::Add(revocation) => self.0.insert(revocation.clone()),
+            Change::Remove(revocation) => self.0.remove(revocation),
+        };
+    }
+
+    /// Returns all revocations.
+    pub const fn all(&self) -> &BTreeSet<Revocation> {
+        &self.0
+    }
+
+    /// Returns whether a revocation of exactly this kind and name applies to a token that was
+    /// issued at `issued`. All times are in Unix seconds.
+    pub fn revokes(&self, of: Revoked, name: &RevokedName, issued: u64, now: u64) -> bool {
+        // An issue time in the future proves that the issuer's clock is ahead, but not by how much.
+        // Assume the earliest possible time, which fails closed.
+        let is_ahead = issued > now.saturating_add(ROUNDING);
+        let earliest = if is_ahead { issued.saturating_sub(CLOCK_SKEW) } else { issued };
+        let latest = self.0.range(Revocation::named(of, name)).next_back();
+        latest.is_some_and(|latest| of == Revoked::Token || earliest <= u64::from(latest.at))
+    }
+}
+
+impl From<BTreeSet<Revocation>> for Index {
+    fn from(all: BTreeSet<Revocation>) -> Self {
+        Self(all)
+    }
+}
+
+/// The largest tolerated difference between the clocks of an issuer and a node, in seconds.
+pub const CLOCK_SKEW: u64 = 60;
+/// The difference in whole seconds that even well synchronized clocks can show.
+const ROUNDING: u64 = 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_from_the_future_counts_as_issued_as_early_as_possible() {
+        let name = RevokedName::new("ci");
+        let revocation = |at| Revocation { of: Revoked::Subject, name: name.clone(), at, until: 9 };
+        let mut index = Index::from(BTreeSet::from([revocation(500), revocation(1_000)]));
+        for (issued, now, revoked) in [
+            (0, 1_000, true),
+            (1_000, 2_000, true),
+            (1_001, 1_001, false),
+            (1_030, 1_000, true),
+            (1_070, 1_040, false),
+        ] {
+            assert_eq!(index.revokes(Revoked::Subject, &name, issued, now), revoked, "{issued}");
+        }
+        index.apply(&Change::Remove(revocation(1_000)));
+        assert!(!index.revokes(Revoked::Subject, &name, 501, 2_000));
+        assert!(index.revokes(Revoked::Subject, &name, 500, 2_000));
+    }
+}

@@ -1,0 +1,72 @@
+//! The released messages about revocations, which carry the whole list and are not acknowledged.
+
+use crate::auth::index::{Change, Index, Update};
+use crate::host::{Action, Input};
+use crate::id::WorkerId;
+use crate::machine::Machine as _;
+use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+use crate::server::node::Node;
+use crate::time::Instant;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use core::ops::{Deref, DerefMut};
+
+/// A control plane whose revocation updates are converted to the released messages.
+#[derive(Debug)]
+pub(super) struct WholeList {
+    node: Node,
+    workers: u16,
+    index: Index,
+    converted: VecDeque<Action<Message>>,
+}
+
+impl WholeList {
+    pub(super) fn new(node: Node, workers: u16) -> Self {
+        Self { node, workers, index: Index::default(), converted: VecDeque::new() }
+    }
+
+    /// Returns the node's next action, after conversion.
+    pub(super) fn poll(&mut self) -> Option<Action<Message>> {
+        let action = self.converted.pop_front().or_else(|| self.node.poll())?;
+        if let Action::Letter {
+            letter: Message::Verifier(ToVerifier::UpdateRevocations(update)),
+            ..
+        } = &action
+        {
+            return Some(self.convert(update));
+        }
+        Some(action)
+    }
+
+    /// Queues the messages for the workers, and returns the message for the verifier.
+    fn convert(&mut self, update: &Update) -> Action<Message> {
+        let workers = (0..self.workers).map(WorkerId);
+        for change in &update.changes {
+            self.index.apply(change);
+            if let Change::Add(revocation) = change {
+                let revoked = |worker| ToWorker::Revoked(revocation.clone()).send(worker);
+                self.converted.extend(workers.clone().map(revoked));
+            }
+        }
+        for worker in workers {
+            let enforced = Message::Node(ToNode::Enforced(worker, update.serial));
+            // The node's clock never goes back, so it keeps its current time.
+            self.node.handle(Instant::ZERO, Input::Letter(enforced));
+        }
+        ToVerifier::Revocations(Arc::new(self.index.all().clone())).send()
+    }
+}
+
+impl Deref for WholeList {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
+
+impl DerefMut for WholeList {
+    fn deref_mut(&mut self) -> &mut Node {
+        &mut self.node
+    }
+}

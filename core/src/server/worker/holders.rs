@@ -1,0 +1,115 @@
+//! An index of the connections that a revocation can affect, so that a worker need not scan all of
+//! its connections for each revocation.
+
+use crate::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::id::ConnId;
+use crate::routing::EndpointId;
+use crate::seed::fnv1a;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+/// The connections that hold verified tokens, by the names under which the tokens can be revoked.
+///
+/// A lookup can return connections that the revocation does not affect, but never misses one.
+#[derive(Debug, Default)]
+pub(super) struct Holders {
+    /// The connection is always `Some`. `None` serves as the lower bound of a lookup.
+    by_key: BTreeSet<(Key, Option<ConnId>)>,
+    by_conn: BTreeMap<ConnId, Vec<Key>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Key {
+    /// The hash of a token ID, subject or endpoint, without its issuer.
+    Name(u64),
+    /// The token covers too many endpoints to list.
+    AnyEndpoint,
+    /// The connection has presented too many tokens to list.
+    Any,
+}
+
+impl Key {
+    fn name(name: &RevokedName) -> Self {
+        Self::Name(fnv1a(name.split().0.as_bytes()))
+    }
+
+    fn of_token(grant: &Grant) -> impl Iterator<Item = Self> {
+        let subject = (!grant.name.is_empty()).then(|| Self::name(&RevokedName::new(&grant.name)));
+        grant.id.iter().chain(&grant.subject).map(Self::name).chain(subject)
+    }
+}
+
+impl Holders {
+    /// Records the only token of a tunnel.
+    pub(super) fn set_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId, grant: &Grant) {
+        self.remove(conn);
+        let endpoint = Key::name(&RevokedName::new(endpoint.as_str()));
+        Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
+    }
+
+    /// Records a token of a client, which may still use the tokens that it presented earlier.
+    pub(super) fn add_client(&mut self, conn: ConnId, grant: &Grant) {
+        if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
+            return self.insert(conn, Key::Any);
+        }
+        let endpoint = match &grant.endpoints[..] {
+            [only] if only.is_single() => Key::name(&RevokedName::new(only.as_str())),
+            _ => Key::AnyEndpoint,
+        };
+        Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
+    }
+
+    fn insert(&mut self, conn: ConnId, key: Key) {
+        if self.by_key.insert((key, Some(conn))) {
+            self.by_conn.entry(conn).or_default().push(key);
+        }
+    }
+
+    /// Forgets a connection.
+    pub(super) fn remove(&mut self, conn: ConnId) {
+        for key in self.by_conn.remove(&conn).unwrap_or_default() {
+            self.by_key.remove(&(key, Some(conn)));
+        }
+    }
+
+    /// Returns the connections that `revocation` may affect.
+    pub(super) fn find(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
+        let wildcard = (revocation.of == Revoked::Endpoint).then_some(Key::AnyEndpoint);
+        let keys = [Key::name(&revocation.name), Key::Any].into_iter().chain(wildcard);
+        let with = |key| self.by_key.range((key, None)..).take_while(move |found| found.0 == key);
+        keys.flat_map(with).filter_map(|found| found.1).collect()
+    }
+}
+
+/// The number of keys beyond which a connection is checked for every revocation.
+const KEYS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{ConnIds, Side};
+    use alloc::string::ToString as _;
+
+    #[test]
+    fn a_lookup_returns_only_the_holders_of_a_name_and_memory_is_bounded() {
+        let grant = |number: usize| Grant {
+            id: Some(RevokedName::new(&number.to_string())),
+            ..Grant::default()
+        };
+        let revocation =
+            |name| Revocation { of: Revoked::Token, name: RevokedName::new(name), at: 0, until: 1 };
+        let (mut holders, mut ids) = (Holders::default(), ConnIds::new(Side::Accepted));
+        let (tunnel, client) = (ids.issue(), ids.issue());
+        for number in 0..100 {
+            holders.set_tunnel(tunnel, &"a".parse().unwrap(), &grant(number));
+        }
+        assert_eq!(holders.find(&revocation("98")), [].into());
+        assert_eq!(holders.find(&revocation("99")), [tunnel].into());
+        (0..100).for_each(|number| holders.add_client(client, &grant(number)));
+        assert_eq!(holders.find(&revocation("98")), [client].into());
+        assert!(holders.by_key.len() < 2 * KEYS_MAX);
+        holders.remove(tunnel);
+        holders.remove(client);
+        assert!(holders.by_key.is_empty() && holders.by_conn.is_empty());
+    }
+}

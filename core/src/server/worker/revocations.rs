@@ -1,0 +1,154 @@
+//! Enforces revocations in a worker (`spec/tokens.md`).
+//!
+//! The verifier rejects revoked tokens and subjects. The worker closes the connections that already
+//! use them. The worker also checks revoked endpoints, because the verifier does not know for which
+//! endpoint a token is presented.
+
+use super::Worker;
+use super::holders::Holders;
+use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
+use crate::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::id::{AskId, ConnId, WorkerId};
+use crate::routing::EndpointId;
+use crate::server::access::Access;
+use crate::server::connection::Kind;
+use crate::server::message::ToNode;
+use crate::server::tunnel::agent::AgentConnection;
+use crate::wall::Wall;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::sync::Arc;
+
+/// What a worker needs to enforce revocations.
+#[derive(Debug, Default)]
+pub(super) struct Revocations {
+    endpoints: Index,
+    pub(super) holders: Holders,
+    /// Recent tokens whose issue time was in the future, each with the time of its verification.
+    postdated: VecDeque<(u64, Arc<Grant>)>,
+}
+
+impl Worker {
+    fn unix_time(&self) -> u64 {
+        self.wall.map_or(0, Wall::as_unix)
+    }
+
+    /// Applies an update from the verifier, and acknowledges it to the control plane.
+    pub(super) fn update_revocations(&mut self, update: &Update) {
+        for change in &update.changes {
+            match change {
+                Change::Add(revocation) => self.enforce(revocation),
+                Change::Remove(_) => self.revocations.endpoints.apply(change),
+            }
+        }
+        self.send_to_node(ToNode::Enforced(self.id, update.serial));
+    }
+
+    /// Closes the tunnels and aborts the calls that a revocation applies to.
+    pub(super) fn enforce(&mut self, revocation: &Revocation) {
+        let extended = self.extend_to_postdated(revocation);
+        if revocation.of == Revoked::Endpoint {
+            self.revocations.endpoints.apply(&Change::Add(revocation.clone()));
+        } else {
+            self.tokens.clear_cache();
+        }
+        let now = self.clock.now();
+        for conn in self.revocations.holders.find(revocation) {
+            if let Some(entry) = self.conns.get_mut(conn) {
+                entry.with_wall_clock(now, self.wall).revoked(now, &extended);
+                self.touch(conn);
+            }
+        }
+        if extended != *revocation {
+            self.send_to_node(ToNode::Revoked(extended));
+        }
+    }
+
+    /// Moves the time of a revocation forward so that it covers the tokens that were presented
+    /// before it but claim a later issue time. They would otherwise become valid again at that time.
+    fn extend_to_postdated(&self, revocation: &Revocation) -> Revocation {
+        let unlimited = Revocation { at: u32::MAX, ..revocation.clone() };
+        let applies = |grant: &Grant| match revocation.of {
+            Revoked::Subject => unlimited.revokes_token(grant),
+            Revoked::Endpoint => revocation.name.text().parse().is_ok_and(|id| grant.covers(&id)),
+            Revoked::Token | Revoked::Tunnels => false,
+        };
+        let at = u64::from(revocation.at);
+        let postdated = self.revocations.postdated.iter();
+        let missed = postdated.filter(|(seen, grant)| *seen <= at && at < grant.issued);
+        let latest = missed.filter(|(_, grant)| applies(grant)).map(|(_, one)| one.issued).max();
+        Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
+    }
+
+    /// Remembers a verified token if its issue time is slightly in the future.
+    pub(super) fn note_issue_time(&mut self, grant: &Arc<Grant>) {
+        let (now, postdated) = (self.unix_time(), &mut self.revocations.postdated);
+        // Keep a token beyond its issue time, because a revocation can arrive with a delay.
+        while postdated.pop_front_if(|(seen, _)| *seen + 2 * CLOCK_SKEW < now).is_some() {}
+        if (now + 1..=now + CLOCK_SKEW).contains(&grant.issued) {
+            if postdated.len() >= POSTDATED_MAX {
+                postdated.pop_front();
+            }
+            postdated.push_back((now, Arc::clone(grant)));
+        }
+    }
+
+    /// Withdraws from `access` those of the connection's endpoints that have been revoked.
+    pub(super) fn without_revoked_endpoints(&self, conn: ConnId, access: Access) -> Access {
+        let revocations = &self.revocations.endpoints;
+        let Some(entry) = self.conns.get(conn).filter(|_| !revocations.all().is_empty()) else {
+            return access;
+        };
+        let (issued, now) = (access.grant().issued, self.unix_time());
+        let mut endpoints = entry.connection().token_endpoints();
+        endpoints.retain(|endpoint| {
+            let name = RevokedName::new(endpoint.as_str());
+            revocations.revokes(Revoked::Endpoint, &name, issued, now)
+        });
+        access.without(endpoints)
+    }
+
+    /// Updates the index of token holders after a connection has received `access`, or has become
+    /// an agent's connection.
+    pub(super) fn index_holder(&mut self, conn: ConnId, access: Option<&Access>) {
+        let holders = &mut self.revocations.holders;
+        match (self.conns.get(conn).map(|entry| &entry.kind), access) {
+            (Some(Kind::Agent(agent)), _) => {
+                if let Some((endpoint, _, access)) = agent.credentials() {
+                    holders.set_tunnel(conn, endpoint, access.grant());
+                }
+            }
+            (Some(Kind::Http1(_) | Kind::Http2(_)), Some(access)) => {
+                holders.add_client(conn, access.grant());
+            }
+            (Some(_) | None, _) => {}
+        }
+    }
+
+    /// Returns the number of serving tunnels that `revocation` closes.
+    pub(super) fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
+        if revocation.of != Revoked::Tunnels {
+            let extended = self.extend_to_postdated(revocation);
+            return self.revoked_tunnels(&extended).filter(|agent| agent.is_serving()).count();
+        }
+        let Ok(endpoint) = revocation.name.text().parse::<EndpointId>() else { return 0 };
+        self.serving.range((endpoint.clone(), 0)..=(endpoint, u64::MAX)).count()
+    }
+
+    /// Sends the control plane the issuers of the tunnels that `revocation` would close.
+    pub(super) fn report_issuers(&mut self, request: (WorkerId, AskId), revocation: &Revocation) {
+        let extended = self.extend_to_postdated(revocation);
+        let tokens = self.revoked_tunnels(&extended).filter_map(AgentConnection::credentials);
+        let issuers: BTreeSet<_> = tokens.map(|(.., access)| access.grant().issuer()).collect();
+        self.send_to_node(ToNode::Issuers(request, issuers));
+    }
+
+    fn revoked_tunnels(&self, revocation: &Revocation) -> impl Iterator<Item = &AgentConnection> {
+        self.revocations.holders.find(revocation).into_iter().filter_map(|conn| {
+            let Kind::Agent(agent) = &self.conns.get(conn)?.kind else { return None };
+            agent.is_revoked_by(revocation).then_some(&**agent)
+        })
+    }
+}
+
+/// The maximum number of tokens with a future issue time that a worker remembers.
+const POSTDATED_MAX: usize = 4_096;
