@@ -12,6 +12,13 @@ pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};
 }
 
+/// Hashed passwords, and the messages through which a driver verifies them.
+pub mod passwords {
+    pub use crate::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};
+    pub use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
+    pub use crate::endpoints::users::{Lookup, add_user, look_up};
+}
+
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};

@@ -44,6 +44,8 @@ pub(super) enum Timer {
     /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,
+    /// The timeout of the oldest password check.
+    Passwords,
     /// The grace period of a removed listener, or of the whole agent.
     Grace(Option<ListenerKey>),
 }

@@ -12,7 +12,7 @@
 //! | `Listeners` | each listener's configuration | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
-use super::calls::{Callers, Calls};
+use super::calls::{CallId, Callers, Calls};
 use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
@@ -115,7 +115,25 @@ impl Agent {
             Message::Users(old, new) => self.listeners.replace_users(&old, &new),
             Message::AddListener(id, options) => self.add_listener(id, *options),
             Message::RemoveListener(id) => self.remove_listener(id),
+            Message::PasswordChecked(result) => {
+                let calls = self.calls.passwords.complete(result);
+                self.resume_calls(calls, result.decision());
+            }
+            Message::CheckPassword(_) => debug_assert!(false, "an agent computes no hashes"),
         }
+    }
+
+    /// Continues the calls that waited for a password check.
+    fn resume_calls(&mut self, calls: Vec<CallId>, decision: Result<(), Reason>) {
+        self.io.timers.forget(Timer::Passwords);
+        self.io.timers.want(Timer::Passwords, self.calls.passwords.deadline());
+        self.serve(|services, cx| {
+            for call in calls {
+                if let Some(call) = cx.password_decided(call, decision) {
+                    services.connect(cx, call);
+                }
+            }
+        });
     }
 
     fn add_listener(&mut self, id: ListenerId, options: ListenerOptions) {
@@ -312,6 +330,10 @@ impl Agent {
             },
             Timer::Dials => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
+            Timer::Passwords => {
+                let calls = self.calls.passwords.expire(io.now());
+                self.resume_calls(calls, Err(Reason::Overloaded));
+            }
             Timer::Grace(listener) => {
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();

@@ -3,6 +3,7 @@
 use super::options::ListenerOptions;
 use super::settings::SettingsError;
 use crate::endpoints::Users;
+use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::head::valid_target;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -31,6 +32,11 @@ pub enum Message {
     /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID
     /// can be reused immediately. The message is ignored if no listener has this ID.
     RemoveListener(ListenerId),
+    /// Sent by the agent to [`Address::Verifier`](crate::host::Address::Verifier): compare a
+    /// password with its hash.
+    CheckPassword(Box<PasswordCheck>),
+    /// The response to a [`Message::CheckPassword`] of any agent in the process.
+    PasswordChecked(PasswordResult),
 }
 
 impl Message {

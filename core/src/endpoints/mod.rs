@@ -1,12 +1,14 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
+pub(crate) mod hashes;
 pub(crate) mod index;
+pub(crate) mod passwords;
 mod paths;
-mod users;
+pub(crate) mod users;
 
 pub use paths::PathPattern;
 pub use users::Users;
-pub(crate) use users::basic_credentials;
+pub(crate) use users::{Lookup, basic_credentials, look_up};
 
 use crate::auth::EndpointPattern;
 use crate::head::{Fields, RequestHead};

@@ -1,29 +1,52 @@
 //! Credentials for HTTP Basic authentication (RFC 7617).
 
-use crate::auth::credentials;
+use super::hashes::{InvalidUser, Password, PasswordHash};
+use super::passwords::{Digest, PasswordCheck};
+use crate::auth::{EndpointPattern, credentials};
 use crate::head::Fields;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use data_encoding::BASE64;
-use subtle::{Choice, ConstantTimeEq as _};
 
 /// A list of usernames and passwords. Clones share the list, and `Debug` output omits it.
 #[doc(alias = "BasicAuth")]
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Users(Arc<Vec<Line>>);
+pub struct Users(Arc<Entries>);
 
-/// A `user:password` entry, zero-padded and with its length in the last byte, so that comparison
-/// time does not reveal the length.
-type Line = [u8; 256];
+/// Entries are looked up by digest, so that the time of a lookup does not reveal how much of a name
+/// or password is correct.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Entries {
+    /// The digests of `user:password` for all plain passwords.
+    plain: BTreeSet<Digest>,
+    /// The password hashes, by the digest of the user name.
+    hashed: BTreeMap<Digest, PasswordHash>,
+    /// The number of entries, including duplicates.
+    count: usize,
+}
+
+/// The result of looking up credentials.
+#[derive(Debug)]
+pub enum Lookup {
+    /// The credentials match a plain password.
+    Accepted,
+    /// The credentials are invalid.
+    Rejected,
+    /// The result depends on a password hash, which is too slow to compute on a worker.
+    Check(Box<PasswordCheck>),
+}
 
 impl Users {
-    /// Adds an entry of the form `user:password`. Returns `false`, and adds nothing, if the entry
-    /// is longer than 255 bytes.
+    /// Adds an entry of the form `user:password`, with a plain password.
+    ///
+    /// Returns `false`, and adds nothing, if the entry is longer than 255 bytes or if the password
+    /// looks like a hash. To add such a password, write `{PLAIN}` before it.
     pub fn add(&mut self, line: &str) -> bool {
-        let line = padded(line.as_bytes());
-        Arc::make_mut(&mut self.0).extend(line);
-        line.is_some()
+        let password = line.split_once(':').map(|(_, password)| Password::parse(password));
+        !matches!(password, Some(Ok(Password::Hashed(_)))) && add_user(self, line).is_ok()
     }
 
     /// Returns `true` if both values share the same allocation, not merely equal contents.
@@ -33,21 +56,66 @@ impl Users {
 
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.0.count
     }
 
     /// Returns `true` if the list has no entries.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.0.count == 0
     }
+}
 
-    /// Returns `true` if the list contains these `user:password` credentials. The comparison takes
-    /// constant time.
-    pub(crate) fn has(&self, shown: &[u8]) -> bool {
-        let Some(shown) = padded(shown) else { return false };
-        let found = self.0.iter().fold(Choice::from(0), |any, line| any | line.ct_eq(&shown));
-        found.into()
+/// Looks up `user:password` credentials that were presented under the rule for `rule`.
+///
+/// If the list has hashes, a name without one is checked against another user's hash and then
+/// rejected. The response time therefore does not reveal which users exist.
+pub fn look_up(users: &Users, credentials: &[u8], rule: &EndpointPattern) -> Lookup {
+    let Entries { plain, hashed, .. } = &*users.0;
+    if credentials.len() > CREDENTIALS_MAX {
+        return Lookup::Rejected;
     }
+    if plain.contains(&Digest::of(&[credentials])) {
+        return Lookup::Accepted;
+    }
+    let mut parts = credentials.splitn(2, |byte| *byte == b':');
+    let (Some(name), Some(password)) = (parts.next(), parts.next()) else {
+        return Lookup::Rejected;
+    };
+    let user = Digest::of(&[name]);
+    match hashed.range(user..).next().or_else(|| hashed.first_key_value()) {
+        Some((owner, hash)) => {
+            let check = PasswordCheck::new(rule, name, password, hash, *owner == user);
+            Lookup::Check(Box::new(check))
+        }
+        None => Lookup::Rejected,
+    }
+}
+
+/// Adds an entry of the form `user:password` or `user:hash`.
+///
+/// A worker or agent with hashed passwords requires a driver that answers its [`PasswordCheck`]s.
+pub fn add_user(users: &mut Users, line: &str) -> Result<(), InvalidUser> {
+    let entries = Arc::make_mut(&mut users.0);
+    let mut add_plain = |credentials: &[u8]| {
+        if credentials.len() > CREDENTIALS_MAX {
+            return Err(InvalidUser::TooLong);
+        }
+        entries.plain.insert(Digest::of(&[credentials]));
+        Ok(())
+    };
+    match line.split_once(':').map(|(name, password)| (name, Password::parse(password))) {
+        None => add_plain(line.as_bytes())?,
+        Some((name, Ok(Password::Plain(plain)))) => add_plain([name, plain].join(":").as_bytes())?,
+        Some((name, Ok(Password::Hashed(hash)))) => {
+            let first = entries.hashed.entry(Digest::of(&[name.as_bytes()]));
+            if *first.or_insert_with(|| hash.clone()) != hash {
+                return Err(InvalidUser::SecondHash);
+            }
+        }
+        Some((_, Err(error))) => return Err(error),
+    }
+    entries.count += 1;
+    Ok(())
 }
 
 impl fmt::Debug for Users {
@@ -61,27 +129,54 @@ pub(crate) fn basic_credentials(fields: &Fields, name: &str) -> Option<Vec<u8>> 
     BASE64.decode(credentials(fields, name, b"basic ")?.ok()?).ok()
 }
 
-fn padded(text: &[u8]) -> Option<Line> {
-    let (mut line, length) = ([0; 256], u8::try_from(text.len()).ok()?);
-    line.get_mut(..text.len())?.copy_from_slice(text);
-    let [.., last] = &mut line;
-    *last = length;
-    Some(line)
-}
+/// The maximum length of `user:password`, in bytes.
+const CREDENTIALS_MAX: usize = 255;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const HASHED: &str = "ann:$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///";
+
+    fn look_up(users: &Users, credentials: &str) -> Lookup {
+        super::look_up(users, credentials.as_bytes(), &EndpointPattern::parse("a").unwrap())
+    }
+
     #[test]
-    fn a_name_and_its_password_are_one_of_the_lines_or_none() {
+    fn plain_credentials_must_match_an_entry_exactly() {
         let mut users = Users::default();
         let long = ["ann:", &"x".repeat(251)].concat();
-        assert!(users.add("eve:a:b") && users.add(&long) && !users.add(&[&long, "x"].concat()));
-        assert!(users.has(b"eve:a:b") && users.has(long.as_bytes()));
-        for wrong in ["", "eve", "eve:", "eve:a", "eve:a:b\0", "EVE:a:b", &[&long, "x"].concat()] {
-            assert!(!users.has(wrong.as_bytes()), "{wrong}");
+        assert!(users.add("eve:a:b") && users.add("eve:{PLAIN}*") && users.add(&long));
+        assert!(!users.add(&[&long, "x"].concat()));
+        for right in ["eve:a:b", "eve:*", &long] {
+            assert!(matches!(look_up(&users, right), Lookup::Accepted), "{right}");
         }
-        assert!(!Users::default().has(b""));
+        for wrong in ["", "eve", "eve:", "eve:a", "eve:a:b\0", "EVE:a:b", &[&long, "x"].concat()] {
+            assert!(matches!(look_up(&users, wrong), Lookup::Rejected), "{wrong}");
+        }
+        assert!(matches!(look_up(&Users::default(), ""), Lookup::Rejected));
+    }
+
+    #[test]
+    fn the_public_method_adds_no_hash() {
+        let mut users = Users::default();
+        assert!(!users.add(HASHED) && !users.add("ann:abJnggxhB/yWI") && users.is_empty());
+        assert!(matches!(look_up(&users, HASHED), Lookup::Rejected));
+    }
+
+    #[test]
+    fn every_wrong_login_costs_one_hash_and_only_its_owner_can_pass() {
+        let mut users = Users::default();
+        add_user(&mut users, HASHED).unwrap();
+        add_user(&mut users, "bob:plain").unwrap();
+        assert_eq!(add_user(&mut users, &HASHED.replace("H6", "h6")), Err(InvalidUser::SecondHash));
+        assert!(matches!(look_up(&users, "bob:plain"), Lookup::Accepted));
+        for name in ["ann", "bob", "cid", "dan", "eve", ""] {
+            let Lookup::Check(check) = look_up(&users, &[name, ":password"].concat()) else {
+                panic!("{name} was answered without a hash");
+            };
+            assert_eq!(check.result(true).is_accepted(), name == "ann");
+            assert!(!check.result(false).is_accepted());
+        }
     }
 }

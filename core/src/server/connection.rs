@@ -13,6 +13,7 @@ use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, Revoked, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement};
 use crate::endpoints::EndpointRules;
+use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
 use crate::id::{Boot, ConnId};
@@ -119,6 +120,9 @@ pub(super) trait Connection {
     /// Delivers the result of verifying a token, either for [`Action::Verify`] or for a token
     /// returned by [`tokens`](Self::tokens).
     fn verified(&mut self, _now: Instant, _at: &(Port, Token), _access: Result<Access, Reason>) {}
+
+    /// Delivers the result of the [`Action::CheckPassword`] with this serial number.
+    fn password_decided(&mut self, _now: Instant, _serial: u64, _decision: Result<(), Reason>) {}
 
     /// Handles a revocation by an operator.
     fn revoked(&mut self, _now: Instant, _revocation: &Revocation) {}
@@ -230,6 +234,9 @@ pub(super) enum Action {
     /// Verify this token for this port, and deliver the result with [`Connection::verified`]. The
     /// verification counts against the given endpoint or address.
     Verify(Port, Token, Option<Owner>),
+    /// Compare a password with its hash, and report the result with
+    /// [`Connection::password_decided`].
+    CheckPassword(u64, Box<PasswordCheck>),
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),

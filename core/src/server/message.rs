@@ -5,6 +5,7 @@ use super::status::{Inquiry, Part};
 use crate::auth::index::Update;
 use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
 use crate::endpoints::EndpointRules;
+use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::head::RequestHead;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
@@ -224,6 +225,8 @@ pub enum ToWorker {
     UpdateRevocations(Arc<Update>),
     /// Report the issuers of the tunnels that the revocation of this request would close.
     ListIssuers((WorkerId, AskId), Revocation),
+    /// The response to a [`ToVerifier::CheckPassword`] of any worker.
+    PasswordChecked(PasswordResult),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     /// The new endpoint rules for the proxy port.
@@ -270,6 +273,9 @@ pub enum ToVerifier {
         /// reason for rejection, and results in a grant without any remaining time.
         again: bool,
     },
+    /// Compare a password with its hash, and respond with [`ToWorker::PasswordChecked`]. The driver
+    /// passes this message to other threads, so that it does not delay tokens.
+    CheckPassword(Box<PasswordCheck>),
     /// Keys or rules may have changed.
     VerifyAgain,
     /// The complete set of revocations.

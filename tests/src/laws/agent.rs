@@ -4,7 +4,7 @@ use super::greet::upgrade_response;
 use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
 use super::tunnel::{Act, Peer, draw_act};
 use super::wires::wires_of_host;
-use super::{Event, Seen, Subject};
+use super::{Event, Seen, Subject, passwords};
 use crate::choices::Choices;
 use crate::fuzz::http1_text;
 use bytes::BytesMut;
@@ -16,6 +16,7 @@ use pico_core::id::{AskId, Boot, ConnId};
 use pico_core::internal::agent::{
     Agent as Machine, ListenerId, ListenerOptions, Message, Options, Token,
 };
+use pico_core::internal::passwords::PasswordCheck;
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::VecDeque;
@@ -32,6 +33,8 @@ pub struct Agent {
     /// Connection attempts that are still pending.
     dials: VecDeque<(ConnId, SocketAddr)>,
     lookups: VecDeque<(AskId, u16)>,
+    /// Password checks that have not been answered.
+    checks: VecDeque<PasswordCheck>,
 }
 
 #[derive(Debug)]
@@ -50,7 +53,7 @@ struct Conn {
 /// connection.
 #[derive(Debug)]
 pub enum Step {
-    /// The oldest DNS lookup succeeds (`true`) or fails.
+    /// The oldest DNS lookup succeeds (`true`) or fails, and the oldest password check is answered.
     Resolved(bool),
     /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
@@ -107,6 +110,7 @@ impl Agent {
         let boot = if named { 2 + u64::from(which > 5) } else { 0 };
         let mut text = upgrade_response(&conn.head, Boot(boot));
         let mut node = Peer::new(now, Role::Acceptor, &limits);
+        node.log_in(has_passwords(&limits));
         text.extend(node.turn(now, None));
         conn.node = Some(node);
         Some(Event::Bytes(conn.id, text))
@@ -157,13 +161,16 @@ impl Subject for Agent {
         let listeners = endpoints.iter().map(listener).collect();
         let server = Server { host: "10.0.0.1".into(), port: SERVER, prefix: String::new() };
         let mut settings = Options::new(server, Identity::default(), listeners);
+        if has_passwords(&limits) {
+            settings.listeners[0].rule = Some(passwords::rule("a", passwords::ANN));
+        }
         settings.log_requests = true;
         settings.fresh_tokens = true;
         settings.keep_running = endpoints.len() == 1;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("the settings are valid");
         let (conns, dials, lookups) = (Vec::new(), VecDeque::new(), VecDeque::new());
-        let mut world = Self { limits, shortcuts, conns, dials, lookups };
+        let mut world = Self { limits, shortcuts, conns, dials, lookups, checks: VecDeque::new() };
         // The agent starts at its first poll, so poll now to give it the same start time in every
         // run.
         while let Some(action) = machine.poll() {
@@ -210,7 +217,12 @@ impl Subject for Agent {
         }
         let event = match step {
             Step::Node(..) => None,
-            Step::Resolved(found) => self.resolved(*found),
+            Step::Resolved(found) => {
+                let result = self.checks.pop_front().as_ref().map(passwords::answer);
+                let letter = result.map(|result| Input::Letter(Message::PasswordChecked(result)));
+                events.extend(letter.map(Event::Input));
+                self.resolved(*found)
+            }
             Step::Dialed(reached) => self.dialed(*reached),
             Step::Admit(at) => self.accept_tunnel(now, *at),
             Step::Bytes(at, bytes) => {
@@ -257,6 +269,9 @@ impl Subject for Agent {
             Action::Close(id) => {
                 self.dials.retain(|(conn, _)| *conn != id);
                 self.conns.iter_mut().filter(|conn| conn.id == id).for_each(|c| c.open = false);
+            }
+            Action::Letter { letter: Message::CheckPassword(check), .. } => {
+                self.checks.push_back(*check);
             }
             Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                 panic!("unexpected {action:?} from an agent")
@@ -308,6 +323,12 @@ impl Subject for Agent {
         }
         Ok(())
     }
+}
+
+/// Returns whether the first listener requires a password. This follows from the limits, because
+/// consuming more fuzz input would change the meaning of existing corpus files.
+const fn has_passwords(limits: &Limits) -> bool {
+    limits.pool_idle == 1 && limits.dials == 1
 }
 
 fn listener(endpoint: &str, host: &str) -> ListenerOptions {

@@ -22,6 +22,7 @@ mod greet;
 mod hosted;
 pub mod node;
 mod operator;
+pub mod passwords;
 mod play;
 pub mod records;
 pub mod sealed;

@@ -68,6 +68,8 @@ pub enum Act {
 #[derive(Default, Debug)]
 pub(super) struct CallTable {
     calls: BTreeMap<StreamId, Call>,
+    /// Whether requests present HTTP Basic credentials.
+    logs_in: bool,
 }
 
 #[derive(Debug)]
@@ -125,6 +127,9 @@ impl CallTable {
         self.calls.insert(stream, Call { out, credit: 0, unconsumed: 0, sent: 0 });
         let mut fields = fields();
         fields.push(b"x-pico-endpoint", b"a");
+        if self.logs_in {
+            fields.push(b"authorization", super::passwords::some_login(stream.0 / 2).as_bytes());
+        }
         let head = RequestHead::new(Method::POST, b"/call", fields);
         let tag = u32::try_from(stream.0).expect("a script opens few calls");
         rpc::Input::Open { stream, tag, head, end }
@@ -207,6 +212,11 @@ impl Peer {
         let (me, seed) = (Identity::default(), Seed::from_u64(7));
         let tunnel = Machine::new(now, role, &me, &seed, Arc::clone(limits), Outbox::new());
         Self { tunnel, table: CallTable::default(), inbox: Vec::new(), actions: Vec::new() }
+    }
+
+    /// Sets whether the peer's requests present HTTP Basic credentials.
+    pub(super) const fn log_in(&mut self, logs_in: bool) {
+        self.table.logs_in = logs_in;
     }
 
     /// Delivers pending bytes to the peer, performs `act`, and returns the bytes that the peer

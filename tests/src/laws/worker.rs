@@ -2,26 +2,28 @@
 //! worker, and the worker connects to that node. It also receives messages from a second worker and
 //! from its own node.
 
-use super::greet::{handshake, upgrade_response};
+use super::greet::{REQUESTS, handshake, upgrade_response};
 use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
 use super::operator::{self, STATUS_REQUESTS, check_metrics};
 use super::tunnel::{self, Act, Call, Out};
 use super::wires::wires_of_host;
-use super::{Event, Seen, Subject};
+use super::{Event, Seen, Subject, passwords};
 use crate::choices::Choices;
 use bytes::BytesMut;
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName, Token};
+use pico_core::endpoints::EndpointRules;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
 use pico_core::server::status::{self, Inquiry};
 use pico_core::server::{CallId, PendingCall, Settings};
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +59,8 @@ pub struct Worker {
     sought: Vec<PendingCall>,
     /// Tokens that are waiting for verification.
     unverified: Vec<(Port, Token)>,
+    /// Password checks that have not been answered.
+    checks: VecDeque<PasswordCheck>,
     /// The status queries that the worker has sent on behalf of operators.
     inquiries: Vec<Inquiry>,
     /// Whether a client has sent a FIN. The worker sees the half-close only after reading the
@@ -136,6 +140,16 @@ impl Worker {
         Some(Event::Input(Input::Connected { conn, peer: ADDRESS }))
     }
 
+    /// Adds HTTP Basic credentials to a sample request, if its endpoint requires a password.
+    fn log_in(&self, which: usize, bytes: &[u8]) -> Vec<u8> {
+        if !has_passwords(&self.settings.limits) || !REQUESTS.contains(&bytes) {
+            return bytes.to_vec();
+        }
+        let header =
+            format!("\r\nX-Pico-Authorization: {}\r\n", passwords::some_login(which as u64));
+        String::from_utf8_lossy(bytes).replacen("\r\n", &header, 1).into_bytes()
+    }
+
     fn message(message: ToWorker) -> Event<Self> {
         Event::Input(Input::Letter(Message::Worker(message)))
     }
@@ -189,6 +203,7 @@ impl Worker {
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }
+            Message::Verifier(ToVerifier::CheckPassword(check)) => self.checks.push_back(*check),
             Message::Node(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
         }
     }
@@ -235,9 +250,18 @@ impl Subject for Worker {
         } else {
             Vec::new()
         };
+        let rule = has_passwords(&limits).then(|| passwords::rule("a", passwords::ANN));
+        let endpoints =
+            Arc::new(EndpointRules::new(rule.into_iter().collect(), routing::Hosts::default()));
         let (limits, boot) = (Arc::new(limits), Boot(1));
-        let settings =
-            Settings { limits, boot, tokens, agents_at_proxy: true, ..Settings::default() };
+        let settings = Settings {
+            limits,
+            boot,
+            tokens,
+            endpoints,
+            agents_at_proxy: true,
+            ..Settings::default()
+        };
         let write = Some(pico_shell::admin::write as status::Write);
         let settings =
             Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
@@ -255,6 +279,7 @@ impl Subject for Worker {
             routes: Routes::new(),
             sought: Vec::new(),
             unverified: Vec::new(),
+            checks: VecDeque::new(),
             inquiries: Vec::new(),
             half_closed: false,
         };
@@ -281,7 +306,10 @@ impl Subject for Worker {
                 let peers: Peers = some.then_some((NODE, peer)).into_iter().collect();
                 Some(Self::message(ToWorker::Peers(Arc::new(peers))))
             }
-            Step::Bytes(at, bytes) => self.conn(*at).map(|c| Event::Bytes(c.id, bytes.clone())),
+            Step::Bytes(at, bytes) => {
+                let bytes = self.log_in(*at, bytes);
+                self.conn(*at).map(|conn| Event::Bytes(conn.id, bytes))
+            }
             Step::Eof(at) => {
                 self.half_closed = true;
                 self.conn(*at).map(|c| Event::Eof(c.id))
@@ -350,6 +378,10 @@ impl Subject for Worker {
             })),
         };
         events.extend(event);
+        if matches!(step, Step::Sought | Step::Verified(_) | Step::Routes(..)) {
+            let result = self.checks.pop_front().as_ref().map(passwords::answer);
+            events.extend(result.map(ToWorker::PasswordChecked).map(Self::message));
+        }
         events
     }
 
@@ -445,6 +477,11 @@ impl Conn {
     fn is_client(&self) -> bool {
         matches!(self.port, Port::Proxy | Port::Redirect | Port::Admin) && self.agent.is_none()
     }
+}
+
+/// Returns whether the endpoint `a` requires a password.
+const fn has_passwords(limits: &Limits) -> bool {
+    limits.replay_bytes == 4 && limits.streams > 2 && limits.outbox_bytes == 4096
 }
 
 /// Returns the permissions of a token that allows all endpoints and expires soon.

@@ -10,6 +10,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
 use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
+use pico_core::internal::passwords::PasswordCheck;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::{self, Word};
@@ -30,6 +31,7 @@ pub struct Rig {
     pub notes: Vec<Note>,
     pub dials: VecDeque<(ConnId, SocketAddr)>,
     pub asks: VecDeque<(AskId, String)>,
+    pub checks: Vec<PasswordCheck>,
     /// The bytes that the agent wrote to each connection and that the test has not read yet.
     pub out: BTreeMap<ConnId, Vec<u8>>,
     pub closed: Vec<ConnId>,
@@ -78,6 +80,7 @@ impl Rig {
             notes: Vec::new(),
             dials: VecDeque::new(),
             asks: VecDeque::new(),
+            checks: Vec::new(),
             out: BTreeMap::new(),
             closed: Vec::new(),
             finished: Vec::new(),
@@ -103,6 +106,9 @@ impl Rig {
                 Action::Close(conn) => {
                     self.dials.retain(|(dialed, _)| *dialed != conn);
                     self.closed.push(conn);
+                }
+                Action::Letter { letter: Message::CheckPassword(check), .. } => {
+                    self.checks.push(*check);
                 }
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("not an agent's business")

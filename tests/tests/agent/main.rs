@@ -11,6 +11,7 @@ mod forward;
 mod kit;
 mod laws;
 mod listeners;
+mod passwords;
 mod pool_laws;
 mod proxy;
 mod redundancy;

@@ -3,6 +3,7 @@
 use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
 use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
+use pico_sim::laws::passwords::{ANN, basic};
 
 pico_sim::once!(
     a_host_that_is_an_endpoints_own_stands_above_its_first_label,
@@ -11,6 +12,8 @@ pico_sim::once!(
     a_client_behind_a_trusted_proxy_is_where_that_says,
     a_password_lets_in_and_does_not_reach_the_service,
     rules_change_while_the_node_runs_and_a_mistake_changes_nothing,
+    a_node_and_an_agent_accept_htpasswd_files,
+    an_error_in_one_file_keeps_no_password_of_another_valid,
 );
 
 fn a_host_that_is_an_endpoints_own_stands_above_its_first_label(on: &Runtime) {
@@ -181,6 +184,54 @@ fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) 
     server.process.hang_up();
     until("401", || ask(&mut client, &one) == 401);
     until_counted(&server, 0);
+}
+
+fn a_node_and_an_agent_accept_htpasswd_files(on: &Runtime) {
+    let (folder, service) = (Folder::new(), Service::start("one"));
+    let bob = "bob:$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
+    let users = folder.write("users", &format!("{ANN}\n{bob}\n"));
+    let rules = folder.write("rules", "- {endpoint: a, access: basic, users-file: users}\n");
+    let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
+    let _a = Agent::start(on, &server, "a", &service.target());
+    let (url, target) = (format!("http://{}", server.upstream), service.target());
+    let flags = ["--connect.url", &url, "--service.access.users-file", &users];
+    let mut b = on.run(&[&["agent", "http", "b", &target], &flags[..]].concat());
+    b.wait_for("the agent", |line| line.contains("b online").then_some(()));
+    let mut client = server.client();
+    for endpoint in ["a", "b"] {
+        let all = ["ann:password", "bob:open sesame", "ann:open sesame", "eve:password", ANN, bob];
+        let statuses = all.map(|credentials| log_in(&mut client, endpoint, credentials));
+        assert_eq!(statuses, [200, 200, 401, 401, 401, 401], "{endpoint}");
+    }
+}
+
+fn an_error_in_one_file_keeps_no_password_of_another_valid(on: &Runtime) {
+    let folder = Folder::new();
+    let rule = |name| format!("- {{endpoint: {name}, access: basic, users-file: {name}}}\n");
+    let [a, ..] = ["a", "b", "c"].map(|name| folder.write(name, "ann:one\n"));
+    let rules = folder.write("rules", &["a", "b", "c"].map(rule).concat());
+    let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
+    let mut client = server.client();
+    let mut reload = |expected: [u16; 4]| {
+        server.process.hang_up();
+        until("the new users", || {
+            ["a", "b", "c", "d"].map(|name| log_in(&mut client, name, "ann:one")) == expected
+        });
+    };
+    std::fs::remove_file(a).expect("the file exists");
+    folder.write("b", "# ann has left\n");
+    folder.write("rules", &["a", "b", "c", "d"].map(rule).concat());
+    reload([401, 401, 502, 401]);
+    folder.write("rules", "- typo\n");
+    folder.write("c", "typo\nbob:two\n");
+    folder.write("d", "ann:one\n");
+    reload([401, 401, 401, 502]);
+    until_counted(&server, 3);
+}
+
+fn log_in(client: &mut Client, endpoint: &str, credentials: &str) -> u16 {
+    client.head("GET", "/", endpoint, &format!("authorization: {}\r\n", basic(credentials)));
+    client.response("GET").status
 }
 
 fn ask(client: &mut Client, fields: &str) -> u16 {

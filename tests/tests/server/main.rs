@@ -16,6 +16,7 @@ mod links_dialled;
 mod links_lost;
 mod node_life;
 mod overload;
+mod passwords;
 mod quotas;
 mod read_buffers;
 mod rebalance;

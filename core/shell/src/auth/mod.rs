@@ -1,9 +1,11 @@
 //! Token (JWT) authentication for agents, clients and operators (`spec/tokens.md`): each port's
-//! keys and rules, and the state machine that verifies tokens for the workers.
+//! keys and rules, and the state machine that verifies tokens for the workers. Password hashes are
+//! verified here too.
 
 mod claims;
 mod fetch;
 mod keys;
+pub(crate) mod passwords;
 mod policy;
 mod revocations;
 mod rule_index;

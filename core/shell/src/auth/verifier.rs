@@ -116,7 +116,9 @@ impl Verifier {
                 }
             }
             ToVerifier::Stop => self.io.actions.push_back(Action::Done),
-            _ => debug_assert!(false, "the verifier does not handle {message:?}"),
+            ToVerifier::CheckPassword(_) | _ => {
+                debug_assert!(false, "the verifier does not handle {message:?}");
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 //! (`spec/access.md`).
 
 use super::networks;
+use super::users::{UsersFile, read_users_file};
 use crate::driver::mail::Post;
 use crate::log;
 use crate::parse::file_name;
@@ -18,51 +19,124 @@ use pico_core::internal::server::{Message, ToWorker};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::Deserialize;
 use serde_saphyr::Spanned;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The reloadable file of endpoint rules.
-pub(crate) struct EndpointsFile(Reloaded<Arc<EndpointRules>>);
+/// The reloadable file of endpoint rules, and the users files that it names. Each file is reloaded
+/// on its own, so that an error in one holds up no change in another.
+pub(crate) struct EndpointsFile {
+    parsed: Reloaded<Arc<Parsed>>,
+    users: Mutex<BTreeMap<PathBuf, UsersFile>>,
+}
+
+/// The contents of the endpoints file. Its rules have no users yet.
+#[derive(Debug)]
+struct Parsed {
+    rules: Vec<EndpointRule>,
+    hosts: Hosts,
+    /// The users file of each rule that has one, by the rule's index.
+    users_files: BTreeMap<usize, UsersPath>,
+}
+
+/// A rule's reference to a users file.
+#[derive(Debug)]
+struct UsersPath {
+    path: PathBuf,
+    line: u64,
+    /// The error to report instead of the path, if the file is missing and its name may be a secret.
+    bad_name: Option<String>,
+}
 
 impl EndpointsFile {
     /// Loads the file, or returns all errors in it. `requires_tokens` is whether the proxy port
     /// verifies tokens.
     pub(crate) fn open(file: PathBuf, requires_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
-        let all = file.clone();
-        let files = move || {
-            let text = text_of(&all).unwrap_or_default();
-            let rules: Vec<Spanned<RawRule>> = list(&text, FORM, &mut FileErrors::default());
-            let users = rules.iter().filter_map(|rule| rule.value.users_file.as_ref());
-            let users = users.map(|users| resolve_relative(&all, &users.value));
-            [all.clone()].into_iter().chain(users).collect()
-        };
+        let path = file.clone();
         let make = move || {
             let text = text_of(&file).map_err(|why| vec![why])?;
             parse(&file, &text, requires_tokens).map(Arc::new)
         };
-        Ok(Arc::new(Self(Reloaded::open_with(files, make)?)))
+        let parsed = Reloaded::open(vec![path.clone()], make)?;
+        let (mut users, mut flaws) = (BTreeMap::new(), FileErrors::default());
+        for UsersPath { path: file, line, bad_name } in parsed.get().users_files.values() {
+            if !users.contains_key(file) && !flaws.is_full() {
+                let found = bad_name.clone().map_or_else(|| read_users_file(file), Err);
+                let found = found.map_err(|why| format!("users-file: {why}"));
+                let found = flaws.take(*line, found).unwrap_or_default();
+                users.insert(file.clone(), UsersFile::loaded(file.clone(), found));
+            }
+        }
+        flaws.into_result(&path)?;
+        Ok(Arc::new(Self { parsed, users: Mutex::new(users) }))
     }
 
     /// Returns the current rules.
     pub(crate) fn rules(&self) -> Arc<EndpointRules> {
-        self.0.get()
+        Arc::new(self.parsed.get().with_users(&self.users()))
     }
 
-    /// Reloads the file if it changed and sends the new rules to all workers. Returns whether the
-    /// file is invalid.
-    pub(crate) fn reload_if_changed(&self, post: &Post<Message>, workers: u16) -> bool {
-        match self.0.reload_if_changed() {
-            Some(Change::Applied) => {
-                for worker in (0..workers).map(WorkerId) {
-                    post.to_worker(worker, ToWorker::Endpoints(self.rules()));
-                }
+    /// Reloads the files that changed and sends the new rules to all workers. Returns the number of
+    /// invalid files.
+    pub(crate) fn reload_if_changed(&self, post: &Post<Message>, workers: u16) -> u64 {
+        let change = self.parsed.reload_if_changed();
+        if self.reload_users() || change == Some(Change::Applied) {
+            let rules = self.rules();
+            for worker in (0..workers).map(WorkerId) {
+                post.to_worker(worker, ToWorker::Endpoints(Arc::clone(&rules)));
+            }
+            if !self.parsed.is_unusable() {
                 log::endpoints_reloaded();
             }
-            Some(Change::Invalid(why)) => log::endpoints_unusable(&why),
-            None => {}
         }
-        self.0.is_unusable()
+        if let Some(Change::Invalid(why)) = change {
+            log::endpoints_unusable(&why);
+        }
+        let users: u64 = self.users().values().map(|file| u64::from(file.is_unusable())).sum();
+        users + u64::from(self.parsed.is_unusable())
+    }
+
+    /// Reloads the users files that the current rules name. Returns `true` if any users changed.
+    fn reload_users(&self) -> bool {
+        let mut users = self.users();
+        let (mut known, mut changed) = (std::mem::take(&mut *users), false);
+        for UsersPath { path, bad_name, .. } in self.parsed.get().users_files.values() {
+            users.entry(path.clone()).or_insert_with(|| {
+                let Some(mut file) = known.remove(path) else {
+                    return UsersFile::added(path.clone(), bad_name.clone());
+                };
+                changed |= file.reload_if_changed().is_some();
+                file
+            });
+        }
+        changed
+    }
+
+    fn users(&self) -> MutexGuard<'_, BTreeMap<PathBuf, UsersFile>> {
+        self.users.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl UsersPath {
+    /// Resolves the path `named` relative to the directory of `file`.
+    fn new(file: &Path, named: &Spanned<PathBuf>) -> Self {
+        let folder = file.parent().unwrap_or(Path::new(""));
+        let bad_name = file_name::resolve(folder, &named.value).err();
+        Self { path: folder.join(&named.value), line: named.referenced.line(), bad_name }
+    }
+}
+
+impl Parsed {
+    /// Builds the rules. A rule whose file is not among `files` admits nobody.
+    fn with_users(&self, files: &BTreeMap<PathBuf, UsersFile>) -> EndpointRules {
+        let mut rules = self.rules.clone();
+        for (index, UsersPath { path, .. }) in &self.users_files {
+            if let Some(file) = files.get(path) {
+                rules[*index].access = Access::Basic(file.users().clone());
+            }
+        }
+        EndpointRules::new(rules, self.hosts.clone())
     }
 }
 
@@ -110,14 +184,16 @@ impl TryFrom<String> for AccessMode {
 }
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
-fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules, Vec<String>> {
+fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
     let mut index = PatternIndex::default();
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = FileErrors::default();
+    let mut users_files = BTreeMap::new();
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let only_hosts = value.only_has_hosts();
-        let Some(rule) = value.read(line, file, requires_tokens, &mut hosts, &mut flaws) else {
+        let users_file = value.users_file.as_ref().map(|named| UsersPath::new(file, named));
+        let Some(rule) = value.read(line, requires_tokens, &mut hosts, &mut flaws) else {
             continue;
         };
         if only_hosts {
@@ -134,10 +210,11 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<EndpointRules
             );
             flaws.add(line, why);
         }
+        users_files.extend(users_file.map(|it| (rules.len(), it)));
         rules.push(rule);
     }
     flaws.into_result(file)?;
-    Ok(EndpointRules::new(rules, hosts))
+    Ok(Parsed { rules, hosts, users_files })
 }
 
 impl RawRule {
@@ -153,7 +230,6 @@ impl RawRule {
     fn read(
         mut self,
         line: u64,
-        file: &Path,
         requires_tokens: bool,
         hosts: &mut Hosts,
         flaws: &mut FileErrors,
@@ -163,11 +239,6 @@ impl RawRule {
             format!("endpoint: expected an endpoint ID with at most one *, not {text:?}")
         });
         let endpoint = flaws.take(self.endpoint.referenced.line(), endpoint)?;
-        if let Some(users) = &self.users_file {
-            let found = file_name::resolve(file.parent().unwrap_or(Path::new("")), &users.value);
-            flaws
-                .take(users.referenced.line(), found.map_err(|why| format!("users-file: {why}")))?;
-        }
         let one = EndpointId::parse(endpoint.as_str().as_bytes());
         each("hosts", self.hosts.take(), flaws, |host| match &one {
             Ok(one) => hosts.add(host, one).map_err(|why| format!("{host:?}: {why}")),
@@ -175,7 +246,7 @@ impl RawRule {
         });
         let (access, users) = (self.access.as_ref(), self.users_file.as_ref());
         let at = users.map(|it| it.referenced).or(access.map(|it| it.referenced));
-        let access = self.access(file, requires_tokens);
+        let access = self.access(requires_tokens);
         let access = flaws.take(at.map_or(line, |at| at.line()), access)?;
         let mut rule = EndpointRule { access, ..unrestricted(endpoint) };
         each("methods", self.methods, flaws, |text| add_method(&mut rule.methods, text));
@@ -185,13 +256,10 @@ impl RawRule {
     }
 
     /// Returns the authentication that the rule requires of clients.
-    fn access(&self, file: &Path, requires_tokens: bool) -> Result<Access, String> {
+    fn access(&self, requires_tokens: bool) -> Result<Access, String> {
         let wanted = self.access.as_ref().map(|access| access.value);
         match (wanted, &self.users_file) {
-            (Some(AccessMode::Basic), Some(users)) => {
-                let found = read_users_file(&resolve_relative(file, &users.value));
-                found.map(Access::Basic).map_err(|why| format!("users-file: {why}"))
-            }
+            (Some(AccessMode::Basic), Some(_)) => Ok(Access::Basic(Users::default())),
             (Some(AccessMode::Basic), None) => {
                 Err("users-file is missing: access: basic requires it".into())
             }
@@ -232,11 +300,6 @@ pub(crate) fn path(text: &str) -> Result<PathPattern, String> {
     path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }
 
-/// Reads a users file for HTTP Basic authentication.
-pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
-    text_of(file).and_then(|text| read_users(file, &text))
-}
-
 /// Parses each item of an optional list. The list may be absent, but not empty.
 fn each<T>(
     key: &str,
@@ -252,58 +315,10 @@ fn each<T>(
     parse_each(key, given, flaws, read)
 }
 
-/// Parses one `name:password` pair per line, or returns all errors. Error messages never include a
-/// name or password.
-fn read_users(file: &Path, text: &str) -> Result<Users, String> {
-    let (mut users, mut flaws) = (Users::default(), FileErrors::default());
-    let lines = (1..).zip(text.lines());
-    for (number, line) in
-        lines.filter(|(_, line)| !line.trim().is_empty() && !line.starts_with('#'))
-    {
-        if flaws.is_full() {
-            break;
-        }
-        flaws.take(number, add_user(&mut users, line).map_err(str::to_owned));
-    }
-    flaws.into_result(file).map_err(|wrong| wrong.join("; "))?;
-    if users.is_empty() {
-        Err(format!("{} contains no users: add a line of the form NAME:PASSWORD", file.display()))
-    } else {
-        Ok(users)
-    }
-}
-
-fn add_user(users: &mut Users, line: &str) -> Result<(), &'static str> {
-    match line.split_once(':') {
-        None | Some(("", _) | (_, "")) => Err("expected a name and a password, as NAME:PASSWORD"),
-        Some((_, password)) if HASHED.iter().any(|start| password.starts_with(start)) => Err(
-            "password hashes (htpasswd) are not supported: write the password in plain text, and \
-             make the file readable only by Pico",
-        ),
-        Some(_) if line.contains(char::is_control) => Err("the line contains a control character"),
-        Some(_) if users.len() >= USERS_MAX => Err("expected at most 1000 users"),
-        Some(_) if !users.add(line) => Err("expected at most 255 bytes for NAME:PASSWORD"),
-        Some(_) => Ok(()),
-    }
-}
-
 fn text_of(file: &Path) -> Result<String, String> {
     let text = read(file).and_then(|text| decode(&text));
     text.map_err(|why| format!("{}: {why}", file.display()))
 }
-
-/// Resolves the path `named` relative to the directory of `file`.
-fn resolve_relative(file: &Path, named: &Path) -> PathBuf {
-    file.parent().unwrap_or(Path::new("")).join(named)
-}
-
-/// Prefixes of the password hashes that `htpasswd` and similar tools write.
-const HASHED: [&str; 14] = [
-    "$apr1$", "$1$", "$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$7$", "$y$", "$argon2", "{SHA",
-    "{SSHA", "{CRYPT}",
-];
-/// Maximum number of users in a file. Each request's credentials are compared with every user's.
-const USERS_MAX: usize = 1000;
 
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,
 /// and what an empty list (`[]`) means.
@@ -314,7 +329,8 @@ mod tests {
     use super::*;
 
     fn parsed(text: &str) -> Result<EndpointRules, String> {
-        parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))
+        let parsed = parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))?;
+        Ok(parsed.with_users(&BTreeMap::new()))
     }
 
     #[test]
@@ -381,18 +397,5 @@ mod tests {
         let why = parsed(text).unwrap_err();
         let lines: Vec<_> = why.lines().map(|line| line.split(':').nth(1).unwrap()).collect();
         assert_eq!(lines, ["2", "4", "5", "8", "9", "10"], "{why}");
-    }
-
-    #[test]
-    fn users_have_passwords_that_no_message_tells() {
-        let read = |text: &str| read_users(Path::new("u"), text);
-        assert_eq!(read("# of the team\nann:a:b\r\n\nbob: c \n").unwrap().len(), 2);
-        for wrong in ["", "secret", ":secret", "ann:", "ann:{SHA}secret", "ann:sec\tret"] {
-            let why = read(&format!("# x\n{wrong}")).unwrap_err();
-            assert!(!why.contains("secret") && !why.contains("ann"), "{why}");
-        }
-        let why = read("ann\n\nbob:b\ncid:\n").unwrap_err();
-        assert_eq!(why.matches("expected a name").count(), 2, "{why}");
-        assert!(why.starts_with("u:1: ") && why.contains("; u:4: "), "{why}");
     }
 }

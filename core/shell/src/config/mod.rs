@@ -19,6 +19,7 @@ mod layers;
 mod reference;
 mod server;
 mod tls;
+pub(crate) mod users;
 mod value;
 mod warning;
 

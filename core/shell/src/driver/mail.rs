@@ -25,6 +25,18 @@ pub struct Post<L> {
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
     events: Option<Arc<EventSink>>,
+    intercept: Option<Arc<Intercept<L>>>,
+}
+
+/// A callback that consumes some of the messages to the verifier, and returns the others.
+struct Intercept<L>(AssertUnwindSafe<Box<InterceptFn<L>>>);
+
+type InterceptFn<L> = dyn Fn(L) -> Option<L> + Send + Sync;
+
+impl<L> Debug for Intercept<L> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Intercept")
+    }
 }
 
 /// The callback that receives the events of all state machines in a process.
@@ -69,6 +81,7 @@ impl<L> Post<L> {
             balancer: None,
             forward: None,
             events: None,
+            intercept: None,
         }
     }
 
@@ -79,6 +92,7 @@ impl<L> Post<L> {
             balancer: None,
             forward: Some(Arc::new(forward)),
             events: None,
+            intercept: None,
         }
     }
 
@@ -87,6 +101,15 @@ impl<L> Post<L> {
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
         Self { events: Some(Arc::new(EventSink(AssertUnwindSafe(Box::new(sink))))), ..self }
+    }
+
+    /// Passes each message for the verifier to `intercept`, and delivers only those that it
+    /// returns. The callback runs on the sender's thread and must not block.
+    pub(crate) fn intercepting(
+        self,
+        intercept: impl Fn(L) -> Option<L> + Send + Sync + 'static,
+    ) -> Self {
+        Self { intercept: Some(Arc::new(Intercept(AssertUnwindSafe(Box::new(intercept))))), ..self }
     }
 
     /// Passes an event to the sink, if there is one.
@@ -134,6 +157,11 @@ impl<L> Post<L> {
 
     /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
     pub(crate) fn deliver(&self, index: usize, letters: &mut Vec<L>) {
+        if let Some(intercept) = &self.intercept
+            && index == mailbox_index(Address::Verifier)
+        {
+            *letters = mem::take(letters).into_iter().filter_map(&*intercept.0.0).collect();
+        }
         match self.mailboxes.get(index) {
             Some(mailbox) => mailbox.deliver(letters),
             None => letters.clear(),
@@ -186,6 +214,7 @@ impl<L> Clone for Post<L> {
             balancer,
             forward,
             events: self.events.clone(),
+            intercept: self.intercept.clone(),
         }
     }
 }

@@ -215,7 +215,7 @@ pub(crate) fn endpoints_reloaded() {
     tracing::info!(target: PROCESS, hint, "proxy.endpoints-file has changed: its rules hold");
 }
 
-/// Logs that an agent reloaded its users file for HTTP Basic authentication.
+/// Logs that a users file for HTTP Basic authentication was reloaded.
 pub(crate) fn users_changed(file: &Path) {
     let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
     let hint = "reloaded the users for HTTP Basic authentication";
@@ -228,6 +228,25 @@ pub(crate) fn users_unusable(why: &str) {
     let hint = "cannot reload the users for HTTP Basic authentication, so the previous users \
         remain in effect; fix the file, which is reloaded automatically";
     tracing::warn!(target: PROCESS, why, hint, "{what}");
+}
+
+/// Logs that a users file has errors, and that only its valid lines are in effect.
+pub(crate) fn users_invalid(why: &str) {
+    let hint = "only the users on valid lines can log in; fix the file, which is reloaded \
+        automatically";
+    tracing::warn!(target: PROCESS, why, hint, "users file has errors");
+}
+
+/// Logs that a users file is valid but admits nobody.
+pub(crate) fn users_empty(file: &Path) {
+    let (file, hint) = (file.display(), "nobody can log in; add a line of the form NAME:PASSWORD");
+    tracing::warn!(target: PROCESS, %file, hint, "users file has no users");
+}
+
+/// Logs that a thread for password hashes could not be started.
+pub(crate) fn no_password_thread(error: &io::Error) {
+    let hint = "logins may time out; raise the process's limit on threads";
+    tracing::warn!(target: PROCESS, why = %error, hint, "cannot start a thread to verify passwords");
 }
 
 /// Logs that the endpoints file is invalid and the previous rules remain in effect.

@@ -1,7 +1,7 @@
 //! Runs an agent's workers.
 
 use super::merged_notes::merged_notes;
-use super::{Failure, token_file, users_file};
+use super::{Failure, passwords, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
@@ -119,6 +119,7 @@ impl Plan {
         let mut shared = Options::from(self.agent.settings.clone());
         let listeners = std::mem::take(&mut shared.listeners);
         let workers = self.agent.workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
+        let post = passwords::for_agent(self.post.clone(), self.clock, workers);
         let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
@@ -131,7 +132,7 @@ impl Plan {
                 .map_err(|why| Refusal(why.to_string()))?;
             let me = Address::Worker(WorkerId(me));
             let wires = Wires::plain().dialling(Arc::clone(&profiles));
-            Ok((machine, Wiring { wires, notes, ..Wiring::plain(self.clock, &self.post, me) }))
+            Ok((machine, Wiring { wires, notes, ..Wiring::plain(self.clock, &post, me) }))
         };
         (0..).zip(merged_notes(workers, &self.notes)).map(worker).collect()
     }

@@ -3,6 +3,7 @@
 pub mod agent;
 mod merged_notes;
 mod node_files;
+mod passwords;
 pub mod server;
 mod token_file;
 mod users_file;

@@ -41,7 +41,7 @@ pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<W
             unusable += u64::from(port.is_unusable());
         }
         if let Some(file) = &endpoints {
-            unusable += u64::from(file.reload_if_changed(&post, workers));
+            unusable += file.reload_if_changed(&post, workers);
         }
         unusable += auth::reload_if_changed(&auth_ports, &post);
         if unusable != before {

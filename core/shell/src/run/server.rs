@@ -1,6 +1,6 @@
 //! Binds a node's ports and runs its state machines.
 
-use super::{Failure, node_files};
+use super::{Failure, node_files, passwords};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Refusal, Server, Warning};
@@ -90,6 +90,7 @@ impl Plan {
         }
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
+        let post = passwords::for_node(post, clock, server.workers);
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let boot = Boot(seed.fork("boot").roll().long().max(1));

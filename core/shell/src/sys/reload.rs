@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// A value loaded from one or more files, which is reloaded when they change.
 pub(crate) struct Reloaded<T> {
-    files: Files,
+    files: Vec<PathBuf>,
     make: Make<T>,
     value: RwLock<T>,
     state: Mutex<State>,
@@ -21,9 +21,6 @@ pub(crate) struct Reloaded<T> {
 
 /// Loads the value from the files, or returns all errors found in them.
 type Make<T> = Box<dyn Fn() -> Result<T, Vec<String>> + Send + Sync>;
-
-/// Lists the files to watch. The list can change, because one file may refer to others.
-type Files = Box<dyn Fn() -> Vec<PathBuf> + Send + Sync>;
 
 /// Content hashes of the files, used to detect changes.
 struct State {
@@ -48,41 +45,16 @@ impl<T: Clone> Reloaded<T> {
         files: Vec<PathBuf>,
         make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
     ) -> Result<Self, Vec<String>> {
-        Self::open_with(move || files.clone(), make)
-    }
-
-    /// Like [`open`](Self::open), but calls `files` on every poll to get the current list of files.
-    pub(crate) fn open_with(
-        files: impl Fn() -> Vec<PathBuf> + Send + Sync + 'static,
-        make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
-    ) -> Result<Self, Vec<String>> {
-        let state = State { loaded: hash(&files()), unusable: None };
+        let state = State { loaded: hash(&files), unusable: None };
         let value = RwLock::new(make()?);
-        let (files, make) = (Box::new(files), Box::new(make));
-        Ok(Self { files, make, value, state: Mutex::new(state) })
-    }
-
-    /// Like [`open`](Self::open), but starts with a `value` that the caller has already loaded.
-    pub(crate) fn with_value(
-        value: T,
-        files: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, Vec<String>> + Send + Sync + 'static,
-    ) -> Self {
-        let state = Mutex::new(State { loaded: 0, unusable: None });
-        let (files, make) = (Box::new(move || files.clone()), Box::new(make));
-        Self { files, make, value: RwLock::new(value), state }
+        Ok(Self { files, make: Box::new(make), value, state: Mutex::new(state) })
     }
 
     /// Wraps a value that is not backed by any file.
     pub(crate) fn fixed(value: T) -> Self {
         let state = State { loaded: hash(&[]), unusable: None };
         let make = Box::new(|| Err(Vec::new()));
-        Self {
-            files: Box::new(Vec::new),
-            make,
-            value: RwLock::new(value),
-            state: Mutex::new(state),
-        }
+        Self { files: Vec::new(), make, value: RwLock::new(value), state: Mutex::new(state) }
     }
 
     /// Returns the most recent valid value.
@@ -98,7 +70,7 @@ impl<T: Clone> Reloaded<T> {
     /// Reloads the value if the files have changed. Each change is reported only once.
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
         let mut state = self.state();
-        let hash = hash(&(self.files)());
+        let hash = hash(&self.files);
         if hash == state.loaded {
             // The files again have the contents that the current value was loaded from. If a load
             // failure was reported in between, report that it is resolved.

@@ -1,29 +1,37 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
 use crate::call::text;
-use crate::endpoints::{Access, EndpointRule, Refused, basic_challenge, basic_credentials};
+use crate::endpoints::passwords::PasswordCheck;
+use crate::endpoints::{
+    Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up,
+};
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::rules;
 use crate::reason::Reason;
 use crate::server::{address, answer};
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::net::IpAddr;
 
-/// Checks a request from a node against the listener's access rule. If the request is allowed,
-/// strips the Basic credentials that the rule consumed.
-pub(super) fn check(rule: &EndpointRule, head: &mut RequestHead) -> Result<(), Refused> {
+/// Checks a request from a node against the listener's access rule, and strips the Basic credentials
+/// that the rule consumed. Returns the password check on which the request still depends, if any.
+pub(super) fn check(
+    rule: &EndpointRule,
+    head: &mut RequestHead,
+) -> Result<Option<Box<PasswordCheck>>, Refused> {
     for client in clients(&head.fields) {
         rule.check(head, client)?;
     }
     rule.strip_overrides(&mut head.fields);
-    if let Access::Basic(users) = &rule.access {
-        if !basic_credentials(&head.fields, AUTHORIZATION).is_some_and(|text| users.has(&text)) {
-            return Err(basic_challenge(rule.endpoint.as_str()));
-        }
-        head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
+    let Access::Basic(users) = &rule.access else { return Ok(None) };
+    let credentials = basic_credentials(&head.fields, AUTHORIZATION);
+    head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
+    match credentials.map(|text| look_up(users, &text, &rule.endpoint)) {
+        Some(Lookup::Accepted) => Ok(None),
+        Some(Lookup::Check(check)) => Ok(Some(check)),
+        Some(Lookup::Rejected) | None => Err(basic_challenge(rule.endpoint.as_str())),
     }
-    Ok(())
 }
 
 /// Returns the possible client addresses of a request, all of which must be allowed.
@@ -75,7 +83,7 @@ mod tests {
             paths: Vec::new(),
             networks: Vec::from(["192.0.2.0/24".parse().unwrap()]),
         };
-        let (inside, outside) = (Ok(()), Err((Reason::Forbidden, None)));
+        let (inside, outside) = (Ok(None), Err((Reason::Forbidden, None)));
         for (reported, forwarded, allowed) in [
             (None, "192.0.2.7", &inside),
             (None, "198.51.100.1", &outside),

@@ -1,14 +1,16 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
 use super::{Call, CallId, Calls, Request, access, heads};
-use crate::agent::io::Io;
+use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{ListenerKey, Listeners};
+use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
 use crate::call::{self, Record, Response};
-use crate::endpoints::Refused;
+use crate::endpoints::passwords::{PasswordCheck, Progress};
+use crate::endpoints::{Refused, basic_challenge};
 use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::host::Fault;
+use crate::host::{Action, Address, Fault};
 use crate::http1::{Cause, Defect, framing, rules};
 use crate::id::{ConnId, StreamId};
 use crate::note::Note;
@@ -41,7 +43,7 @@ impl<'a> Callers<'a> {
     }
 
     /// Handles a new call from the server. Returns it if it needs a connection to the service, and
-    /// `None` if it has been refused.
+    /// `None` if it has been refused or waits for a password check.
     pub(crate) fn begin(
         &mut self,
         tunnel: ConnId,
@@ -57,7 +59,8 @@ impl<'a> Callers<'a> {
         let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
         let client = heads::connection(&head);
-        let allowed = listener.rule.as_ref().map_or(Ok(()), |rule| access::check(rule, &mut head));
+        let allowed =
+            listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
         let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
         let rewrite = heads::prepare(&mut head, upgrade.is_some(), listener);
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
@@ -76,8 +79,39 @@ impl<'a> Callers<'a> {
         match allowed {
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
             Err(refused) => self.deny(id, refused),
-            Ok(()) => return Some(id),
+            Ok(Some(check)) => return self.check_password(id, check),
+            Ok(None) => return Some(id),
         }
+        None
+    }
+
+    /// Decides a call from the cache of passwords, or makes it wait for a hash.
+    fn check_password(&mut self, id: CallId, check: Box<PasswordCheck>) -> Option<CallId> {
+        match self.calls.passwords.check(self.io.now(), check, id) {
+            Progress::Decided(decision) => return self.password_decided(id, decision),
+            Progress::Waiting(Some(check)) => {
+                self.io.timers.want(Timer::Passwords, Some(check.deadline));
+                let letter = Message::CheckPassword(check);
+                self.io.push(Action::Letter { to: Address::Verifier, letter });
+            }
+            Progress::Waiting(None) => {}
+        }
+        None
+    }
+
+    /// Handles the result of a call's password check. Returns the call if it needs a connection to
+    /// the service.
+    pub(crate) fn password_decided(
+        &mut self,
+        id: CallId,
+        decision: Result<(), Reason>,
+    ) -> Option<CallId> {
+        let listener = self.listeners.get(self.calls.get_mut(id)?.route.listener);
+        let Err(reason) = decision else { return Some(id) };
+        let is_wrong = reason == Reason::Unauthenticated;
+        let refused =
+            if is_wrong { basic_challenge(listener.endpoint.as_str()) } else { (reason, None) };
+        self.deny(id, refused);
         None
     }
 

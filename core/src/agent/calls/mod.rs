@@ -16,6 +16,7 @@ use super::listeners::ListenerKey;
 use super::options::Options;
 use super::services::Route;
 use crate::call::{BUSY_BYTES, Record, Response};
+use crate::endpoints::passwords::Passwords;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::varint::wide;
 use alloc::boxed::Box;
@@ -39,6 +40,8 @@ pub(super) struct Calls {
     untagged: Vec<(StreamId, CallId)>,
     /// Tunnels on which a call has just transferred another `BUSY_BYTES`.
     busy: VecDeque<ConnId>,
+    /// The calls that wait for a password hash.
+    pub(super) passwords: Passwords<CallId>,
     log_requests: bool,
     log_queries: bool,
 }
@@ -74,6 +77,7 @@ impl Calls {
             all: ConnMap::new(),
             untagged: Vec::new(),
             busy: VecDeque::new(),
+            passwords: Passwords::new(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
         }

@@ -2,8 +2,10 @@
 
 use super::{Admission, TOKEN_FIELD};
 use crate::auth::{EndpointPattern, Token};
+use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
-    Access, EndpointRule, EndpointRules, Refused, Users, basic_challenge, basic_credentials,
+    Access, EndpointRule, EndpointRules, Lookup, Refused, basic_challenge, basic_credentials,
+    look_up,
 };
 use crate::head::{Fields, RequestHead};
 use crate::host::Port;
@@ -12,10 +14,10 @@ use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
 use crate::server::answer;
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt::Display;
 use core::net::IpAddr;
 
@@ -31,12 +33,12 @@ pub(in crate::server) struct CheckedRequest {
 /// The credentials that a client presents for an endpoint.
 #[derive(Debug)]
 pub(in crate::server) enum Credentials {
-    /// The endpoint requires no credentials.
+    /// The endpoint requires no credentials, or the password is known to be correct.
     NotRequired,
     /// A bearer token, which must cover the endpoint.
     Token(Token),
-    /// HTTP Basic credentials, the accepted users, and the refusal to send if no user matches.
-    Password(Vec<u8>, Users, Refusal),
+    /// A password to compare with a hash, and the refusal to send if it does not match.
+    Password(Box<PasswordCheck>, Refusal),
 }
 
 /// The reason and details for refusing a client request.
@@ -124,29 +126,24 @@ impl Admission {
                     head.fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
                 }
                 let refusal = refusal(basic_challenge(endpoint.as_str()));
-                match text {
-                    Some(text) => Ok(Credentials::Password(text, users.clone(), refusal)),
-                    None => Err(refusal),
+                match text.map(|text| look_up(users, &text, &rule.endpoint)) {
+                    Some(Lookup::Accepted) => Ok(Credentials::NotRequired),
+                    Some(Lookup::Check(check)) => Ok(Credentials::Password(check, refusal)),
+                    Some(Lookup::Rejected) | None => Err(refusal),
                 }
             }
         }
     }
 }
 
-impl Credentials {
-    /// Checks Basic credentials, which may be expensive. Returns the token that remains to be
-    /// verified, if any.
-    pub(in crate::server) fn check(self) -> Result<Option<Token>, Refusal> {
-        match self {
-            Self::NotRequired => Ok(None),
-            Self::Token(token) => Ok(Some(token)),
-            Self::Password(credentials, users, _) if users.has(&credentials) => Ok(None),
-            Self::Password(_, _, refusal) => Err(refusal),
+impl Refusal {
+    /// Replaces the reason. A different reason also removes the extra header.
+    pub(in crate::server) fn set_reason(&mut self, reason: Reason) {
+        if core::mem::replace(&mut self.reason, reason) != reason {
+            self.hint = None;
         }
     }
-}
 
-impl Refusal {
     /// Returns the message for the error response. A 401 names the kind of credentials to present.
     pub(in crate::server) fn message(&self) -> &dyn Display {
         // The only 401 with a header of its own is the HTTP Basic challenge.

@@ -1,5 +1,6 @@
 //! One client request and its response, independent of the HTTP version.
 
+mod passwords;
 mod tokens;
 
 use super::forward::{self, RequestContext};
@@ -38,7 +39,7 @@ pub(super) use tokens::PresentedToken;
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
     call: Option<Box<Call>>,
-    /// The serial number of the latest call or rate limit check. A retry gets the next number.
+    /// The serial number of the latest call or check. A retry gets the next number.
     serial: u64,
     /// Whether the request uses HTTP/2.
     http2: bool,
@@ -51,7 +52,7 @@ pub(super) struct Exchange {
     vary: Vary,
     /// The response to send instead of proxying the request, once the request is authorized.
     own_response: Option<Box<Reply>>,
-    /// The request that is waiting for the per-address rate limit check.
+    /// The request that is waiting for the per-address rate limit check or a password check.
     charged: Option<Box<PendingRequest>>,
     /// The token presented most recently, if the port requires tokens.
     pub(super) presented: Option<Box<PresentedToken>>,
@@ -240,13 +241,16 @@ impl Exchange {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
             PendingRequest::Refuse(reason) => self.refuse(client, reason),
             PendingRequest::Call(endpoint, credentials, head, end) => {
-                match credentials.and_then(Credentials::check) {
-                    Ok(token) => {
-                        let operation = Operation::Call(endpoint, head, end);
-                        self.admit(client, Port::Proxy, Ok(token), operation);
+                let token = match credentials {
+                    Ok(Credentials::NotRequired) => None,
+                    Ok(Credentials::Token(token)) => Some(token),
+                    Ok(Credentials::Password(check, refusal)) => {
+                        let refused = PendingRequest::Call(endpoint, Err(refusal), head, end);
+                        return self.await_password(client, check, refused);
                     }
-                    Err(refusal) => self.deny(client, &endpoint, refusal),
-                }
+                    Err(refusal) => return self.deny(client, &endpoint, refusal),
+                };
+                self.admit(client, Port::Proxy, Ok(token), Operation::Call(endpoint, head, end));
             }
             PendingRequest::Register(token, agent, end) => {
                 self.admit(client, Port::Upstream, token, Operation::Registration(agent, end));

@@ -343,6 +343,14 @@ impl Connection for Http1Connection {
         }
     }
 
+    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
+        self.client.clock.advance(now);
+        if !self.closed {
+            self.exchange.password_decided(&mut self.client, serial, decision);
+            self.pump();
+        }
+    }
+
     fn mark_over_quota(&mut self) {
         self.client.admission.mark_over_quota();
     }

@@ -254,6 +254,12 @@ impl Connection for Http2Connection {
         self.pump();
     }
 
+    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
+        self.client.clock.advance(now);
+        self.with(stream_of(serial), |one, client| one.password_decided(client, serial, decision));
+        self.pump();
+    }
+
     fn mark_over_quota(&mut self) {
         self.client.admission.mark_over_quota();
     }

@@ -240,6 +240,7 @@ impl Worker {
                 | connection::Action::Unrevoke(..)
                 | connection::Action::Consult(_)
                 | connection::Action::Verify(..)
+                | connection::Action::CheckPassword(..)
                 | connection::Action::Register(_)
                 | connection::Action::Shortcut(_)
                 | connection::Action::Serves(..)

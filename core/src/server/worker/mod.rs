@@ -9,6 +9,7 @@ mod eviction;
 mod holders;
 mod links;
 mod overload;
+mod passwords;
 mod quotas;
 mod refusals;
 mod revocations;
@@ -29,6 +30,7 @@ use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
+use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};
 use crate::host::{self, Action, Event, Host, Input, Notice, Port};
 use crate::id::{ConnId, ConnMap, WorkerId};
@@ -92,6 +94,8 @@ pub struct Worker {
     refusals: Refusals,
     tokens: Tokens,
     revocations: Revocations,
+    /// The requests that wait for a password hash, by connection and serial number.
+    passwords: Passwords<(ConnId, u64)>,
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
     /// The token buckets for rate limits.
@@ -138,6 +142,7 @@ impl Worker {
             tokens: Tokens::default(),
             revocations: Revocations::default(),
             endpoints: Arc::clone(&settings.endpoints),
+            passwords: Passwords::new(),
             rates: Rates::default(),
             status_queries: StatusQueries::default(),
             ready: false,
@@ -302,6 +307,9 @@ impl Worker {
             }
             connection::Action::Verify(port, token, owner) => self.verify(conn, port, token, owner),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
+            connection::Action::CheckPassword(serial, check) => {
+                self.check_password(conn, serial, check);
+            }
             connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
             connection::Action::Serves(endpoint, number, holder) => {
                 self.serves(conn, endpoint, number, holder);
@@ -400,6 +408,7 @@ impl Worker {
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
             ToWorker::ListIssuers(request, revocation) => self.report_issuers(request, &revocation),
+            ToWorker::PasswordChecked(result) => self.password_checked(result),
             ToWorker::Endpoints(rules) => self.replace_rules(rules),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }
@@ -460,6 +469,7 @@ impl Machine for Worker {
                 self.touch(conn);
             }
         }
+        self.tick_passwords(now);
         self.tick_status(now);
         self.tick_shutdown(now);
     }
@@ -476,7 +486,7 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self.due().into_iter().chain(self.status_due());
+        let own = self.due().into_iter().chain(self.status_due()).chain(self.passwords.deadline());
         let next = self.agenda.deadline().into_iter().chain(own).min();
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }

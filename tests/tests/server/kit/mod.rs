@@ -16,6 +16,7 @@ use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
 use pico_core::internal::server::{Message, Node, Options, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::note::Note;
@@ -58,6 +59,8 @@ pub struct Rig {
     pub lost: Vec<Boot>,
     /// The grant that every token receives on ports that require one. `None` rejects all tokens.
     pub grant: Option<Grant>,
+    /// The password checks that the workers have sent.
+    pub checks: Vec<PasswordCheck>,
     /// The indexes of the workers whose messages are withheld. The index after the last worker
     /// stands for the control plane.
     pub deaf: BTreeSet<usize>,
@@ -120,6 +123,7 @@ impl Rig {
             datagrams: Vec::new(),
             lost: Vec::new(),
             grant: None,
+            checks: Vec::new(),
             deaf: BTreeSet::new(),
             unheard: Vec::new(),
             batches: Vec::new(),
@@ -336,6 +340,9 @@ impl Rig {
 
     /// Answers a token verification request in place of the verifier thread.
     fn verify(&mut self, letter: Message) {
+        if let Message::Verifier(ToVerifier::CheckPassword(check)) = letter {
+            return self.checks.push(*check);
+        }
         if let Message::Verifier(ToVerifier::Verify { worker, port, token, .. }) = letter {
             let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
             let answer = Message::Worker(ToWorker::Verified { port, token, found });

@@ -1,7 +1,8 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
-use crate::config::endpoints::{add_method, path, read_users_file, unrestricted};
+use crate::config::endpoints::{add_method, path, unrestricted};
 use crate::config::tls::file;
+use crate::config::users::read_users_file;
 use crate::config::value::networks;
 use crate::parse::yaml::Entry;
 use http::Method;

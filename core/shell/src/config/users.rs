@@ -1,0 +1,275 @@
+//! Parses and reloads the users files for HTTP Basic authentication (`spec/access.md`).
+
+use crate::log;
+use crate::parse::list::FileErrors;
+use crate::parse::text::decode;
+use crate::sys::reload::read;
+use pico_core::endpoints::Users;
+use pico_core::internal::passwords::add_user;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::mem;
+use std::path::{Path, PathBuf};
+
+/// A users file that is reloaded independently of all other files.
+///
+/// Unlike other files, an invalid users file does not keep its previous contents in effect, because
+/// a typo in one line would then keep a removed password valid.
+pub(crate) struct UsersFile {
+    path: PathBuf,
+    users: Users,
+    /// The hash of the contents that were last applied, or `None` before the first poll.
+    applied: Option<u64>,
+    /// Whether those contents had errors.
+    invalid: bool,
+    /// Whether the last poll found errors or no users, which a second poll must confirm.
+    unconfirmed: bool,
+    /// Whether the file was a pipe at startup, which can be read only once.
+    fixed: bool,
+    /// The error to log if the file cannot be read, in place of a path that may be a secret.
+    bad_name: Option<String>,
+}
+
+/// The contents of a users file.
+#[derive(Default)]
+struct Contents {
+    /// The users on the valid lines.
+    users: Users,
+    /// All errors. They never include a name or password.
+    errors: Option<String>,
+    /// Whether the file has text, but no line that resembles `name:password`.
+    is_foreign: bool,
+}
+
+/// Reads a users file at startup, when any error is fatal.
+pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
+    let Contents { users, errors, .. } = Contents::parse(file, read(file));
+    errors.map_or(Ok(users), Err)
+}
+
+impl UsersFile {
+    /// Tracks a file from which `users` were read at startup.
+    pub(crate) fn loaded(path: PathBuf, users: Users) -> Self {
+        let fixed = is_special(&path);
+        Self {
+            path,
+            users,
+            applied: None,
+            invalid: false,
+            unconfirmed: false,
+            fixed,
+            bad_name: None,
+        }
+    }
+
+    /// Reads a file that a reloaded rule has introduced. Errors are logged.
+    pub(crate) fn added(path: PathBuf, bad_name: Option<String>) -> Self {
+        let users = Users::default();
+        let mut file = Self {
+            path,
+            users,
+            applied: None,
+            invalid: true,
+            unconfirmed: true,
+            fixed: false,
+            bad_name,
+        };
+        file.reload_if_changed();
+        file
+    }
+
+    pub(crate) const fn users(&self) -> &Users {
+        &self.users
+    }
+
+    /// Returns `true` if the file has errors, or may be only partly written.
+    pub(crate) const fn is_unusable(&self) -> bool {
+        self.invalid || self.unconfirmed
+    }
+
+    /// Reloads the file if it has changed. Returns the previous users if they were replaced.
+    pub(crate) fn reload_if_changed(&mut self) -> Option<Users> {
+        if self.fixed {
+            return None;
+        }
+        let bytes = if is_special(&self.path) {
+            // Opening a pipe could block the reloading of all files.
+            Err("is not a regular file".into())
+        } else {
+            read(&self.path)
+        };
+        let mut hash = DefaultHasher::new();
+        bytes.hash(&mut hash);
+        let (hash, confirmed) = (Some(hash.finish()), mem::take(&mut self.unconfirmed));
+        if hash == self.applied {
+            return None;
+        }
+        let bad_name = self.bad_name.clone().filter(|_| bytes.is_err());
+        let Contents { users, errors, is_foreign } = Contents::parse(&self.path, bytes);
+        let errors = bad_name.or(errors);
+        let changed = users != self.users;
+        // A file is briefly missing, empty or incomplete while a program rewrites it.
+        if (errors.is_some() || users.is_empty() && changed) && !confirmed {
+            self.unconfirmed = true;
+            return None;
+        }
+        let is_first = mem::replace(&mut self.applied, hash).is_none();
+        let was_invalid = mem::replace(&mut self.invalid, errors.is_some());
+        match errors {
+            // The file was overwritten by mistake, which is not an attempt to remove a user.
+            Some(why) if is_foreign && !was_invalid => {
+                log::users_unusable(&why);
+                return None;
+            }
+            Some(why) => log::users_invalid(&why),
+            None if users.is_empty() => log::users_empty(&self.path),
+            None if changed || !is_first => log::users_changed(&self.path),
+            None => {}
+        }
+        changed.then(|| mem::replace(&mut self.users, users))
+    }
+}
+
+impl Contents {
+    /// Parses the result of reading `file`.
+    fn parse(file: &Path, bytes: Result<Vec<u8>, String>) -> Self {
+        let bytes = match bytes {
+            Ok(bytes) => bytes,
+            Err(why) => {
+                let errors = Some(format!("{}: {why}", file.display()));
+                return Self { errors, ..Self::default() };
+            }
+        };
+        // An encoding error invalidates only its own line.
+        let (text, is_lossy) = match decode(&bytes) {
+            Ok(text) => (text, false),
+            Err(_) => (String::from_utf8_lossy(&bytes).replace('\u{feff}', ""), true),
+        };
+        let text = text.replace("\r\n", "\n");
+        let (mut users, mut errors, mut has_pairs) =
+            (Users::default(), FileErrors::default(), false);
+        for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
+            has_pairs |= line.contains(':');
+            if line.trim().is_empty() || line.trim_start().starts_with('#') {
+                continue;
+            }
+            let added = if line.contains('\0') || is_lossy && line.contains('\u{fffd}') {
+                Err("the line is not UTF-8 text: save the file as UTF-8".into())
+            } else {
+                add_line(&mut users, line)
+            };
+            if !errors.is_full() {
+                errors.take(number, added);
+            }
+        }
+        let errors = errors.into_result(file).err().map(|all| all.join("; "));
+        Self { users, is_foreign: errors.is_some() && !has_pairs, errors }
+    }
+}
+
+fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
+    let pair = line.split_once(':').map(|(name, password)| (name.trim(), password.trim()));
+    let trimmed = match pair {
+        None | Some(("", _) | (_, "" | "{PLAIN}")) => {
+            return Err("expected a name and a password, as NAME:PASSWORD".into());
+        }
+        Some((name, password)) => format!("{name}:{password}"),
+    };
+    if trimmed.contains(char::is_control) {
+        return Err("the line contains a control character".into());
+    }
+    add_user(users, &trimmed).map_err(|why| why.to_string())?;
+    // Surrounding spaces are usually a mistake, but can be part of a plain password.
+    if trimmed != line {
+        users.add(line);
+    }
+    Ok(())
+}
+
+/// Returns `true` for a pipe, a socket or a device.
+fn is_special(path: &Path) -> bool {
+    path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::auth::EndpointPattern;
+    use pico_core::internal::passwords::{Lookup, look_up};
+    use std::fs;
+
+    fn parse(bytes: &[u8]) -> Contents {
+        Contents::parse(Path::new("u"), Ok(bytes.into()))
+    }
+
+    fn login(users: &Users, credentials: &str) -> Lookup {
+        look_up(users, credentials.as_bytes(), &EndpointPattern::parse("a").unwrap())
+    }
+
+    fn admits(users: &Users, credentials: &str) -> bool {
+        matches!(login(users, credentials), Lookup::Accepted)
+    }
+
+    #[test]
+    fn line_ends_encodings_and_surrounding_spaces_do_not_matter() {
+        let hash = "$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///";
+        let text = format!("\u{feff}ann:a:b\rbob: c \r\n\n  #eve:e\ncid:d\t\ndan:{hash} \r");
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.into_bytes(), utf16] {
+            let Contents { users, errors, .. } = parse(&bytes);
+            assert_eq!(errors, None);
+            for right in ["ann:a:b", "bob:c", "bob: c ", "cid:d"] {
+                assert!(admits(&users, right), "{right}");
+            }
+            for wrong in ["  #eve:e", "#eve:e", &format!("dan:{hash}"), &format!("dan:{hash} ")] {
+                assert!(!admits(&users, wrong), "{wrong}");
+            }
+            assert!(matches!(login(&users, "dan:x"), Lookup::Check(it) if &*it.hash.text == hash));
+        }
+    }
+
+    #[test]
+    fn an_error_names_its_line_and_no_secret() {
+        for wrong in [
+            &b"secret"[..],
+            b":secret",
+            b"ann: ",
+            b"ann:{PLAIN}",
+            b"ann:{SHA}secret",
+            b"ann:$2y$secret",
+            b"ann:secret\tx",
+            b"ann:secret\xe4",
+            b"a\0n\0n\0:\0x\0",
+        ] {
+            let Contents { users, errors, .. } = parse(&[b"# x\r\n", wrong, b"\nbob:b"].concat());
+            let why = errors.unwrap();
+            assert!(why.starts_with("u:2: ") && !why.contains("secret") && !why.contains("ann"));
+            assert!(users.len() == 1 && admits(&users, "bob:b"), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_removed_user_is_refused_whatever_else_is_wrong() {
+        let path = std::env::temp_dir().join(format!("pico-users-{}", std::process::id()));
+        let mut file = UsersFile::loaded(path.clone(), Users::default());
+        for (text, bob, unusable) in [
+            (Some(""), false, false),
+            (Some("# ann:a\n"), false, false),
+            (Some("typo\nbob:b\n"), true, true),
+            (Some("ann:{SHA}x\n"), false, true),
+            (None, false, true),
+        ] {
+            fs::write(&path, "ann:a\nbob:b\n").unwrap();
+            assert!(file.reload_if_changed().is_some() && !file.is_unusable());
+            text.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
+            assert!(file.reload_if_changed().is_none(), "the file may be partly written");
+            assert!(file.reload_if_changed().is_some() && !admits(file.users(), "ann:a"));
+            assert_eq!((admits(file.users(), "bob:b"), file.is_unusable()), (bob, unusable));
+        }
+        for text in ["ann:a\ntypo\n", "typo\n"] {
+            fs::write(&path, text).unwrap();
+            assert!(file.reload_if_changed().or_else(|| file.reload_if_changed()).is_some());
+        }
+        assert!(file.users().is_empty());
+        fs::remove_file(&path).unwrap();
+    }
+}

@@ -1,0 +1,308 @@
+//! Requests that wait for a password hash, and the cache of results (`spec/access.md`).
+//!
+//! A hash can take seconds, so workers and agents send a [`PasswordCheck`] to another thread and
+//! receive a [`PasswordResult`].
+
+use super::hashes::PasswordHash;
+use crate::auth::EndpointPattern;
+use crate::reason::Reason;
+use crate::time::Instant;
+use crate::timers::Agenda;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use blake2::{Blake2s256, Digest as _};
+use core::time::Duration;
+use core::{fmt, mem};
+
+/// A digest of secret data. Its `Debug` output omits the value, which would allow fast guessing.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Digest([u8; 32]);
+
+impl Digest {
+    pub(super) fn of(parts: &[&[u8]]) -> Self {
+        let mut digest = Blake2s256::new();
+        for part in parts {
+            digest.update(crate::varint::wide(part.len()).to_le_bytes());
+            digest.update(part);
+        }
+        Self(digest.finalize().into())
+    }
+}
+
+impl fmt::Debug for Digest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Digest")
+    }
+}
+
+/// A request to compare a password with a hash. Its `Debug` output omits both.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PasswordCheck {
+    /// Covers the credentials and the hash, so a result never applies to a changed or removed user.
+    key: Digest,
+    /// Whether the hash belongs to the user. Otherwise it is computed only to take the same time.
+    is_own: bool,
+    /// The endpoint pattern of the rule. Capacity is shared by rule and not by endpoint, because a
+    /// client can invent any number of endpoints that match a wildcard.
+    pub rule: Arc<str>,
+    /// The password that the client presented.
+    pub password: Box<[u8]>,
+    /// The hash to compare the password with.
+    pub hash: PasswordHash,
+    /// When the sender stops waiting for the result.
+    pub deadline: Instant,
+}
+
+/// The answer to a [`PasswordCheck`]. It is valid for every worker of the process.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PasswordResult {
+    key: Digest,
+    accepted: bool,
+}
+
+impl PasswordCheck {
+    pub(super) fn new(
+        rule: &EndpointPattern,
+        name: &[u8],
+        password: &[u8],
+        hash: &PasswordHash,
+        is_own: bool,
+    ) -> Self {
+        let (rule, text) = (rule.as_str(), hash.text.as_bytes());
+        Self {
+            key: Digest::of(&[rule.as_bytes(), name, password, text, &[is_own.into()]]),
+            is_own,
+            rule: rule.into(),
+            password: password.into(),
+            hash: hash.clone(),
+            deadline: Instant::ZERO,
+        }
+    }
+
+    /// Returns `true` if one result answers both checks.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+
+    /// Creates the answer, given whether the password matches the hash.
+    pub const fn result(&self, matches: bool) -> PasswordResult {
+        PasswordResult { key: self.key, accepted: matches && self.is_own }
+    }
+}
+
+impl fmt::Debug for PasswordCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PasswordCheck").field("rule", &self.rule).finish_non_exhaustive()
+    }
+}
+
+impl PasswordResult {
+    /// Returns `true` if the credentials are valid.
+    pub const fn is_accepted(&self) -> bool {
+        self.accepted
+    }
+
+    /// Returns the decision for the requests that presented the credentials.
+    pub(crate) const fn decision(&self) -> Result<(), Reason> {
+        if self.accepted { Ok(()) } else { Err(Reason::Unauthenticated) }
+    }
+}
+
+/// The password checks of one worker or agent. `W` identifies a waiting request.
+#[derive(Debug)]
+pub(crate) struct Passwords<W> {
+    accepted: Recent,
+    /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
+    rejected: Recent,
+    pending: BTreeMap<Digest, Pending<W>>,
+    timeouts: Agenda<Digest>,
+    /// The usage of each rule that has pending checks.
+    usage: BTreeMap<Arc<str>, Usage>,
+}
+
+#[derive(Debug)]
+struct Pending<W> {
+    rule: Arc<str>,
+    waiting: Vec<W>,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct Usage {
+    checks: usize,
+    requests: usize,
+}
+
+/// What the owner of [`Passwords`] must do with a request.
+#[derive(Debug)]
+pub(crate) enum Progress {
+    /// Admit or refuse the request now.
+    Decided(Result<(), Reason>),
+    /// Suspend the request, and send this check unless an identical one is pending.
+    Waiting(Option<Box<PasswordCheck>>),
+}
+
+impl<W> Passwords<W> {
+    pub(crate) const fn new() -> Self {
+        Self {
+            accepted: Recent::new(ACCEPTED_MAX),
+            rejected: Recent::new(REJECTED_MAX),
+            pending: BTreeMap::new(),
+            timeouts: Agenda::new(),
+            usage: BTreeMap::new(),
+        }
+    }
+
+    /// Decides a request from the cache, or makes it wait for the result of `check`.
+    pub(crate) fn check(
+        &mut self,
+        now: Instant,
+        mut check: Box<PasswordCheck>,
+        request: W,
+    ) -> Progress {
+        if self.accepted.touch(check.key) {
+            return Progress::Decided(Ok(()));
+        }
+        if self.rejected.touch(check.key) {
+            return Progress::Decided(Err(Reason::Unauthenticated));
+        }
+        let is_new = !self.pending.contains_key(&check.key);
+        let used = self.usage.get(&check.rule).copied().unwrap_or_default();
+        let checks_max = if self.pending.len() < CHECKS_MAX { RULE_CHECKS_MAX } else { 1 };
+        if used.requests >= RULE_REQUESTS_MAX || is_new && used.checks >= checks_max {
+            return Progress::Decided(Err(Reason::Overloaded));
+        }
+        let usage =
+            Usage { checks: used.checks + usize::from(is_new), requests: used.requests + 1 };
+        self.usage.insert(Arc::clone(&check.rule), usage);
+        let pending = || Pending { rule: Arc::clone(&check.rule), waiting: Vec::new() };
+        self.pending.entry(check.key).or_insert_with(pending).waiting.push(request);
+        check.deadline = now + TIMEOUT;
+        self.timeouts.want(check.key, Some(check.deadline));
+        Progress::Waiting(is_new.then_some(check))
+    }
+
+    /// Caches a result, even a late one, and returns the requests that waited for it.
+    pub(crate) fn complete(&mut self, result: PasswordResult) -> Vec<W> {
+        let cache = if result.accepted { &mut self.accepted } else { &mut self.rejected };
+        cache.insert(result.key);
+        self.timeouts.forget(result.key);
+        self.remove(result.key)
+    }
+
+    /// Returns the requests whose check has timed out.
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<W> {
+        let mut expired = Vec::new();
+        while let Some(key) = self.timeouts.pop(now) {
+            expired.append(&mut self.remove(key));
+        }
+        expired
+    }
+
+    /// Returns when [`expire`](Self::expire) must next be called.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.timeouts.deadline()
+    }
+
+    fn remove(&mut self, key: Digest) -> Vec<W> {
+        let Some(Pending { rule, waiting }) = self.pending.remove(&key) else { return Vec::new() };
+        if let Some(used) = self.usage.remove(&rule).filter(|used| used.checks > 1) {
+            let requests = used.requests - waiting.len();
+            self.usage.insert(rule, Usage { checks: used.checks - 1, requests });
+        }
+        waiting
+    }
+}
+
+/// A bounded set that approximates LRU eviction with two generations.
+#[derive(Debug)]
+struct Recent {
+    young: BTreeSet<Digest>,
+    old: BTreeSet<Digest>,
+    capacity: usize,
+}
+
+impl Recent {
+    const fn new(capacity: usize) -> Self {
+        Self { young: BTreeSet::new(), old: BTreeSet::new(), capacity }
+    }
+
+    /// Returns `true` if the set contains `key`, and marks the key as recently used.
+    fn touch(&mut self, key: Digest) -> bool {
+        let is_old = self.old.remove(&key);
+        if is_old {
+            self.insert(key);
+        }
+        is_old || self.young.contains(&key)
+    }
+
+    fn insert(&mut self, key: Digest) {
+        if self.young.len() >= self.capacity / 2 {
+            self.old = mem::take(&mut self.young);
+        }
+        self.young.insert(key);
+    }
+}
+
+/// How long a check may take, including its time in the queue.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of pending checks for one rule.
+const RULE_CHECKS_MAX: usize = 64;
+/// The maximum number of requests that wait for the checks of one rule, including canceled ones.
+const RULE_REQUESTS_MAX: usize = 4_096;
+/// The number of pending checks from which each rule is limited to one.
+const CHECKS_MAX: usize = 1_024;
+/// The maximum number of valid credentials in the cache.
+const ACCEPTED_MAX: usize = 32_768;
+/// The maximum number of invalid credentials in the cache.
+const REJECTED_MAX: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::endpoints::hashes::Scheme;
+    use alloc::string::ToString as _;
+
+    fn login(rule: usize, password: usize) -> PasswordCheck {
+        let rule = EndpointPattern::parse(&rule.to_string()).unwrap();
+        let hash = PasswordHash { scheme: Scheme::Apr1, text: "hash".into() };
+        PasswordCheck::new(&rule, b"ann", &password.to_le_bytes(), &hash, true)
+    }
+
+    /// Returns how many of the logins are made to wait.
+    fn queued(all: &mut Passwords<()>, logins: impl Iterator<Item = (usize, usize)>) -> usize {
+        let progress =
+            logins.map(|(rule, it)| all.check(Instant::ZERO, login(rule, it).into(), ()));
+        progress.filter(|progress| matches!(progress, Progress::Waiting(_))).count()
+    }
+
+    #[test]
+    fn the_queue_is_bounded_and_always_has_room_for_another_rule() {
+        let mut all = Passwords::new();
+        for rule in 0..CHECKS_MAX / RULE_CHECKS_MAX {
+            assert_eq!(queued(&mut all, (0..70).map(|it| (rule, it))), RULE_CHECKS_MAX);
+        }
+        assert_eq!(queued(&mut all, (0..5).map(|it| (100, it))), 1);
+        assert_eq!(queued(&mut all, (0..5_000).map(|_| (101, 0))), RULE_REQUESTS_MAX);
+        assert_eq!(all.expire(Instant::ZERO + TIMEOUT).len(), CHECKS_MAX + 1 + RULE_REQUESTS_MAX);
+        assert!(all.pending.is_empty() && all.usage.is_empty() && all.deadline().is_none());
+    }
+
+    #[test]
+    fn wrong_passwords_evict_only_each_other() {
+        let mut all = Passwords::new();
+        for password in 0..2 * REJECTED_MAX {
+            all.complete(login(0, password).result(password == 0));
+        }
+        assert!(all.rejected.young.len() + all.rejected.old.len() <= REJECTED_MAX);
+        assert!(matches!(
+            all.check(Instant::ZERO, login(0, 0).into(), ()),
+            Progress::Decided(Ok(()))
+        ));
+        assert!(matches!(
+            all.check(Instant::ZERO, login(0, 1).into(), ()),
+            Progress::Waiting(Some(_))
+        ));
+    }
+}
