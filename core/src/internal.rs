@@ -19,6 +19,13 @@ pub mod passwords {
     pub use crate::endpoints::users::{Lookup, add_user, look_up};
 }
 
+/// The PROXY protocol.
+pub mod proxy_protocol {
+    pub use crate::proxy_protocol::{
+        Addresses, Error, HEADER_MAX, Parsed, encode_v1, encode_v2, parse,
+    };
+}
+
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};

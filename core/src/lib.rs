@@ -318,6 +318,7 @@ pub mod limits;
 pub mod machine;
 pub mod note;
 pub mod outbox;
+mod proxy_protocol;
 pub mod quotas;
 pub mod reason;
 mod records;
