@@ -7,6 +7,11 @@ pub mod agent {
     pub use crate::agent::options::{ListenerOptions, Options};
 }
 
+/// The server name in a TLS handshake.
+pub mod client_hello {
+    pub use crate::client_hello::{HELLO_MAX, Parsed, parse};
+}
+
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};

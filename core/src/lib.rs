@@ -302,6 +302,7 @@ pub mod agent;
 #[doc(hidden)]
 pub mod auth;
 mod call;
+mod client_hello;
 mod compat;
 pub mod endpoints;
 pub mod event;

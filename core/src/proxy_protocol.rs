@@ -33,16 +33,13 @@ pub struct Addresses {
 }
 
 /// Why a connection does not start with a valid header.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Error {
     /// The first bytes match neither version.
-    #[error("the connection does not start with a PROXY protocol header")]
     Missing,
     /// The header starts correctly, but violates the protocol.
-    #[error("the PROXY protocol header is malformed")]
     Malformed,
     /// A version 2 header exceeds [`HEADER_MAX`].
-    #[error("the PROXY protocol header exceeds {HEADER_MAX} bytes")]
     TooLarge,
 }
 

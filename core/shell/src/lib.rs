@@ -66,7 +66,7 @@ pub mod internal {
 
     /// Parsers for the first bytes of accepted connections.
     pub mod preface {
-        pub use crate::transport::wire::preface::{Facts, Preface, Verdict};
+        pub use crate::transport::wire::preface::{Facts, Preface, Rejection, Verdict};
     }
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod http1_text;
 mod http2_client;
 mod http2_frames;
 mod http2_server;
+mod prefaces;
 mod records;
 mod rpc;
 mod rpc_wire;
@@ -27,10 +28,11 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 27] = [
+pub const TARGETS: [(&str, Target); 29] = [
     ("agent", agent),
     ("bench", bench),
     ("chain", chain),
+    ("client_hello", client_hello),
     ("endpoint", endpoint),
     ("gossip", gossip),
     ("gossip_packets", gossip_packets),
@@ -42,6 +44,7 @@ pub const TARGETS: [(&str, Target); 27] = [
     ("http2_client", http2_client),
     ("http2_server", http2_server),
     ("node", node),
+    ("proxy_protocol", proxy_protocol),
     ("records", records),
     ("records_packets", records_packets),
     ("rpc", rpc),
@@ -70,6 +73,11 @@ pub fn bench(data: &[u8]) {
 /// Fuzzes the whole path from a client through a node and an agent to a service.
 pub fn chain(data: &[u8]) {
     chain::play(data);
+}
+
+/// Fuzzes the parser that finds the server name in a TLS handshake.
+pub fn client_hello(data: &[u8]) {
+    prefaces::server_name(data);
 }
 
 /// Fuzzes the selection of a request's endpoint with arbitrary headers.
@@ -128,6 +136,11 @@ pub fn http2_server(data: &[u8]) {
 /// Fuzzes a node's control plane against simulated workers and other nodes.
 pub fn node(data: &[u8]) {
     laws::hold::<laws::node::Node>(data);
+}
+
+/// Fuzzes the PROXY protocol codec.
+pub fn proxy_protocol(data: &[u8]) {
+    prefaces::proxy_header(data);
 }
 
 /// Fuzzes a node's replicated records against simulated peers and storage.

@@ -29,6 +29,7 @@ mod owner;
 mod patience;
 mod pressure;
 mod proxies;
+mod proxy_protocol;
 mod proxy_tls;
 mod public_url;
 mod quotas;

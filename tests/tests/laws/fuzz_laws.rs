@@ -20,6 +20,8 @@ macro_rules! hold {
 
 hold! {
     a_chain_gives_sound_requests_and_whole_responses: fuzz::chain,
+    a_server_name_is_found_in_any_fragments: fuzz::client_hello,
+    a_proxy_protocol_header_survives_a_round_trip: fuzz::proxy_protocol,
     an_endpoint_is_named_without_a_guess: fuzz::endpoint,
     the_laws_hold_for_an_http_client: fuzz::http1_client,
     what_is_relayed_means_the_same: fuzz::http1_relay,

@@ -5,6 +5,7 @@ mod keys_used_up;
 mod kit;
 mod noise;
 mod preface;
+mod preface_vectors;
 mod tls;
 mod under_tls;
 mod vectors;

@@ -8,7 +8,7 @@ use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox};
-use pico_shell::internal::preface::{Facts, Preface, Verdict};
+use pico_shell::internal::preface::{Facts, Preface, Rejection, Verdict};
 use pico_shell::tls::TlsPort;
 use pico_shell::wire::{
     Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Wire, Wires,
@@ -24,6 +24,7 @@ use std::time::Duration;
 const BALANCER: &str = "10.0.0.1:1000";
 const CLIENT: &str = "192.0.2.7:2000";
 const HEADER: &[u8] = b"192.0.2.7:2000\n";
+const INVALID: Rejection = Rejection { port: "proxy", why: "invalid", hint: "" };
 
 /// Consumes a line with the client's address, if the peer is the load balancer.
 #[derive(Debug)]
@@ -42,7 +43,7 @@ impl Preface for Header {
             return Verdict::Need(0);
         };
         let Ok(peer) = String::from_utf8_lossy(&bytes[..end]).parse() else {
-            return Verdict::Reject;
+            return Verdict::Reject(INVALID);
         };
         facts.peer = peer;
         Verdict::Continue(end + 1)
@@ -66,7 +67,7 @@ impl Preface for ServerName {
         }
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut bytes).unwrap();
-        let Ok(Some(hello)) = acceptor.accept() else { return Verdict::Reject };
+        let Ok(Some(hello)) = acceptor.accept() else { return Verdict::Reject(INVALID) };
         facts.info.server_name = hello.client_hello().server_name().map(Into::into);
         match facts.info.server_name.as_deref() {
             Some("raw.test") => Verdict::Select(0, Wire::Plain),

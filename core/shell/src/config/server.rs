@@ -64,6 +64,7 @@ pub struct Server {
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     tls: Tls,
+    pub(crate) proxy_protocol: ProxyProtocol,
     /// Warnings about values that were accepted but are probably mistakes.
     doubtful: Vec<String>,
     auth: Auth,
@@ -86,6 +87,14 @@ pub struct Server {
     pub node: Settings,
     pub(crate) options: Options,
     limits: Limits,
+}
+
+/// The ports on which connections start with a PROXY protocol header.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct ProxyProtocol {
+    /// The proxy port and the redirect port.
+    pub(crate) proxy: bool,
+    pub(crate) upstream: bool,
 }
 
 impl Server {
@@ -210,6 +219,7 @@ impl Server {
                     .into(),
             );
         }
+        self.check_proxy_protocol(errors);
         if self.node.drain_delay > self.node.grace_period {
             errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
@@ -219,6 +229,22 @@ impl Server {
         }
         self.node.limits = Arc::new(self.limits.clone());
         self.node.log_requests = self.logs.levels.of(Part::Request) >= Level::Info;
+    }
+
+    fn check_proxy_protocol(&self, errors: &mut ConfigErrors) {
+        if !self.node.trusted_proxies.is_empty() || errors.mentions("proxy.trusted-proxies") {
+            return;
+        }
+        let keys = [
+            ("proxy.proxy-protocol", self.proxy_protocol.proxy),
+            ("upstream.proxy-protocol", self.proxy_protocol.upstream),
+        ];
+        for (key, _) in keys.iter().filter(|(_, enabled)| *enabled) {
+            errors.add(format!(
+                "{key}: the PROXY protocol is accepted only from trusted proxies; set \
+                 proxy.trusted-proxies to the load balancer's addresses"
+            ));
+        }
     }
 }
 
@@ -246,6 +272,7 @@ impl Default for Server {
             keys: Vec::new(),
             keys_file: None,
             tls: Tls::default(),
+            proxy_protocol: ProxyProtocol::default(),
             doubtful: Vec::new(),
             auth: Auth::default(),
             state_dir: None,

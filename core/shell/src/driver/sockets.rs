@@ -17,6 +17,7 @@ use super::mail::Post;
 use super::names::Resolver;
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
+use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
@@ -174,9 +175,11 @@ impl<P: Platform, L> Sockets<P, L> {
 
     /// Emits a rate-limited event if the connection has failed its handshake or authentication.
     fn report_handshake_failure(&mut self, conn: ConnId, why: Option<Distrust>) {
-        if let Some(connection) = self.connections.get_mut(conn)
-            && let Some(note) = self.handshakes.distrust(self.now, &mut connection.channel, why)
-        {
+        let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
+        let timed_out = why == Some(Distrust::Late);
+        if let Some((it, suppressed)) = self.handshakes.rejection(self.now, channel, timed_out) {
+            log::connection_rejected(it.port, channel.peer(), (it.why, it.hint), suppressed);
+        } else if let Some(note) = self.handshakes.distrust(self.now, channel, why) {
             (self.notes)(note);
         }
     }

@@ -72,6 +72,17 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
     tracing::info!(target: PROCESS, port, %address, tls, "listening");
 }
 
+/// Logs why a connection was closed before TLS or HTTP began. `suppressed` counts the similar
+/// rejections that were not logged.
+pub(crate) fn connection_rejected(
+    port: &str,
+    peer: SocketAddr,
+    (why, hint): (&str, &str),
+    suppressed: u64,
+) {
+    tracing::warn!(target: PROCESS, port, %peer, why, hint, suppressed, "connection rejected");
+}
+
 /// Logs that `accept` failed, so new connections wait in the listen backlog.
 pub(crate) fn accept_failed(fault: Fault) {
     let (what, hint) = if fault == Fault::Exhausted {

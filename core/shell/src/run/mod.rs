@@ -4,6 +4,7 @@ pub mod agent;
 mod merged_notes;
 mod node_files;
 mod passwords;
+mod prefaces;
 pub mod server;
 mod token_file;
 mod users_file;

@@ -1,6 +1,6 @@
 //! Binds a node's ports and runs its state machines.
 
-use super::{Failure, node_files, passwords};
+use super::{Failure, node_files, passwords, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Refusal, Server, Warning};
@@ -283,7 +283,7 @@ impl Plan {
         let seed = self.seed.fork_at("wires", at);
         let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
         let wires = Wires::of(&self.server.ring, &self.server.cluster, seed);
-        let wires = wires.secured(tls_ports, limits.connections);
+        let wires = prefaces::install(wires.secured(tls_ports, limits.connections), &self.server);
         let notes = Arc::clone(&self.notes);
         Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, &self.post, me) })
     }

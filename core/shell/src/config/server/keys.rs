@@ -220,7 +220,8 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         name: "proxy.trusted-proxies",
         value: "NETWORK...",
         default: "",
-        help: "Network (CIDR) of a proxy or load balancer whose X-Forwarded-* headers are trusted",
+        help: "Network (CIDR) of a proxy or load balancer whose X-Forwarded-* and PROXY protocol \
+               headers are trusted",
         set: |s, text| {
             if text.is_empty() {
                 s.node.trusted_proxies.clear();
@@ -228,6 +229,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
             }
             networks(text).map(|found| s.node.trusted_proxies.extend(found))
         },
+    },
+    Key {
+        name: "proxy.proxy-protocol",
+        value: "true|false",
+        default: "false",
+        help: "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
+               proxy and redirect ports. Only proxy.trusted-proxies can then connect",
+        set: |s, text| flag(text).map(|found| s.proxy_protocol.proxy = found),
     },
     Key {
         name: "proxy.endpoints-file",
@@ -285,6 +294,14 @@ const UPSTREAM: &[Key<Server>] = &[
         default: ":8002",
         help: "Address to listen on for agents",
         set: |s, text| address(text).map(|found| s.upstream = found),
+    },
+    Key {
+        name: "upstream.proxy-protocol",
+        value: "true|false",
+        default: "false",
+        help: "Read the agent's address from a PROXY protocol header (version 1 or 2). Only \
+               proxy.trusted-proxies can then connect",
+        set: |s, text| flag(text).map(|found| s.proxy_protocol.upstream = found),
     },
     Key {
         name: "upstream.heartbeat",

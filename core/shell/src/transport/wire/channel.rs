@@ -1,7 +1,7 @@
 //! Moves one connection's bytes between its state machine and its socket. All transports and all
 //! drivers, including the simulator, share this read loop and write loop.
 
-use super::preface::{Preface, Stage};
+use super::preface::{Preface, Rejection, Stage};
 use super::under_tls::ProxyTls;
 use super::{Event, Wire};
 use bytes::BytesMut;
@@ -424,6 +424,11 @@ impl Channel {
 
     pub(super) const fn is_in_preface(&self) -> bool {
         self.preface.is_some()
+    }
+
+    /// Returns what to log about a connection that has ended in its preface stage.
+    pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
+        self.preface.as_ref()?.rejection(timed_out)
     }
 
     /// Returns whether all of the transport's own buffered output has been written to the socket.

@@ -1,5 +1,6 @@
 //! Timeouts and limits for inbound handshakes, and rate-limited reporting of handshake failures.
 
+use super::preface::Rejection;
 use super::{Channel, Origin};
 use pico_core::Instant;
 use pico_core::host::Port;
@@ -29,6 +30,8 @@ pub struct PendingHandshakes {
     throttle: Throttle,
     /// Rate limits for reporting failed TLS handshakes, per port and error.
     tls_throttles: BTreeMap<(Port, TlsError), Throttle>,
+    /// Rate limits for reporting the rejections of prefaces.
+    preface_throttles: BTreeMap<Rejection, Throttle>,
 }
 
 impl PendingHandshakes {
@@ -118,6 +121,19 @@ impl PendingHandshakes {
         }
         let suppressed = self.record_failure(now)?;
         Some(Note::Untrusted { peer: channel.peer(), why, suppressed })
+    }
+
+    /// Returns what to log about a connection that has ended in its preface stage, and the number
+    /// of similar rejections that rate limiting has suppressed since the last report.
+    pub(crate) fn rejection(
+        &mut self,
+        now: Instant,
+        channel: &Channel,
+        timed_out: bool,
+    ) -> Option<(Rejection, u64)> {
+        let rejection = channel.rejection(timed_out)?;
+        let throttle = self.preface_throttles.entry(rejection).or_default();
+        Some((rejection, throttle.tell(now, REPORT_INTERVAL)?))
     }
 
     /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the

@@ -5,7 +5,11 @@
 //! and the bytes that it leaves reach the next stage unchanged. The state machine learns of the
 //! connection only afterwards. Until then, the connection counts as a pending handshake, with the
 //! timeout and the limit of TLS handshakes. Health checks and port scans routinely end in this
-//! stage, so its failures are not logged.
+//! stage, so a connection that closes without sending anything is not logged.
+
+mod proxy_header;
+
+pub(crate) use proxy_header::ProxyHeader;
 
 use super::inbox::Inbox;
 use super::{Socket, Stop, Wire};
@@ -27,6 +31,12 @@ pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
     /// The first call has no bytes unless an earlier preface left some, so a preface can decide by
     /// the peer's address alone. `facts` should be changed only together with a final verdict.
     fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict;
+
+    /// Returns what to log if a connection times out in this preface, or closes after sending only
+    /// part of what the preface needs.
+    fn incomplete(&self) -> Option<Rejection> {
+        None
+    }
 }
 
 /// What is known about a connection so far.
@@ -37,6 +47,8 @@ pub struct Facts {
     pub peer: SocketAddr,
     /// Additional facts for the state machine.
     pub info: ConnectionInfo,
+    /// Whether a proxy opened the connection for itself, and not for a client.
+    pub is_health_check: bool,
 }
 
 /// The decision of a [`Preface`].
@@ -49,8 +61,19 @@ pub enum Verdict {
     Continue(usize),
     /// Consume this many bytes, skip the remaining prefaces, and use this transport.
     Select(usize, Wire),
-    /// Close the connection.
-    Reject,
+    /// Close the connection, and log why.
+    Reject(Rejection),
+}
+
+/// The reason why a [`Preface`] closed a connection, as it appears in the log.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Rejection {
+    /// The name of the port.
+    pub port: &'static str,
+    /// What is wrong with the connection.
+    pub why: &'static str,
+    /// What the operator can do about it.
+    pub hint: &'static str,
 }
 
 /// Selects plain TCP for a client that sends HTTP to a TLS port (`accept-plain`).
@@ -85,13 +108,20 @@ pub(super) struct Stage {
     inbox: Inbox,
     /// The number of bytes that the current preface waits for.
     needed: usize,
+    rejection: Option<Rejection>,
     pub(super) facts: Facts,
 }
 
 impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
-        let facts = Facts { peer, info: ConnectionInfo::default() };
-        Self { remaining, inbox: Inbox::default(), needed: 0, facts }
+        let facts = Facts { peer, info: ConnectionInfo::default(), is_health_check: false };
+        Self { remaining, inbox: Inbox::default(), needed: 0, rejection: None, facts }
+    }
+
+    /// Returns what to log about a connection that has ended in this stage.
+    pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
+        let waiting = self.remaining.front().filter(|_| timed_out || !self.inbox.bytes.is_empty());
+        self.rejection.or_else(|| waiting?.incomplete())
     }
 
     /// Reads until all prefaces have decided, and replaces `wire` if one of them selects a
@@ -129,7 +159,10 @@ impl Stage {
                     self.remaining.clear();
                     consumed
                 }
-                Verdict::Reject => return Err(REJECTED),
+                Verdict::Reject(rejection) => {
+                    self.rejection = Some(rejection);
+                    return Err(REJECTED);
+                }
             };
             if consumed > bytes.len() {
                 debug_assert!(false, "a preface consumed bytes that it has not seen");

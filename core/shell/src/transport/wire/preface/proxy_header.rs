@@ -1,0 +1,82 @@
+//! The preface that reads a PROXY protocol header (`spec/proxy-protocol.md`).
+
+use super::{Facts, Preface, Rejection, Verdict};
+use ipnet::IpNet;
+use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, Parsed, parse};
+
+/// Requires every connection to come from a trusted proxy and to start with a PROXY protocol
+/// header, whose source address then replaces the peer's.
+#[derive(Debug)]
+pub(crate) struct ProxyHeader {
+    port: &'static str,
+    trusted: Vec<IpNet>,
+}
+
+impl ProxyHeader {
+    /// Creates the preface for the port that the log calls `port`.
+    pub(crate) const fn new(port: &'static str, trusted: Vec<IpNet>) -> Self {
+        Self { port, trusted }
+    }
+
+    const fn rejection(&self, (why, hint): (&'static str, &'static str)) -> Rejection {
+        Rejection { port: self.port, why, hint }
+    }
+}
+
+impl Preface for ProxyHeader {
+    fn limit(&self) -> usize {
+        HEADER_MAX
+    }
+
+    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+        let peer = facts.peer.ip().to_canonical();
+        if !self.trusted.iter().any(|network| network.contains(&peer)) {
+            return Verdict::Reject(self.rejection(UNTRUSTED));
+        }
+        match parse(bytes) {
+            Ok(Parsed::Need(total)) => Verdict::Need(total),
+            Ok(Parsed::Header { length, addresses }) => {
+                // Version 1 has no LOCAL command, so a health check reports its own addresses.
+                match addresses.filter(|addresses| addresses.source != facts.peer) {
+                    Some(addresses) => {
+                        facts.peer = addresses.source;
+                        facts.info.local = Some(addresses.destination);
+                    }
+                    None => facts.is_health_check = true,
+                }
+                Verdict::Continue(length)
+            }
+            Err(Error::Missing) => Verdict::Reject(self.rejection(MISSING)),
+            Err(Error::Malformed) => Verdict::Reject(self.rejection(MALFORMED)),
+            Err(Error::TooLarge) => Verdict::Reject(self.rejection(TOO_LARGE)),
+        }
+    }
+
+    fn incomplete(&self) -> Option<Rejection> {
+        Some(self.rejection(INCOMPLETE))
+    }
+}
+
+const UNTRUSTED: (&str, &str) = (
+    "the port requires the PROXY protocol, and the peer is not a trusted proxy",
+    "connect through the load balancer; if this peer is the load balancer, add its address to \
+     proxy.trusted-proxies",
+);
+const MISSING: (&str, &str) = (
+    "the connection does not start with a PROXY protocol header",
+    "enable the PROXY protocol on the load balancer and its health checks, or disable \
+     proxy-protocol for this port",
+);
+const MALFORMED: (&str, &str) = (
+    "the PROXY protocol header is malformed",
+    "configure the load balancer to send version 1 or 2 of the PROXY protocol",
+);
+const TOO_LARGE: (&str, &str) = (
+    "the PROXY protocol header exceeds 4 KiB",
+    "configure the load balancer to send fewer optional fields (TLVs)",
+);
+const INCOMPLETE: (&str, &str) = (
+    "no complete PROXY protocol header arrived",
+    "configure the load balancer to send the header as soon as it connects, or disable \
+     proxy-protocol for this port",
+);
