@@ -113,6 +113,9 @@ pub enum ToNode {
     Revoked(Revocation),
     /// An operator's request to revoke a subject or token ID, unless several issuers use the name.
     RevokeIfUnambiguous(Box<Inquiry>),
+    /// For metrics: the name of a port, and the earliest time at which the renewal of one of its
+    /// certificates is overdue, in Unix seconds.
+    CertificateRenewal(&'static str, u64),
     /// The response to [`ToWorker::ListIssuers`].
     Issuers((WorkerId, AskId), BTreeSet<RevokedName>),
     /// An operator's request to remove all revocations of this kind and name.

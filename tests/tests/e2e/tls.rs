@@ -127,6 +127,8 @@ fn a_service_hears_that_its_client_came_by_https(on: &'static Runtime) {
     let metrics = Client::connect(rig.server.admin).call("GET", "/metrics", "", "").text();
     let ends = "pico_certificate_expiry_seconds{port=\"proxy\"} 3786912000\n";
     assert!(metrics.contains(ends), "{metrics}");
+    let overdue = "pico_certificate_renew_by_seconds{port=\"proxy\"} 3785702400\n";
+    assert!(metrics.contains(overdue), "{metrics}");
 }
 
 fn a_hundred_megabytes_come_through_each_way(on: &'static Runtime) {

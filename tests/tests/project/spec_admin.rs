@@ -5,7 +5,7 @@
 use crate::kit::{Agent, Rig};
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::server::Settings;
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
@@ -25,6 +25,8 @@ fn rig() -> Rig {
     agent.called(&mut rig);
     let ends = Message::Worker(ToWorker::CertificateExpiry(Port::Proxy, 1_900_000_000));
     rig.input(0, host::Input::Letter(ends));
+    let renewal = ToNode::CertificateRenewal("proxy", 1_899_000_000);
+    rig.write_to(host::Address::Node, Message::Node(renewal));
     rig
 }
 

@@ -129,6 +129,13 @@ impl Scrape {
         for (of, port) in ports.iter().filter(|(_, port)| port.certificate_ends > 0) {
             ends.encode_family(&[("port", *of)])?.encode_gauge(&port.certificate_ends)?;
         }
+        let help = "Earliest time at which the renewal of a certificate on the port is overdue, in \
+            seconds since the Unix epoch.";
+        let name = "pico_certificate_renew_by";
+        let mut overdue = page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
+        for (port, at) in self.1.iter().flat_map(|details| &details.renew_by) {
+            overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
+        }
         let help = "Files that failed to reload. Their previous contents remain in effect.";
         page.gauge("pico_files_unusable", help, tally.unusable_files)?;
         let help = "Connections and handshakes refused, by error code.";

@@ -7,16 +7,16 @@ use crate::driver::mail::Post;
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
-use crate::transport::tls::TlsPort;
+use crate::transport::tls::{Expiry, TlsPort, Urgency};
 use pico_core::id::WorkerId;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::io;
 use std::mem::replace;
 use std::time::Duration;
 
 /// Watches the node's files, if it has any.
 ///
-/// The first worker receives the certificate expiry times and the number of invalid files, at
+/// The node receives the certificates' deadlines and the number of invalid files for its metrics, at
 /// startup and whenever they change.
 pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
@@ -24,20 +24,17 @@ pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<W
     if ports.is_empty() && auth_ports.is_empty() && endpoints.is_none() {
         return Ok(None);
     }
-    let mut expiries = vec![None; ports.len()];
-    let (mut unusable, mut warned_on) = (0, None);
+    let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
+    let mut unusable = 0;
     let poll = move || {
         let before = replace(&mut unusable, 0);
-        for (port, expiry) in ports.iter().zip(&mut expiries) {
+        for (port, monitor) in ports.iter().zip(&mut monitors) {
             match port.reload() {
                 Some(Change::Applied) => log::certificates_reloaded(port.name()),
                 Some(Change::Invalid(why)) => log::certificates_unusable(port.name(), &why),
                 None => {}
             }
-            let earliest = port.expiry().iter().map(|(_, at)| *at).min();
-            if let Some(at) = earliest.filter(|_| replace(expiry, earliest) != earliest) {
-                post.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), at));
-            }
+            monitor.check(port, &post);
             unusable += u64::from(port.is_unusable());
         }
         if let Some(file) = &endpoints {
@@ -47,12 +44,6 @@ pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<W
         if unusable != before {
             post.to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
-        let today = now() / DAY;
-        if warned_on.replace(today) != Some(today) {
-            for port in &ports {
-                warn(port);
-            }
-        }
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.
         if unusable > before { RECHECK_DELAY } else { POLL_INTERVAL }
@@ -60,26 +51,38 @@ pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<W
     Watcher::spawn(Duration::ZERO, poll).map(Some)
 }
 
-/// Logs the port's certificates that expire soon or have expired.
-fn warn(port: &TlsPort) {
-    let now = now();
-    for (file, at) in port.expiry() {
-        if at <= now + EXPIRY_WARNING {
-            log::certificate_expiring(
-                port.name(),
-                &file,
-                at.checked_sub(now).map(|left| left / DAY),
-            );
-        }
-    }
+/// Reports the deadlines of one port's certificates to the metrics and the log.
+#[derive(Default)]
+struct ExpiryMonitor {
+    reported: Option<Expiry>,
+    /// The day of the last check, and the urgency of each certificate at that time.
+    checked: (u64, Vec<Urgency>),
 }
 
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
+impl ExpiryMonitor {
+    fn check(&mut self, port: &TlsPort, post: &Post<Message>) {
+        let certificates = port.expiry();
+        let earliest = certificates.iter().map(|(_, expiry)| *expiry).reduce(Expiry::earliest);
+        if let Some(expiry) = earliest.filter(|_| replace(&mut self.reported, earliest) != earliest)
+        {
+            post.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
+            post.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
+        }
+        // A daily warning alone could miss the last hours of a short-lived certificate.
+        let now = Clock::milliseconds_since_1970() / 1_000;
+        let urgencies = certificates.iter().map(|(_, expiry)| expiry.urgency(now)).collect();
+        if replace(&mut self.checked, (now / DAY, urgencies)) == self.checked {
+            return;
+        }
+        for (file, expiry) in certificates {
+            if expiry.urgency(now) != Urgency::Fresh {
+                let days = expiry.at.checked_sub(now).map(|left| left / DAY);
+                log::certificate_expiring(port.name(), &file, days);
+            }
+        }
+    }
 }
 
 /// Delay before a newly invalid file is checked a second time.
 const RECHECK_DELAY: Duration = Duration::from_secs(1);
 const DAY: u64 = 24 * 60 * 60;
-/// How many seconds before a certificate expires to start logging warnings.
-const EXPIRY_WARNING: u64 = 14 * DAY;

@@ -31,7 +31,7 @@ use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use crate::varint::narrow;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use cluster::{Cluster, Event};
@@ -47,6 +47,8 @@ use revoke_requests::RevokeRequests;
 #[derive(Debug)]
 pub struct Node {
     workers: u16,
+    /// For metrics: when a certificate's renewal is overdue, by port name.
+    renew_by: BTreeMap<&'static str, u64>,
     routes: Routes,
     balance: Balance,
     /// The earliest time at which an overloaded worker may move agents again.
@@ -147,6 +149,7 @@ impl Node {
         clock.advance(now);
         Self {
             workers,
+            renew_by: BTreeMap::new(),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
             move_agents_after: Instant::ZERO,
@@ -206,6 +209,9 @@ impl Node {
                 }
             }
             ToNode::StatusQuery(inquiry) => self.handle_inquiry(&inquiry),
+            ToNode::CertificateRenewal(port, at) => {
+                self.renew_by.insert(port, at);
+            }
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => self.count(calls),
             ToNode::Idle(worker) => self.on_worker_idle(worker),

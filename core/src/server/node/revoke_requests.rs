@@ -211,7 +211,8 @@ impl Node {
     /// Sends a worker the details for the response to its query.
     pub(super) fn send_details(&mut self, to: WorkerId, ask: AskId, receipt: Option<Receipt>) {
         let revocations = self.revocations.list.len();
-        let details = Details { revocations, storage_failing: self.records.is_failing(), receipt };
+        let (storage_failing, renew_by) = (self.records.is_failing(), self.renew_by.clone());
+        let details = Details { revocations, storage_failing, renew_by, receipt };
         self.send_to_worker(to, ToWorker::StatusDetails(ask, Box::new(details)));
     }
 

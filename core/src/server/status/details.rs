@@ -3,6 +3,7 @@
 use super::{Page, Written};
 use crate::auth::Revocation;
 use crate::host::Port;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The control plane's additions to the metrics, and to the response to a change of revocations.
@@ -13,6 +14,9 @@ pub struct Details {
     pub revocations: usize,
     /// Whether the last write to storage failed.
     pub storage_failing: bool,
+    /// For each port with TLS, by name: the earliest time at which the renewal of a certificate is
+    /// overdue, in Unix seconds.
+    pub renew_by: BTreeMap<&'static str, u64>,
     /// The outcome of a request that added or removed revocations.
     pub receipt: Option<Receipt>,
 }

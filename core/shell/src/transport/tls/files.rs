@@ -45,8 +45,8 @@ pub enum ClientAuth {
 /// The result of loading a port's TLS files.
 pub(super) struct Loaded {
     pub(super) config: Arc<ServerConfig>,
-    /// Each certificate's file and expiry time, in Unix seconds.
-    pub(super) expiry: Vec<(PathBuf, u64)>,
+    /// Each certificate's file and deadlines.
+    pub(super) expiry: Vec<(PathBuf, super::Expiry)>,
 }
 
 impl Loaded {

@@ -5,6 +5,7 @@ mod choice;
 mod client;
 mod client_verifier;
 mod crl;
+mod expiry;
 mod files;
 mod pair;
 mod pem;
@@ -12,6 +13,7 @@ mod verifier;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
+pub(crate) use expiry::{Expiry, Urgency};
 pub use files::{ClientAuth, Files};
 pub(crate) use pair::certificate_expiry;
 
@@ -102,8 +104,8 @@ impl TlsPort {
         self.loaded.is_unusable()
     }
 
-    /// Returns each certificate's file and expiry time, in Unix seconds.
-    pub(crate) fn expiry(&self) -> Vec<(PathBuf, u64)> {
+    /// Returns each certificate's file and deadlines.
+    pub(crate) fn expiry(&self) -> Vec<(PathBuf, Expiry)> {
         self.loaded.get().expiry.clone()
     }
 }

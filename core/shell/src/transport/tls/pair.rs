@@ -1,5 +1,6 @@
 //! A certificate chain paired with its private key.
 
+use super::Expiry;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -13,8 +14,7 @@ pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
     /// The certificate's DNS names in lowercase, including wildcards that start with `*.`.
     pub(super) names: Vec<String>,
-    /// The earliest expiry time in the chain, in Unix seconds.
-    pub(super) expiry: u64,
+    pub(super) expiry: Expiry,
 }
 
 impl Pair {
@@ -26,7 +26,7 @@ impl Pair {
         let first = chain.first().ok_or(NO_CERTIFICATE)?;
         let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
-        let expiry = chain.iter().filter_map(certificate_expiry).min().ok_or(UNKNOWN)?;
+        let expiry = Expiry::of(chain).ok_or(UNKNOWN)?;
         let fits = |key: &Arc<dyn SigningKey>| {
             let pair = CertifiedKey::new(chain.to_vec(), Arc::clone(key));
             pair.keys_match().is_ok().then_some(pair)

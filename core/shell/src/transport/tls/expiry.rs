@@ -1,0 +1,111 @@
+//! When certificates expire, and when their renewal is overdue.
+
+use super::pair::certificate_expiry;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use std::time::Duration;
+use webpki::{EndEntityCert, KeyUsage};
+
+/// The deadlines of one or more certificates, in Unix seconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Expiry {
+    /// The earliest expiry time.
+    pub(crate) at: u64,
+    /// The earliest time at which a renewal is overdue.
+    pub(crate) renew_by: u64,
+}
+
+/// How urgently a certificate needs to be renewed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Urgency {
+    Fresh,
+    Overdue,
+    Expired,
+}
+
+impl Expiry {
+    /// Returns the deadlines of a chain, or `None` if none of its certificates can be parsed.
+    pub(super) fn of(chain: &[CertificateDer<'static>]) -> Option<Self> {
+        let one = |certificate| {
+            Some(Self::new(not_before(certificate), certificate_expiry(certificate)?))
+        };
+        chain.iter().filter_map(one).reduce(Self::earliest)
+    }
+
+    /// ACME clients and cert-manager renew a certificate when a third of its lifetime remains, or
+    /// earlier. The renewal is therefore overdue when a quarter remains.
+    fn new(not_before: u64, at: u64) -> Self {
+        Self { at, renew_by: at - (at.saturating_sub(not_before) / 4).min(NOTICE_MAX) }
+    }
+
+    /// Combines the deadlines of two sets of certificates.
+    pub(crate) fn earliest(self, other: Self) -> Self {
+        Self { at: self.at.min(other.at), renew_by: self.renew_by.min(other.renew_by) }
+    }
+
+    pub(crate) const fn urgency(self, now: u64) -> Urgency {
+        if now > self.at {
+            Urgency::Expired
+        } else if now >= self.renew_by {
+            Urgency::Overdue
+        } else {
+            Urgency::Fresh
+        }
+    }
+}
+
+/// Returns the start of a certificate's validity. webpki exposes it only in an error, so this
+/// verifies the certificate at the Unix epoch.
+fn not_before(certificate: &CertificateDer<'static>) -> u64 {
+    let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
+    let verified = EndEntityCert::try_from(certificate).and_then(|parsed| {
+        parsed.verify_for_usage(&[], &[], &[], epoch, KeyUsage::server_auth(), None, None).map(drop)
+    });
+    match verified {
+        Err(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+        Ok(()) | Err(_) => 0,
+    }
+}
+
+/// The longest time before its expiry at which a certificate's renewal is overdue, in seconds.
+const NOTICE_MAX: u64 = 14 * 24 * 60 * 60;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    const HOUR: u64 = 60 * 60;
+    const DAY: u64 = 24 * HOUR;
+    /// 2030-01-01T00:00:00Z.
+    const END: u64 = 1_893_456_000;
+
+    /// Returns a certificate with the given lifetime that expires `early` seconds before `END`.
+    fn certificate(lifetime: u64, early: u64) -> CertificateDer<'static> {
+        let mut params = CertificateParams::default();
+        params.not_after = date_time_ymd(2030, 1, 1) - Duration::from_secs(early);
+        params.not_before = params.not_after - Duration::from_secs(lifetime);
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
+    #[test]
+    fn renewal_is_overdue_in_the_last_quarter_of_the_lifetime_or_the_last_two_weeks() {
+        for (lifetime, notice) in [
+            (HOUR, HOUR / 4),
+            (160 * HOUR, 40 * HOUR),
+            (90 * DAY, 14 * DAY),
+            (365 * DAY, 14 * DAY),
+            (END, 14 * DAY),
+        ] {
+            let expiry = Expiry::of(&[certificate(lifetime, 0)]).unwrap();
+            let urgency = [END - notice - 1, END - notice, END, END + 1].map(|t| expiry.urgency(t));
+            let expected = [Urgency::Fresh, Urgency::Overdue, Urgency::Overdue, Urgency::Expired];
+            assert_eq!(urgency, expected, "with a lifetime of {lifetime} s");
+        }
+    }
+
+    #[test]
+    fn an_old_intermediate_is_overdue_even_if_a_fresh_certificate_expires_first() {
+        let chain = [certificate(4 * DAY, DAY), certificate(1_000 * DAY, 0)];
+        assert_eq!(Expiry::of(&chain), Some(Expiry { at: END - DAY, renew_by: END - 14 * DAY }));
+    }
+}
