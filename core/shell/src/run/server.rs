@@ -297,7 +297,7 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
     let addr = match server.gossip_advertised {
         Some(addr) => addr,
         None if bound.ip().is_unspecified() => {
-            let ip = listen::private_ip().map_err(|error| {
+            let ip = listen::reachable_ip(bound.ip()).map_err(|error| {
                 let why = "cannot detect an IP address that other nodes can reach";
                 Refusal(format!("gossip.bind-addr: {why}: {error}; set gossip.advertise-addr"))
             })?;

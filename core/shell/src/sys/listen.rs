@@ -3,7 +3,7 @@
 use super::notsent_lowat;
 use socket2::{Domain, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 /// Binds a non-blocking TCP listener. `[::]` accepts both IPv6 and IPv4.
@@ -124,14 +124,52 @@ const BACKLOG: i32 = 4096;
 /// Returns the local IP address that this host uses to reach private networks, which is also the
 /// address that hosts there can reach it at. No packet is sent.
 pub fn private_ip() -> io::Result<IpAddr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-    socket.connect((Ipv4Addr::new(10, 255, 255, 255), 9))?;
+    source_ip(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(10, 255, 255, 255).into())
+}
+
+/// Like [`private_ip`], but for a socket that is bound to the wildcard address `bound`. If that
+/// socket accepts IPv6, the result may be an IPv6 address.
+pub(crate) fn reachable_ip(bound: IpAddr) -> io::Result<IpAddr> {
+    let unique_local = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 1);
+    let v6 = bound.is_ipv6().then(|| source_ip(bound, unique_local.into()).ok());
+    choose_ip(private_ip(), v6.flatten())
+}
+
+/// Prefers IPv4, unless that address is link-local. Some IPv6-only networks give each host such an
+/// address for outbound connections, which other hosts cannot reach.
+fn choose_ip(v4: io::Result<IpAddr>, v6: Option<IpAddr>) -> io::Result<IpAddr> {
+    let is_routable = |ip: &IpAddr| match ip {
+        IpAddr::V4(ip) => !ip.is_link_local(),
+        IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_loopback(),
+    };
+    if v4.as_ref().is_ok_and(is_routable) { v4 } else { v6.filter(is_routable).map_or(v4, Ok) }
+}
+
+/// Looks up the source address of the route to `to`, without sending a packet.
+fn source_ip(any: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect((to, 9))?;
     Ok(socket.local_addr()?.ip())
 }
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ipv6_is_advertised_only_without_a_routable_ipv4_address() {
+        for (v4, v6, expected) in [
+            ("10.0.0.1", "fd00::2", "10.0.0.1"),
+            ("none", "fd00::2", "fd00::2"),
+            ("169.254.172.2", "2001:db8::2", "2001:db8::2"),
+            ("169.254.172.2", "none", "169.254.172.2"),
+            ("none", "fe80::2", "none"),
+            ("none", "::1", "none"),
+        ] {
+            let chosen = choose_ip(v4.parse().map_err(io::Error::other), v6.parse().ok());
+            assert_eq!(chosen.ok(), expected.parse().ok(), "{v4} and {v6}");
+        }
+    }
 
     #[test]
     fn connections_inherit_their_options_from_our_ports_and_are_given_them_at_others() {
