@@ -21,6 +21,7 @@ tests:
       - { eval_time: 11m, alertname: PicoNodeGone }
       - { eval_time: 11m, alertname: PicoNodeNotReady }
       - { eval_time: 11m, alertname: PicoNobodyReady }
+      - { eval_time: 11m, alertname: PicoAllNodesDown }
       - { eval_time: 19m, alertname: PicoRequestsFail }
       - { eval_time: 19m, alertname: PicoClusterInPieces }
       - { eval_time: 19m, alertname: PicoNodeDied }
@@ -143,3 +144,32 @@ tests:
             exp_annotations:
               summary: A worker on 1 is not responding
               description: Requests on this worker are stalled. Restart the node, and report a bug with its log.
+
+  - name: a cluster without live nodes pages until a node returns
+    interval: 30s
+    input_series:
+      - { series: 'up{job="static", instance="1"}', values: "1x10 0x3000 1x10" }
+      - { series: 'pico_ready{job="static", instance="1"}', values: "1x10 stale _x3000 1x10" }
+      # Service discovery removes this target.
+      - { series: 'up{job="pods", instance="2"}', values: "1x10 stale" }
+      - { series: 'pico_ready{job="pods", instance="2"}', values: "1x10 stale" }
+    promql_expr_test:
+      - expr: &down count by (job) (ALERTS{alertname="PicoAllNodesDown", alertstate="firing", severity="page"})
+        eval_time: 7m
+        exp_samples: [{ labels: '{job="static"}', value: 1 }, { labels: '{job="pods"}', value: 1 }]
+      - { expr: *down, eval_time: 25h, exp_samples: [{ labels: '{job="static"}', value: 1 }] }
+      - { expr: *down, eval_time: 25h8m, exp_samples: [] }
+
+  - name: alerts for a certificate depend on its lifetime
+    interval: 5m
+    input_series:
+      # A certificate for 8 hours, whose renewal is overdue after 6 hours.
+      - { series: 'pico_certificate_expiry_seconds{job="pico", instance="1", port="proxy"}', values: "28800x110" }
+      - { series: 'pico_certificate_renew_by_seconds{job="pico", instance="1", port="proxy"}', values: "21600x110" }
+    promql_expr_test:
+      - { expr: &severities count by (severity) (ALERTS), eval_time: 5h55m, exp_samples: [] }
+      - { expr: *severities, eval_time: 6h55m, exp_samples: [{ labels: '{severity="ticket"}', value: 1 }] }
+      - expr: *severities
+        eval_time: 7h5m
+        exp_samples: &both [{ labels: '{severity="ticket"}', value: 1 }, { labels: '{severity="page"}', value: 1 }]
+      - { expr: *severities, eval_time: 9h, exp_samples: *both }

@@ -27,6 +27,19 @@ groups:
         annotations:
           summary: "No node in {{ $labels.job }} is ready"
 
+      - alert: PicoAllNodesDown
+        # Dead nodes have no metrics, and service discovery may remove their targets, so this looks
+        # for jobs that had metrics within a day. After that day, the second part keeps the alert
+        # firing for as long as the job has targets and all of them are down.
+        expr: |
+          count by (job) (last_over_time(pico_ready[1d])) unless count by (job) (pico_ready)
+          or max by (job) (up) == 0 and on (job) ALERTS{alertname="PicoAllNodesDown"}
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "All nodes in {{ $labels.job }} are down or unreachable"
+          description: The processes have exited, or Prometheus cannot reach their admin ports.
+
       - alert: PicoRequestsFail
         # Excludes client errors. Requires more than one request per second, because at lower rates a
         # single client that requests a missing endpoint could trigger the alert.
@@ -101,8 +114,20 @@ groups:
           summary: "A worker on {{ $labels.instance }} is not responding"
           description: Requests on this worker are stalled. Restart the node, and report a bug with its log.
 
+      - alert: PicoCertificateNotRenewed
+        # A quarter of the certificate's lifetime or 14 days remain, whichever is less.
+        expr: pico_certificate_renew_by_seconds < time()
+        labels: { severity: ticket }
+        annotations:
+          summary: "The renewal of a certificate for port {{ $labels.port }} on {{ $labels.instance }} is overdue"
+          description: Check the program that renews the certificate. The node's log names the file.
+
       - alert: PicoCertificateEnds
-        expr: pico_certificate_expiry_seconds - time() < 7 * 86400
+        # Half of that time remains. Nodes before version 0.1.2 report only the expiry time.
+        expr: |
+          pico_certificate_expiry_seconds - time()
+            < (pico_certificate_expiry_seconds - pico_certificate_renew_by_seconds) / 2
+          or (pico_certificate_expiry_seconds - time() < 7 * 86400 unless pico_certificate_renew_by_seconds)
         labels: { severity: page }
         annotations:
           summary: "A certificate for port {{ $labels.port }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
