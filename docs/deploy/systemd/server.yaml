@@ -2,6 +2,9 @@
 # `man pico-server`.
 # After a change: pico config check /etc/pico/server.yaml && systemctl restart pico-server
 
+# Keeps token revocations across restarts. systemd creates this directory.
+state-dir: /var/lib/pico
+
 # Clients connect to port 8001 and agents to port 8002. The admin port, 8003, listens on loopback
 # only. By default, none of the three uses TLS or authentication. To enable TLS and agent tokens:
 
