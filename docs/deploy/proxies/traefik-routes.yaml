@@ -8,14 +8,20 @@ tls:
 http:
   routers:
     clients:
-      rule: HostRegexp(`^[^.]+\.example\.com$`)
+      rule: HostRegexp(`^.+\.example\.com$`)
       priority: 1
       service: clients
       middlewares: [only-what-is-seen, other-node]
       tls: {}
+    grpc:
+      rule: HostRegexp(`^.+\.example\.com$`) && HeaderRegexp(`Content-Type`, `^application/grpc($|[+;])`)
+      priority: 2
+      service: grpc
+      middlewares: [only-what-is-seen, other-node]
+      tls: {}
     agents:
       rule: Host(`tunnel.example.com`) && PathPrefix(`/pico/`)
-      priority: 2
+      priority: 3
       service: agents
       middlewares: [other-node]
       tls: {}
@@ -37,6 +43,7 @@ http:
         # Check /ready on the admin port. A draining node returns 503 but keeps serving for
         # drain-delay, which must be longer than the check interval.
         healthCheck: &ready
+          scheme: http
           path: /ready
           port: 8003
           interval: 1s
@@ -44,6 +51,13 @@ http:
         servers:
           - url: http://pico-1:8001
           - url: http://pico-2:8001
+    # gRPC requires HTTP/2 to the nodes.
+    grpc:
+      loadBalancer:
+        healthCheck: *ready
+        servers:
+          - url: h2c://pico-1:8001
+          - url: h2c://pico-2:8001
     agents:
       loadBalancer:
         healthCheck: *ready
