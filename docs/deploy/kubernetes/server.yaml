@@ -29,6 +29,7 @@ data:
       join:
       - pico-nodes:8004
       keys-file: /etc/pico/cluster.keys
+      name: pico
     gossip:
       bind-addr: :8004
 ---
@@ -91,7 +92,7 @@ spec:
         app.kubernetes.io/name: pico-server
         app.kubernetes.io/instance: pico
       annotations:
-        checksum/config: 7a5d57681d9a0f30c0cd62f486282ee21679b2aeb00c0cdd91a83f6c5730bcaa
+        checksum/config: 4ab70bae1f342df2fa0672fe8f9f61c89bc82406ced5e6bcdb4ac89029db3ad1
         prometheus.io/scrape: "true"
         prometheus.io/port: "8003"
     spec:
@@ -147,7 +148,7 @@ spec:
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
       volumes:
-        # Changes to the mounted Secrets take effect within a minute or two, without a restart.
+        # Changes to the Secrets and rules take effect within a minute or two, without a restart.
         - name: pico
           projected:
             defaultMode: 0440

@@ -6,7 +6,21 @@ server:
   # Number of nodes. Set to 0 to install only an agent.
   replicas: 3
   # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
+  # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
+  # `helm template` or Argo CD, the name is `pico` unless you set it here.
   config: {}
+  # For each port, a list of rules that accept tokens from identity providers (docs/tokens.md).
+  tokenRules:
+    upstream: []
+    proxy: []
+    admin: []
+  # The contents of proxy.endpoints-file: custom domains and access control (docs/access.md).
+  endpointRules: []
+  # Mounts the pod's token and the API server's CA in /var/run/secrets/kubernetes.io/serviceaccount.
+  # A token rule needs both to fetch the keys of this Kubernetes cluster.
+  automountServiceAccountToken: false
+  # An existing ServiceAccount for the pods. The default is the namespace's default account.
+  serviceAccountName: ""
   # Names of existing Kubernetes Secrets.
   secrets:
     # Required. Its `keys` entry holds the cluster keys, from `pico keygen`.
@@ -23,6 +37,10 @@ server:
     annotations: {}
   resources:
     requests: { cpu: 100m, memory: 64Mi }
+  # Additional volumes and mounts, in the format of a pod specification, for other files that the
+  # configuration names. Mount them outside /etc/pico.
+  extraVolumes: []
+  extraVolumeMounts: []
 
 agent:
   # The services to expose, each with an `endpoint` ID and the service's `addr`. If the list is
@@ -31,6 +49,10 @@ agent:
   replicas: 2
   # Configuration for `pico agent start`. connect.url defaults to the server of this Helm release.
   config: {}
+  # If set, the agent presents a service account token for this audience instead of secrets.token.
+  tokenAudience: ""
+  # An existing ServiceAccount for the pods. The default is the namespace's default account.
+  serviceAccountName: ""
   # Names of existing Kubernetes Secrets.
   secrets:
     # Optional. Its `token` entry holds the agent's token, from `pico token create`.
@@ -39,3 +61,7 @@ agent:
     ca: ""
   resources:
     requests: { cpu: 50m, memory: 32Mi }
+  # Additional volumes and mounts, in the format of a pod specification, for other files that the
+  # configuration names. Mount them outside /etc/pico.
+  extraVolumes: []
+  extraVolumeMounts: []

@@ -4,7 +4,10 @@
 {{- $it := merge (dict "part" "agent") . }}
 {{- $scheme := empty .Values.server.secrets.tls | ternary "http" "https" }}
 {{- $connect := dict "url" (printf "%s://%s:8002" $scheme $name) }}
-{{- if $agent.secrets.token }}
+{{- if and $agent.secrets.token $agent.tokenAudience }}
+{{- fail "set only one of agent.secrets.token and agent.tokenAudience" }}
+{{- end }}
+{{- if or $agent.secrets.token $agent.tokenAudience }}
 {{- $_ := set $connect "token-file" "/etc/pico/token" }}
 {{- end }}
 {{- if $agent.secrets.ca }}
@@ -44,6 +47,9 @@ spec:
           resources: {{- toYaml $agent.resources | nindent 12 }}
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
+            {{- with $agent.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: pico
           projected:
@@ -55,9 +61,15 @@ spec:
                   name: {{ . }}
                   items: [{ key: token, path: token }]
               {{- end }}
+              {{- with $agent.tokenAudience }}
+              - serviceAccountToken: { audience: {{ quote . }}, path: token }
+              {{- end }}
               {{- with $agent.secrets.ca }}
               - secret:
                   name: {{ . }}
                   items: [{ key: ca.crt, path: ca.crt }]
               {{- end }}
+        {{- with $agent.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
 {{- end }}

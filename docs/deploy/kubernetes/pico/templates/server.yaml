@@ -5,15 +5,30 @@
 {{- $config := dict
   "admin" (dict "bind-addr" ":8003")
   "gossip" (dict "bind-addr" ":8004")
-  "cluster" (dict "join" (list (printf "%s-nodes:8004" $name)) "keys-file" "/etc/pico/cluster.keys")
+  "cluster" (dict
+    "name" (include "pico.clusterName" .)
+    "join" (list (printf "%s-nodes:8004" $name))
+    "keys-file" "/etc/pico/cluster.keys")
 }}
 {{- if $server.secrets.tls }}
 {{- $tls := dict "cert" "/etc/pico/tls.crt" "key" "/etc/pico/tls.key" }}
-{{- $config = merge $config (dict "proxy" (dict "tls" $tls) "upstream" (dict "tls" $tls)) }}
+{{- $config = merge $config (dict "proxy" (dict "tls" $tls) "upstream" (dict "tls" (deepCopy $tls))) }}
 {{- end }}
 {{- if $server.secrets.tokens }}
 {{- $auth := dict "auth" (dict "keys-file" "/etc/pico/tokens.keys") }}
 {{- $config = merge $config (dict "upstream" $auth) }}
+{{- end }}
+{{- $files := dict }}
+{{- range $port, $rules := $server.tokenRules }}
+{{- if $rules }}
+{{- $file := printf "%s-rules.yaml" $port }}
+{{- $_ := set $files $file $rules }}
+{{- $config = merge $config (dict $port (dict "auth" (dict "rules-file" (printf "/etc/pico/%s" $file)))) }}
+{{- end }}
+{{- end }}
+{{- with $server.endpointRules }}
+{{- $_ := set $files "endpoints.yaml" . }}
+{{- $config = merge $config (dict "proxy" (dict "endpoints-file" "/etc/pico/endpoints.yaml")) }}
 {{- end }}
 {{- $config = toYaml (mergeOverwrite $config (deepCopy $server.config)) }}
 apiVersion: v1
@@ -24,6 +39,10 @@ metadata:
 data:
   server.yaml: |
     {{- $config | nindent 4 }}
+  {{- range $file, $rules := $files }}
+  {{ $file }}: |
+    {{- toYaml $rules | nindent 4 }}
+  {{- end }}
 ---
 # The Service for clients and agents. It routes only to ready nodes.
 apiVersion: v1
@@ -118,8 +137,11 @@ spec:
           resources: {{- toYaml $server.resources | nindent 12 }}
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
+            {{- with $server.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
-        # Changes to the mounted Secrets take effect within a minute or two, without a restart.
+        # Changes to the Secrets and rules take effect within a minute or two, without a restart.
         - name: pico
           projected:
             defaultMode: 0440
@@ -138,4 +160,7 @@ spec:
                   name: {{ . }}
                   items: [{ key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key }]
               {{- end }}
+        {{- with $server.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
 {{- end }}
