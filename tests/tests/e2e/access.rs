@@ -212,6 +212,8 @@ fn an_error_in_one_file_keeps_no_password_of_another_valid(on: &Runtime) {
     let rules = folder.write("rules", &["a", "b", "c"].map(rule).concat());
     let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
     let mut client = server.client();
+    // The node handles SIGHUP by the time it serves requests.
+    assert_eq!(log_in(&mut client, "a", "ann:one"), 502);
     let mut reload = |expected: [u16; 4]| {
         server.process.hang_up();
         until("the new users", || {

@@ -136,7 +136,7 @@ impl Scrape {
         for (port, at) in self.1.iter().flat_map(|details| &details.renew_by) {
             overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
         }
-        let help = "Files that failed to reload. Their previous contents remain in effect.";
+        let help = "Files that failed to reload. The log says what remains in effect.";
         page.gauge("pico_files_unusable", help, tally.unusable_files)?;
         let help = "Connections and handshakes refused, by error code.";
         page.by_code("pico_refused", help, &tally.refused)?;

@@ -5,7 +5,7 @@ use super::policy::{Refusal, date};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{Revoked, RevokedName};
 use pico_core::internal::revocations::Index;
-use rustls::crypto::ring::cipher_suite::TLS13_AES_128_GCM_SHA256;
+use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use serde_json::Value;
 
 /// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].

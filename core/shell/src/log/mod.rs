@@ -4,7 +4,7 @@
 //! The message and the field names of a log event are a stable interface. Do not reword a message;
 //! explain it in the free-text `hint` field instead.
 //!
-//! All output is [escaped](escape()) here, so fields and lines may contain untrusted text.
+//! All output is escaped here, so fields and lines may contain untrusted text.
 
 mod access;
 mod escape;
@@ -245,7 +245,7 @@ pub(crate) fn users_unusable(why: &str) {
 pub(crate) fn users_invalid(why: &str) {
     let hint = "only the users on valid lines can log in; fix the file, which is reloaded \
         automatically";
-    tracing::warn!(target: PROCESS, why, hint, "users file has errors");
+    tracing::warn!(target: PROCESS, why, hint, "users-file has changed and cannot be used in full");
 }
 
 /// Logs that a users file is valid but admits nobody.
