@@ -183,6 +183,8 @@ fn a_token_can_stand_for_its_id_and_its_revocation_can_be_removed(on: &Runtime) 
     let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {leaked}\r\n\r\n");
     for (args, code, refused) in [
         (&["revoke", "subject", &leaked][..], 2, false),
+        (&["revoke", "token", "mistyped.token"], 2, false),
+        (&["revoke", "token", &format!("{file}x")], 2, false),
         (&["revoke", "token", &leaked, "--lasts", "1m"], 2, false),
         (&["revoke", "token", &leaked], 0, true),
         (&["revoke", "remove", "token", &file], 0, false),

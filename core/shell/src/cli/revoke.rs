@@ -93,18 +93,18 @@ struct Target<'a> {
     of: &'a str,
     /// The token ID, subject or endpoint. It is never a token.
     name: String,
-    issuer: Option<&'a String>,
+    issuer: Option<String>,
     /// The token's claims, if the token itself was given.
     claims: Option<Claims>,
 }
 
 impl<'a> Target<'a> {
-    fn read(of: &'a str, matches: &'a ArgMatches) -> Result<Self, Refusal> {
+    fn read(of: &'a str, matches: &ArgMatches) -> Result<Self, Refusal> {
         let issuer = matches.try_get_one::<String>(ISSUER).ok().flatten();
         let name = matches.get_one::<String>(NAME).cloned().unwrap_or_default();
-        let mut target = Self { of, name, issuer, claims: None };
-        let file = Path::new(&target.name);
-        let in_file = (of == "token" && file.is_file()).then(|| read_secret_line("ID", file));
+        let mut target = Self { of, name, issuer: issuer.cloned(), claims: None };
+        let file = token_file(&target.name).filter(|_| of == "token");
+        let in_file = file.map(|file| read_secret_line("ID", file));
         let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| target.name.clone());
         if !contains_jwt(&text) && text == target.name {
             return Ok(target);
@@ -125,12 +125,16 @@ impl<'a> Target<'a> {
             return Err(Refusal("--issuer: the token has another issuer (iss)".into()));
         }
         target.name = auth::token_id(&claims, text.as_bytes());
+        // Another issuer can use the same `jti`.
+        if actual != "-" && !actual.is_empty() && claims.contains_key("jti") {
+            target.issuer.get_or_insert_with(|| actual.to_owned());
+        }
         Ok(Self { claims: Some(claims), ..target })
     }
 
     /// Returns the request target for the admin port.
     fn path(&self) -> String {
-        let issuer = self.issuer.map(|issuer| format!("&issuer={}", encode(issuer)));
+        let issuer = self.issuer.as_ref().map(|issuer| format!("&issuer={}", encode(issuer)));
         format!("/revocations?{}={}{}", self.of, encode(&self.name), issuer.unwrap_or_default())
     }
 
@@ -163,6 +167,18 @@ impl<'a> Target<'a> {
              proxy.auth.keys-file",
         )
     }
+}
+
+/// Returns the file that an argument names, or is evidently meant to name. Revoking a mistyped path
+/// as an ID would succeed and leave the token valid.
+fn token_file(argument: &str) -> Option<&Path> {
+    let path = Path::new(if argument == "-" { "/dev/stdin" } else { argument });
+    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    let is_file = path.exists()
+        || ["./", "../", "~/"].iter().any(|start| argument.starts_with(start))
+        || ["token", "jwt", "txt"].contains(&extension)
+        || path.parent().is_some_and(|parent| parent.file_name().is_some() && parent.is_dir());
+    is_file.then_some(path)
 }
 
 fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {

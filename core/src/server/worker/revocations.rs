@@ -15,7 +15,7 @@ use crate::server::connection::Kind;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use crate::wall::Wall;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 
 /// What a worker needs to enforce revocations.
@@ -23,8 +23,31 @@ use alloc::sync::Arc;
 pub(super) struct Revocations {
     endpoints: Index,
     pub(super) holders: Holders,
-    /// Recent tokens whose issue time was in the future, each with the time of its verification.
-    postdated: VecDeque<(u64, Arc<Grant>)>,
+    postdated: Postdated,
+}
+
+/// Recent tokens whose issue time was in the future, by issuer, each with the time of its
+/// verification.
+#[derive(Debug, Default)]
+struct Postdated(BTreeMap<RevokedName, VecDeque<(u64, Arc<Grant>)>>);
+
+impl Postdated {
+    fn expire(&mut self, now: u64) {
+        // Keep a token beyond its issue time, because a revocation can arrive with a delay.
+        self.0.retain(|_, tokens| {
+            while tokens.pop_front_if(|(seen, _)| *seen + 2 * CLOCK_SKEW < now).is_some() {}
+            !tokens.is_empty()
+        });
+    }
+
+    /// Adds a token. At the limit, the issuer with the most tokens loses its oldest one, so that
+    /// one issuer cannot displace the tokens of another.
+    fn insert(&mut self, now: u64, grant: &Arc<Grant>) {
+        if self.0.values().map(VecDeque::len).sum::<usize>() >= POSTDATED_MAX {
+            self.0.values_mut().max_by_key(|tokens| tokens.len()).and_then(VecDeque::pop_front);
+        }
+        self.0.entry(grant.issuer()).or_default().push_back((now, Arc::clone(grant)));
+    }
 }
 
 impl Worker {
@@ -73,7 +96,7 @@ impl Worker {
             Revoked::Token | Revoked::Tunnels => false,
         };
         let at = u64::from(revocation.at);
-        let postdated = self.revocations.postdated.iter();
+        let postdated = self.revocations.postdated.0.values().flatten();
         let missed = postdated.filter(|(seen, grant)| *seen <= at && at < grant.issued);
         let latest = missed.filter(|(_, grant)| applies(grant)).map(|(_, one)| one.issued).max();
         Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
@@ -82,13 +105,9 @@ impl Worker {
     /// Remembers a verified token if its issue time is slightly in the future.
     pub(super) fn note_issue_time(&mut self, grant: &Arc<Grant>) {
         let (now, postdated) = (self.unix_time(), &mut self.revocations.postdated);
-        // Keep a token beyond its issue time, because a revocation can arrive with a delay.
-        while postdated.pop_front_if(|(seen, _)| *seen + 2 * CLOCK_SKEW < now).is_some() {}
+        postdated.expire(now);
         if (now + 1..=now + CLOCK_SKEW).contains(&grant.issued) {
-            if postdated.len() >= POSTDATED_MAX {
-                postdated.pop_front();
-            }
-            postdated.push_back((now, Arc::clone(grant)));
+            postdated.insert(now, grant);
         }
     }
 
