@@ -40,7 +40,6 @@ use rules::Endpoints;
 use source::Source;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// The files that configure which tokens a port accepts.
@@ -57,7 +56,15 @@ pub struct AuthPort {
     name: &'static str,
     port: Port,
     policy: Reloaded<Arc<Policy>>,
+    files: Files,
+    last_poll: Arc<Mutex<LastPoll>>,
 }
+
+/// The files that were blank at the previous poll, or `None` at startup.
+///
+/// An emptied file withdraws all its keys or rules. A file is also empty while it is being
+/// rewritten, so a second poll must confirm it. At startup, an empty file is an error.
+type LastPoll = Option<Vec<PathBuf>>;
 
 impl AuthPort {
     /// Loads a port's token keys and rules. `name` is the prefix of the port's configuration keys.
@@ -72,23 +79,27 @@ impl AuthPort {
         if all.is_empty() {
             return Ok(None);
         }
-        let (files, known, was_blank) = (files.clone(), Mutex::default(), AtomicBool::new(false));
         let endpoints =
             if name == token::ADMIN { Endpoints::Unsupported } else { Endpoints::Required };
-        let policy = Reloaded::open(all, move || {
-            // An emptied file withdraws all its keys or rules. A file is also empty while it is
-            // being rewritten, so wait for a second poll. At startup, an empty file is an error.
-            let allow_blank = was_blank.swap(files.has_blank(), Ordering::Relaxed);
-            files.load(name, endpoints, allow_blank, &known).map(Arc::new)
+        let last_poll = Arc::<Mutex<LastPoll>>::default();
+        let policy = Reloaded::open(all, {
+            let (files, last_poll, known) =
+                (files.clone(), Arc::clone(&last_poll), Mutex::default());
+            move || {
+                let mut last_poll = last_poll.lock().unwrap_or_else(PoisonError::into_inner);
+                let policy = files.load(name, endpoints, last_poll.as_deref(), &known);
+                last_poll.get_or_insert_default();
+                policy.map(Arc::new)
+            }
         })?;
-        Ok(Some(Arc::new(Self { name, port, policy })))
+        Ok(Some(Arc::new(Self { name, port, policy, files: files.clone(), last_poll })))
     }
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Ring) -> Arc<Self> {
         let own = Some((KeySet::own(keys), token::audience(name)));
         let policy = Reloaded::fixed(Arc::new(Policy { own, ..Policy::default() }));
-        Arc::new(Self { name, port, policy })
+        Arc::new(Self { name, port, policy, files: Files::default(), last_poll: Arc::default() })
     }
 
     /// Returns the port that this configuration applies to.
@@ -105,6 +116,7 @@ impl AuthPort {
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
+        *self.last_poll.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.files.blank());
         match &change {
             Some(Change::Applied) => {
                 log::tokens_reloaded(self.name);
@@ -147,7 +159,7 @@ pub(crate) fn explain<P: Platform>(
     now: u64,
 ) -> Result<Vec<RuleVerdict>, String> {
     let files = Files { keys: None, rules: Some(rules.to_owned()) };
-    let policy = files.load("", Endpoints::Optional, false, &Mutex::default());
+    let policy = files.load("", Endpoints::Optional, None, &Mutex::default());
     let policy = policy.map_err(|wrong| wrong.join("; "))?;
     for source in &policy.sources {
         // Print the fetch error here, because the rule's verdict only reports that keys are
@@ -177,8 +189,8 @@ fn is_blank_file(file: &Path) -> bool {
 }
 
 impl Files {
-    fn has_blank(&self) -> bool {
-        self.keys.iter().chain(&self.rules).any(|file| is_blank_file(file))
+    fn blank(&self) -> Vec<PathBuf> {
+        self.keys.iter().chain(&self.rules).filter(|file| is_blank_file(file)).cloned().collect()
     }
 
     /// Builds a port's token policy from its key and rules files. Key sources that are already in
@@ -187,7 +199,7 @@ impl Files {
         &self,
         name: &str,
         endpoints: Endpoints,
-        allow_blank: bool,
+        last_poll: Option<&[PathBuf]>,
         known: &Mutex<Vec<Weak<Source>>>,
     ) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
@@ -195,7 +207,8 @@ impl Files {
             let text = read(file).and_then(|text| decode(&text));
             text.map_err(|why| format!("{}: {why}", file.display()))
         };
-        let is_used = |file: &&PathBuf| !(allow_blank && is_blank_file(file));
+        let was_blank = last_poll.unwrap_or_default();
+        let is_used = |file: &&PathBuf| !(was_blank.contains(file) && is_blank_file(file));
         if let Some(file) = self.keys.as_ref().filter(is_used) {
             match text(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
@@ -208,9 +221,9 @@ impl Files {
         if let Some(file) = self.rules.as_ref().filter(is_used) {
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             policy.sources = known.iter().filter_map(Weak::upgrade).collect();
-            let rules = text(file)
-                .map_err(|why| vec![why])
-                .and_then(|text| rules::parse(file, &text, endpoints, &mut policy.sources));
+            let rules = text(file).map_err(|why| vec![why]).and_then(|text| {
+                rules::parse(file, &text, endpoints, last_poll.is_some(), &mut policy.sources)
+            });
             match rules {
                 Ok(rules) => policy.rules = rules,
                 Err(all) => wrong.extend(all.iter().map(|why| format!("rules-file: {why}"))),
@@ -222,5 +235,37 @@ impl Files {
             }
         }
         if wrong.is_empty() { Ok(policy) } else { Err(wrong) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_reload_is_held_up_neither_by_a_broken_key_file_nor_misled_by_a_rewrite() {
+        let folder = std::env::temp_dir().join(format!("pico-rules-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let path = folder.join("rules");
+        let rule = |keys| format!("- {{issuer: i, audience: a, keys: {keys}, endpoints: a}}\n");
+        let files = Files { keys: None, rules: Some(path.clone()) };
+        let open = || AuthPort::open("upstream", Port::Upstream, &files);
+        fs::write(&path, rule("missing.json")).unwrap();
+        assert!(open().is_err(), "at startup, a broken key file is an error");
+
+        let valid = rule("https://issuer.test/keys");
+        fs::write(&path, &valid).unwrap();
+        let port = open().unwrap().unwrap();
+        for text in ["", &valid, "", &valid] {
+            fs::write(&path, text).unwrap();
+            assert!(!port.reload(), "the file was empty at only one poll");
+        }
+
+        fs::write(&path, rule("missing.json")).unwrap();
+        assert!(port.reload());
+        let sources = &port.policy.get().sources;
+        assert!(sources.len() == 1 && sources[0].is_unusable() && port.unusable() == 1);
+        fs::remove_dir_all(&folder).unwrap();
     }
 }

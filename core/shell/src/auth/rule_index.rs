@@ -95,7 +95,8 @@ mod tests {
             let claims = format!("{{org: acme, repo: 'r{n}{}'}}", ["", "/*"][n % 2]);
             writeln!(text, "{start} r{n}, audience: pico, match: {claims}}}").unwrap();
         }
-        let rules = parse(Path::new("r"), &text, Endpoints::Required, &mut Vec::new()).unwrap();
+        let rules =
+            parse(Path::new("r"), &text, Endpoints::Required, false, &mut Vec::new()).unwrap();
         for (aud, repo, names) in [
             (json!("pico"), json!("r200"), "r200 r399"),
             (json!(["pico", "all"]), json!(["r301/main", "r102"]), "any r102 r301 r399"),

@@ -17,12 +17,15 @@ pub(super) struct RuleKeys {
     inline: BTreeMap<String, Arc<KeySet>>,
     /// The result of checking each TLS configuration, which loads all of the system's CAs.
     checked: BTreeMap<ClientTls, Result<(), String>>,
+    /// Whether the rules are being reloaded. A broken key or CA file must then affect only its own
+    /// rules, and is reported when its keys are next read or fetched.
+    is_reload: bool,
 }
 
 impl RuleKeys {
-    pub(super) fn new(previous: &[Arc<Source>]) -> Self {
+    pub(super) fn new(previous: &[Arc<Source>], is_reload: bool) -> Self {
         let previous = previous.iter().map(|source| (source.at.clone(), Arc::clone(source)));
-        Self { previous: previous.collect(), ..Self::default() }
+        Self { previous: previous.collect(), is_reload, ..Self::default() }
     }
 
     /// Returns the keys of a JWKS that is written in a rule.
@@ -42,9 +45,11 @@ impl RuleKeys {
             let known = self.previous.remove(at);
             let source = known.unwrap_or_else(|| Arc::new(Source::new(at.clone())));
             match at {
-                Location::File(file) => read(file)
-                    .and_then(|text| source.take(text))
-                    .map_err(|why| format!("{}: {why}", file.display()))?,
+                Location::File(file) => match read(file).and_then(|text| source.take(text)) {
+                    Err(why) if !self.is_reload => Err(format!("{}: {why}", file.display()))?,
+                    Ok(()) | Err(_) => {}
+                },
+                Location::Url(_) if self.is_reload => {}
                 Location::Url(remote) => {
                     self.checked.entry(remote.tls.clone()).or_insert_with_key(check).clone()?;
                 }

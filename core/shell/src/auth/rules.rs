@@ -78,10 +78,11 @@ pub(super) fn parse(
     file: &Path,
     text: &str,
     endpoints: Endpoints,
+    is_reload: bool,
     sources: &mut Vec<Arc<Source>>,
 ) -> Result<Rules, Vec<String>> {
     let folder = file.parent().unwrap_or(Path::new(""));
-    let mut keys = RuleKeys::new(sources);
+    let mut keys = RuleKeys::new(sources, is_reload);
     let (mut rules, mut flaws) = (Vec::new(), FileErrors::default());
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
@@ -229,7 +230,7 @@ mod tests {
 
     fn parse_rule(more: &str, endpoints: Endpoints) -> Result<Rules, Vec<String>> {
         let text = format!("- {{issuer: a, audience: a, keys: {{keys: []}}, {more}}}");
-        parse(Path::new("r"), &text, endpoints, &mut Vec::new())
+        parse(Path::new("r"), &text, endpoints, false, &mut Vec::new())
     }
 
     #[test]
@@ -262,7 +263,7 @@ mod tests {
     fn all_that_is_wrong_is_told_with_its_line() {
         let text = "- issuer: https://a.example\n  audience: a\n  keyz: [x]\n  algorithms: [ES256, X]\n  \
                     endpoints:\n  - b\n  - a b\n- audience: b\n  endpoints: a\n";
-        let wrong = parse(Path::new("r"), text, Endpoints::Required, &mut Vec::new())
+        let wrong = parse(Path::new("r"), text, Endpoints::Required, false, &mut Vec::new())
             .map(|_| ())
             .unwrap_err();
         let starts =

@@ -33,7 +33,8 @@ fn rule(issuer: &str, keys: &str, more: &str) -> String {
 
 fn policy(text: &str) -> Policy {
     let mut sources = Vec::new();
-    let rules = rules::parse(Path::new("r"), text, Endpoints::Required, &mut sources).unwrap();
+    let rules =
+        rules::parse(Path::new("r"), text, Endpoints::Required, false, &mut sources).unwrap();
     Policy { rules, sources, ..Policy::default() }
 }
 
