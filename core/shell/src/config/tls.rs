@@ -69,7 +69,7 @@ macro_rules! port_tls {
             },
             Key {
                 name: concat!($name, ".key"),
-                value: "FILE...!",
+                value: "FILE...",
                 default: "",
                 help: "Private key (PEM), if it is not in the certificate file. Several keys may \
                        be given in any order",
@@ -115,21 +115,21 @@ macro_rules! client_tls {
         &[
             Key {
                 name: concat!($name, ".root-cas"),
-                value: "FILE!",
+                value: "FILE",
                 default: "",
                 help: "CA certificates to trust in addition to the system's root CAs",
                 set: |s, text| tls::file(&mut s.$($tls.)?root_cas, text),
             },
             Key {
                 name: concat!($name, ".cert"),
-                value: "FILE!",
+                value: "FILE",
                 default: "",
                 help: "Client certificate chain to present for mTLS",
                 set: |s, text| tls::file(&mut s.$($tls.)?cert, text),
             },
             Key {
                 name: concat!($name, ".key"),
-                value: "FILE!",
+                value: "FILE",
                 default: "",
                 help: "Private key of the client certificate, if it is not in the certificate file",
                 set: |s, text| tls::file(&mut s.$($tls.)?key, text),
