@@ -156,17 +156,17 @@ fn has_scheme_label(text: &str) -> bool {
 
 /// Recognizes traditional and extended DES crypt, which have no distinctive prefix.
 ///
-/// A word followed by digits is taken for a password. About one hash in 30,000 has that form.
+/// Words followed by digits are taken for a password. About one hash in 2,000 has that form.
 fn is_des_crypt(text: &str) -> bool {
-    let is_word = text
-        .strip_prefix(|first: char| first.is_ascii_uppercase())
-        .unwrap_or(text)
-        .trim_start_matches(|letter: char| letter.is_ascii_lowercase())
-        .bytes()
-        .all(|byte| byte.is_ascii_digit());
+    let letters = text.trim_end_matches(|digit: char| digit.is_ascii_digit());
+    let letters = letters.strip_prefix(|first: char| first.is_ascii_uppercase()).unwrap_or(letters);
+    let mut words = letters.split(|capital: char| capital.is_ascii_uppercase());
+    let is_words = letters.bytes().all(|byte| byte.is_ascii_alphabetic())
+        && words.next().is_some()
+        && words.all(|rest| rest.len() >= 3);
     let fits = is_crypt64(text, 13) || text.strip_prefix('_').is_some_and(|it| is_crypt64(it, 19));
     // The last character holds only four bits.
-    fits && text.ends_with(|last| ".26AEIMQUYcgkosw".contains(last)) && !is_word
+    fits && text.ends_with(|last| ".26AEIMQUYcgkosw".contains(last)) && !is_words
 }
 
 fn is_crypt64(text: &str, length: usize) -> bool {
@@ -263,6 +263,8 @@ mod tests {
             "Password12346",
             "1234567890122",
             "MyPassword123",
+            "SuperSecret12",
+            "myPassword122",
             "$uper$ecret",
             "pa$$word",
             "{curly}braces",

@@ -36,7 +36,7 @@ struct Contents {
     users: Users,
     /// All errors. They never include a name or password.
     errors: Option<String>,
-    /// Whether the file has text, but no line that resembles `name:password`.
+    /// Whether the file has text, but no line that resembles `name:password` or a name.
     is_foreign: bool,
 }
 
@@ -145,10 +145,10 @@ impl Contents {
             Err(_) => (String::from_utf8_lossy(&bytes).replace('\u{feff}', ""), true),
         };
         let text = text.replace("\r\n", "\n");
-        let (mut users, mut errors, mut has_pairs) =
+        let (mut users, mut errors, mut has_users) =
             (Users::default(), FileErrors::default(), false);
         for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
-            has_pairs |= line.contains(':');
+            has_users |= line.contains(':') || line.split_whitespace().count() == 1;
             if line.trim().is_empty() || line.trim_start().starts_with('#') {
                 continue;
             }
@@ -162,7 +162,7 @@ impl Contents {
             }
         }
         let errors = errors.into_result(file).err().map(|all| all.join("; "));
-        Self { users, is_foreign: errors.is_some() && !has_pairs, errors }
+        Self { users, is_foreign: errors.is_some() && !has_users, errors }
     }
 }
 
@@ -256,6 +256,7 @@ mod tests {
             (Some("# ann:a\n"), false, false),
             (Some("typo\nbob:b\n"), true, true),
             (Some("ann:{SHA}x\n"), false, true),
+            (Some("ann\n"), false, true),
             (None, false, true),
         ] {
             fs::write(&path, "ann:a\nbob:b\n").unwrap();
@@ -265,7 +266,7 @@ mod tests {
             assert!(file.reload_if_changed().is_some() && !admits(file.users(), "ann:a"));
             assert_eq!((admits(file.users(), "bob:b"), file.is_unusable()), (bob, unusable));
         }
-        for text in ["ann:a\ntypo\n", "typo\n"] {
+        for text in ["ann:a\ntypo\n", "a typo\n"] {
             fs::write(&path, text).unwrap();
             assert!(file.reload_if_changed().or_else(|| file.reload_if_changed()).is_some());
         }
