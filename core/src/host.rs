@@ -59,6 +59,14 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         None
     }
 
+    /// Returns `true` if `conn` carries raw bytes, whose receiver takes any FIN for a clean end.
+    ///
+    /// The driver should make such a socket send a TCP reset unless both directions have ended,
+    /// even if the process dies.
+    fn is_raw(&self, _conn: ConnId) -> bool {
+        false
+    }
+
     /// Removes and returns the oldest [event](crate::event::Event) that the host has reported.
     ///
     /// Call this method after each turn of the event loop until it returns `None`. Polling events

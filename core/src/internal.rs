@@ -4,7 +4,7 @@
 pub mod agent {
     pub use crate::agent::machine::Agent;
     pub use crate::agent::message::{ListenerId, Message, Token};
-    pub use crate::agent::options::{ListenerOptions, Options};
+    pub use crate::agent::options::{ListenerOptions, Options, ProxyProtocol, TcpOptions};
 }
 
 /// The server name in a TLS handshake.
@@ -38,6 +38,11 @@ pub mod server {
     pub use crate::server::options::Options;
     pub use crate::server::status::details::{Details, Receipt, Render};
     pub use crate::server::worker::Worker;
+}
+
+/// The client's side of a connection to a TCP endpoint.
+pub mod tcp {
+    pub use crate::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};
 }
 
 /// The revocations that a node enforces.

@@ -328,6 +328,7 @@ pub mod rpc;
 pub mod seed;
 pub mod server;
 mod stream_map;
+mod tcp;
 #[doc(hidden)]
 pub mod throttle;
 pub mod time;

@@ -53,7 +53,8 @@ pub enum Reason {
     /// The path requires a WebSocket upgrade with the subprotocol `pico.rpc.v1`.
     #[error("this path requires WebSocket version 13 with the subprotocol pico.rpc.v1")]
     UpgradeRequired,
-    /// The request uses CONNECT or an unsupported transfer coding.
+    /// The request uses an unsupported method or transfer coding, or a protocol (HTTP or TCP) that
+    /// its endpoint does not serve.
     #[error("the method or transfer coding is not supported")]
     NotImplemented,
     /// The token or password is missing, invalid or expired.

@@ -3,7 +3,7 @@
 use super::io::Io;
 use super::message::ListenerId;
 use super::names::NameId;
-use super::options::ListenerOptions;
+use super::options::{ListenerOptions, TcpOptions};
 use super::settings::{self, HostHeader, Protocol};
 use crate::endpoints::{Access, EndpointRule, Users};
 use crate::head::Fields;
@@ -87,6 +87,8 @@ pub(super) struct Listener {
     pub(super) name: String,
     /// The access rule that the agent enforces for the service, if any.
     pub(super) rule: Option<Box<EndpointRule>>,
+    /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
+    pub(super) tcp: Option<TcpOptions>,
     /// Whether the last attempt to connect to the service failed.
     unreachable: bool,
 }
@@ -106,7 +108,8 @@ impl Listeners {
         if self.ids.contains_key(&id) {
             return None;
         }
-        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule } = options;
+        let name = options.service_name();
+        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp } = options;
         let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
         let authority = settings::authority(&service.host, service.port, wire);
         let host = match host_header {
@@ -121,7 +124,8 @@ impl Listeners {
             protocol: protocol.unwrap_or(usual),
             host,
             authority,
-            name: settings::service_name(&service, wire),
+            name,
+            tcp,
             rule: rule.map(Box::new),
             unreachable: false,
         };

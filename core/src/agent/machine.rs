@@ -54,6 +54,8 @@ pub struct Agent {
     /// Removed listeners whose tunnels are still draining.
     removed: Vec<ListenerKey>,
     grace: Duration,
+    /// Whether the grace period of a shutdown has ended.
+    grace_expired: bool,
     keep_running: bool,
 }
 
@@ -88,6 +90,7 @@ impl Agent {
             phase: Phase::Fresh,
             removed: Vec::new(),
             grace: options.grace,
+            grace_expired: false,
             keep_running: options.keep_running,
         };
         for (id, listener) in (0..).zip(options.listeners) {
@@ -218,7 +221,10 @@ impl Agent {
                 None => break,
             }
         }
-        if self.tunnels.is_finished() && !(self.keep_running && self.phase == Phase::Running) {
+        // A client has seen its TCP connection end cleanly, so the service must get the last bytes.
+        let is_flushing = self.services.has_tcp() && !self.grace_expired;
+        let is_kept = self.keep_running && self.phase == Phase::Running;
+        if self.tunnels.is_finished() && !is_kept && !is_flushing {
             self.end();
         }
     }
@@ -337,6 +343,7 @@ impl Agent {
             Timer::Grace(listener) => {
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();
+                    self.grace_expired = true;
                 }
                 self.tunnels.uplinks.close_all(io, listener, Reason::Draining);
             }
@@ -432,6 +439,10 @@ impl Host for Agent {
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
         self.tunnels.uplinks.get(conn)?.min_rtt()
+    }
+
+    fn is_raw(&self, conn: ConnId) -> bool {
+        self.services.is_tcp(conn)
     }
 
     fn poll_event(&mut self) -> Option<crate::event::Event> {

@@ -3,13 +3,15 @@
 use super::message::Token;
 use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
+    service_name,
 };
 use crate::endpoints::EndpointRule;
 use crate::head::{valid_target, valid_value};
 use crate::host::Wire;
 use crate::routing::EndpointId;
 use crate::rpc::Identity;
-use alloc::string::ToString as _;
+use alloc::format;
+use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -110,13 +112,34 @@ pub struct ListenerOptions {
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
     pub rule: Option<EndpointRule>,
+    /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
+    /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
+    pub tcp: Option<TcpOptions>,
 }
 
 impl ListenerOptions {
     /// Creates options with the defaults: plain TCP, the client's `Host` header and no access rule.
     pub fn new(endpoint: EndpointId, service: Service) -> Self {
         let host_header = HostHeader::Keep;
-        Self { endpoint, service, host_header, wire: Wire::Plain, protocol: None, rule: None }
+        Self {
+            endpoint,
+            service,
+            host_header,
+            wire: Wire::Plain,
+            protocol: None,
+            rule: None,
+            tcp: None,
+        }
+    }
+
+    /// Returns the name of the service in events.
+    pub fn service_name(&self) -> String {
+        let Service { host, port } = &self.service;
+        match self.tcp {
+            Some(_) if host.contains(':') => format!("tcp://[{host}]:{port}"),
+            Some(_) => format!("tcp://{host}:{port}"),
+            None => service_name(&self.service, self.wire),
+        }
     }
 
     /// Rejects options that cannot work or that would produce malformed HTTP requests.
@@ -129,4 +152,21 @@ impl ListenerOptions {
         }
         Ok(())
     }
+}
+
+/// The options of a listener that forwards raw TCP connections (`spec/tcp.md`).
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct TcpOptions {
+    /// The header that passes the client's address to the service, if any.
+    pub proxy_protocol: Option<ProxyProtocol>,
+}
+
+/// A version of the PROXY protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ProxyProtocol {
+    /// A line of text.
+    V1,
+    /// A binary header.
+    V2,
 }

@@ -15,6 +15,7 @@ use crate::note::Why;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::Seed;
+use crate::tcp::{REGISTRATION_SUFFIX, tunnel_limits};
 use crate::time::Instant;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
@@ -65,6 +66,8 @@ pub(super) struct Uplink {
     pub(super) busy: Option<Instant>,
     /// The generation of the token that was presented in the handshake.
     token: usize,
+    /// Whether the connection registers a TCP endpoint.
+    tcp: bool,
     /// The name of the connected node.
     node: String,
     /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
@@ -171,6 +174,7 @@ impl Uplinks {
             boot: None,
             busy: None,
             token: 0,
+            tcp: false,
             node: String::new(),
             drained: false,
         };
@@ -186,10 +190,13 @@ impl Uplinks {
         io: &mut Io,
         conn: ConnId,
         endpoint: &str,
+        tcp: bool,
         mut more: Fields,
     ) {
         let Some(uplink) = self.conns.get_mut(conn) else { return };
-        let target = format!("{}/pico/v1/listener/{endpoint}", self.prefix);
+        uplink.tcp = tcp;
+        let suffix = if tcp { REGISTRATION_SUFFIX } else { "" };
+        let target = format!("{}/pico/v1/listener/{endpoint}{suffix}", self.prefix);
         if let Some(Token(token)) = &self.token {
             more.push_front(b"Authorization", format!("Bearer {token}").as_bytes());
         }
@@ -210,7 +217,9 @@ impl Uplinks {
         };
         self.opened += 1;
         let seed = self.seed.fork_at("tunnel", self.opened);
-        let tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, Arc::clone(&io.limits));
+        let limits =
+            if uplink.tcp { Arc::new(tunnel_limits(&io.limits)) } else { Arc::clone(&io.limits) };
+        let tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
         uplink.stage = Stage::Open(Box::new(tunnel));
     }
 

@@ -69,9 +69,15 @@ impl Record {
         Self { since: now, id, method, ..Self::default() }
     }
 
-    /// Returns `true` if the request method is idempotent (RFC 9110, section 9.2.2).
+    /// Returns `true` if the request method is idempotent (RFC 9110, section 9.2.2), or the call
+    /// opens a TCP connection, which carries no data before the response.
     pub(crate) fn is_idempotent(&self) -> bool {
-        self.method.as_ref().is_some_and(Method::is_idempotent)
+        self.method.as_ref().is_some_and(Method::is_idempotent) || self.is_tcp()
+    }
+
+    /// Returns `true` if the call is a connection to a TCP endpoint.
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.method == Some(Method::CONNECT)
     }
 
     /// Records the status code and start time of the final response.

@@ -103,9 +103,14 @@ impl EndpointRule {
         Ok(())
     }
 
+    /// Returns whether the rule restricts methods or paths, which only HTTP requests have.
+    pub(crate) const fn needs_http(&self) -> bool {
+        !(self.methods.is_empty() && self.paths.is_empty())
+    }
+
     /// Strips headers that override the method or path, which would let a client bypass the rule.
     pub(crate) fn strip_overrides(&self, fields: &mut Fields) {
-        if !(self.methods.is_empty() && self.paths.is_empty()) {
+        if self.needs_http() {
             fields.retain(|name, _| !rules::is_override_header(name));
         }
     }

@@ -1,6 +1,7 @@
 //! Inputs from a driver that only some hosts need.
 
 use crate::id::ConnId;
+use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -38,4 +39,6 @@ pub struct ConnectionInfo {
     pub server_name: Option<String>,
     /// The socket's peer, if it is a proxy that supplied the client's address.
     pub proxy: Option<SocketAddr>,
+    /// The TCP endpoint to which the connection's bytes are forwarded without being parsed.
+    pub endpoint: Option<EndpointId>,
 }

@@ -50,6 +50,13 @@ pub(crate) fn request(head: &RequestHead, version: Version) -> Result<Body, Reas
     Ok(body)
 }
 
+/// Validates the head of a CONNECT request, which has no body (RFC 9110, section 9.3.6). `Host` is
+/// not checked, because it only repeats the target and some clients omit it.
+pub(crate) fn connect(head: &RequestHead, version: Version) -> Result<Body, Reason> {
+    let has_body = body(&head.fields, version)?.is_some_and(|body| !body.is_empty());
+    if has_body { Err(Reason::BadRequest) } else { Ok(Body::None) }
+}
+
 /// Returns the body framing of a final response to a `method` request, and removes conflicting
 /// framing headers.
 ///

@@ -16,4 +16,4 @@ pub mod server;
 
 pub use defect::{Cause, Defect, WORD_BYTES};
 
-pub(crate) use head::escape;
+pub(crate) use head::{escape, put_response};

@@ -194,10 +194,12 @@ pub(crate) const CONNECTION: &str = "x-pico-connection";
 /// client's address.
 pub(crate) const CLIENT: &str = "x-pico-client";
 
-/// Returns whether a field is one of the internal headers that a node sets for the agent:
-/// `x-pico-connection` or `x-pico-client`.
+/// The header of a TCP call that carries the client's address and the address it connected to.
+pub(crate) const ADDRESSES: &str = "x-pico-addresses";
+
+/// Returns whether a field is one of the internal headers that a node sets for the agent.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT].iter().any(|known| is(name, known.as_bytes()))
+    [CONNECTION, CLIENT, ADDRESSES].iter().any(|known| is(name, known.as_bytes()))
 }
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).

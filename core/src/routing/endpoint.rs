@@ -2,7 +2,7 @@
 
 use super::hosts::Hosts;
 use super::public_url::PublicUrl;
-use crate::head::{Fields, RequestHead};
+use crate::head::{Fields, RequestHead, valid_authority};
 use crate::reason::Reason;
 use alloc::sync::Arc;
 use core::borrow::Borrow;
@@ -13,6 +13,9 @@ pub const HEADER: &str = "x-pico-endpoint";
 
 /// The maximum length of an endpoint ID, in bytes.
 const BYTES_MAX: usize = 128;
+
+/// The start of a TCP endpoint's routing key (`spec/tcp.md`).
+const TCP_PREFIX: &str = "~tcp~";
 
 /// The name of an endpoint: 1 to 128 unreserved URI characters (RFC 3986, section 2.3), in
 /// lowercase.
@@ -43,6 +46,30 @@ impl EndpointId {
     /// with `~` are reserved.
     pub fn is_public(&self) -> bool {
         !self.0.starts_with('~')
+    }
+
+    /// Returns the reserved ID under which nodes route the TCP endpoint with this ID. Returns `None`
+    /// if this ID is reserved or has more than 123 characters, and so cannot name a TCP endpoint.
+    #[doc(hidden)]
+    pub fn tcp_key(&self) -> Option<Self> {
+        let fits = self.is_public() && TCP_PREFIX.len() + self.0.len() <= BYTES_MAX;
+        fits.then(|| Self([TCP_PREFIX, &self.0].concat().into()))
+    }
+
+    /// If this is the [routing key](Self::tcp_key) of a TCP endpoint, returns that endpoint's ID.
+    #[doc(hidden)]
+    pub fn tcp_name(&self) -> Option<&str> {
+        self.0.strip_prefix(TCP_PREFIX)
+    }
+
+    /// Converts between the ID of an HTTP endpoint and the routing key of its TCP namesake.
+    pub(crate) fn other_protocol(&self) -> Option<Self> {
+        self.tcp_name().map_or_else(|| self.tcp_key(), |name| name.parse().ok())
+    }
+
+    /// Returns the ID that tokens and quotas use for this routing key.
+    pub(crate) fn without_protocol(&self) -> Self {
+        self.tcp_name().map_or_else(|| self.clone(), |name| Self(name.into()))
     }
 }
 
@@ -101,6 +128,23 @@ pub(crate) fn endpoint_by_host(
     let dot = name.iter().position(|b| *b == b'.').ok_or(Reason::MissingEndpoint)?;
     core::str::from_utf8(name).map_err(|_| Reason::InvalidEndpoint)?;
     EndpointId::parse(name.get(..dot).unwrap_or_default())
+}
+
+/// Returns the endpoint that the target of a CONNECT request selects: by a custom domain, by the
+/// labels before the domain of `public`, or else by the whole host name.
+pub(crate) fn endpoint_by_authority(
+    hosts: &Hosts,
+    public: Option<&PublicUrl>,
+    authority: &[u8],
+) -> Result<EndpointId, Reason> {
+    if !valid_authority(authority) {
+        return Err(Reason::BadRequest);
+    }
+    if let Some(endpoint) = hosts.find(authority) {
+        return Ok(endpoint.clone());
+    }
+    let name = host_name(authority).ok_or(Reason::InvalidEndpoint)?;
+    public.and_then(|public| public.endpoint(name)).unwrap_or_else(|| EndpointId::parse(name))
 }
 
 /// Returns the value of the header `name`, or an error if the header is repeated.

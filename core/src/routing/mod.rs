@@ -16,7 +16,9 @@ pub use choose::{Failure, Loads, Tried, choose};
 pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
-pub(crate) use endpoint::{endpoint_by_header, endpoint_by_host, host_name, host_of};
+pub(crate) use endpoint::{
+    endpoint_by_authority, endpoint_by_header, endpoint_by_host, host_name, host_of,
+};
 pub use hosts::{HostError, Hosts};
 #[doc(hidden)]
 pub use peers::{Peer, PeerHealth, Peers};

@@ -6,6 +6,7 @@
 
 mod endpoint;
 mod host;
+mod tcp;
 
 use super::connection::Admitted;
 use super::options::Options;
@@ -22,12 +23,14 @@ use crate::id::Boot;
 use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, HEADER};
+use crate::tcp::{REGISTRATION_SUFFIX, call};
 use crate::tunnel::node;
 use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
 pub(super) use endpoint::{CheckedRequest, Credentials, Refusal};
 use http::Method;
+pub(super) use tcp::{TcpRequest, Way};
 
 /// The per-connection state that determines whether requests are accepted: limits, drain status and
 /// endpoint rules.
@@ -108,16 +111,20 @@ impl Admission {
     pub(super) fn registration(&self, request: &Request) -> Result<Admitted, Reason> {
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
-        let endpoint = public(EndpointId::parse(endpoint)?)?;
+        let tcp = endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes());
+        let endpoint = public(EndpointId::parse(tcp.unwrap_or(endpoint))?)?;
+        let key = if tcp.is_some() { endpoint.tcp_key() } else { Some(endpoint.clone()) };
+        let key = key.ok_or(Reason::InvalidEndpoint)?;
         let mut answer = self.tunnel(request)?;
         if !self.is_standalone() {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
         let shortcut = super::shortcuts::granted(&self.settings, &request.head.fields);
+        let shortcut = shortcut.filter(|_| tcp.is_none());
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
-        Ok(Admitted { endpoint, answer, token: None, shortcut })
+        Ok(Admitted { endpoint, key, answer, token: None, shortcut })
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
@@ -208,11 +215,14 @@ impl Admission {
 /// exactly once, because the forwarding node adds it itself.
 pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
     let mut values = head.fields.all(HEADER);
-    match (values.next(), values.next()) {
-        (Some(value), None) => EndpointId::parse(value),
-        (Some(_), Some(_)) => Err(Reason::InvalidEndpoint),
-        (None, _) => Err(Reason::MissingEndpoint),
-    }
+    let endpoint = match (values.next(), values.next()) {
+        (Some(value), None) => EndpointId::parse(value)?,
+        (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
+        (None, _) => return Err(Reason::MissingEndpoint),
+    };
+    // Nodes of version 0.1.0 forward an HTTP request that names a TCP endpoint's routing key.
+    let is_match = endpoint.tcp_name().is_some() == call::is_request(head);
+    if is_match { Ok(endpoint) } else { Err(Reason::NotImplemented) }
 }
 
 /// Rejects reserved endpoint names.

@@ -3,7 +3,7 @@
 use super::access::Access;
 use super::admin::AdminConnection;
 use super::answer::Reply;
-use super::client::{http1::Http1Connection, http2::Http2Connection};
+use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
 use super::message::{CallId, PendingCall};
 use super::shortcuts::{self, splice::SpliceHalf};
 use super::status::{Format, Query};
@@ -16,6 +16,7 @@ use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
 use crate::host::{self, Event, Interest, Port};
+use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
@@ -23,7 +24,6 @@ use crate::quotas::{Claim, Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
 use crate::rpc::Word;
-use crate::seed::Seed;
 use crate::time::Instant;
 use crate::tunnel::shortcut::ShortcutField;
 use crate::wall::Wall;
@@ -43,6 +43,9 @@ use core::time::Duration;
 /// actions before going idle. A connection ignores inputs that do not apply to it, as the default
 /// methods do.
 pub(super) trait Connection {
+    /// Starts a connection that does not wait for a request, once its quota check is complete.
+    fn start(&mut self, _now: Instant) {}
+
     /// Handles a socket event.
     fn event(&mut self, now: Instant, event: Event);
 
@@ -104,6 +107,10 @@ pub(super) trait Connection {
     fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Placement>) -> bool {
         false
     }
+
+    /// Takes the place of [`placed`](Self::placed) if a client's call has no upstream because its
+    /// endpoint serves the other of the two protocols, HTTP and TCP.
+    fn wrong_protocol(&mut self, _now: Instant, _serial: u64) {}
 
     /// Returns the call with this serial number, if it arrived on this connection and is in flight.
     fn call(&self, _serial: u64) -> Option<&Call> {
@@ -240,6 +247,8 @@ pub(super) enum Action {
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),
+    /// Convert this client connection into a connection to the TCP endpoint that it has requested.
+    ConnectTcp(Box<Request>),
     /// Relay a shortcut between an agent and another node.
     Shortcut(shortcuts::Action),
     /// The tunnel with this connection number has started serving this endpoint, possibly as a
@@ -281,6 +290,8 @@ const _: () = assert!(size_of::<Action>() <= 128);
 #[derive(Debug)]
 pub(super) struct Admitted {
     pub(super) endpoint: EndpointId,
+    /// The ID under which nodes route the endpoint, which differs for a TCP endpoint.
+    pub(super) key: EndpointId,
     /// The handshake response that opens the tunnel.
     pub(super) answer: ResponseHead,
     /// The agent's token and its permissions, if the port requires a token.
@@ -333,6 +344,8 @@ pub(super) enum Kind {
     Http1(Box<Http1Connection>),
     /// A client connection that uses HTTP/2.
     Http2(Box<Http2Connection>),
+    /// A client connection to a TCP endpoint.
+    Tcp(Box<TcpConnection>),
     /// An agent connection.
     Agent(Box<AgentConnection>),
     /// A connection to the admin port.
@@ -387,17 +400,9 @@ impl Entry {
         Self { kind, interest, touched: false, counted, wall, due, quota_state, last_io }
     }
 
-    /// Converts an HTTP/1 client connection to HTTP/2 after the HTTP/2 preface was detected.
-    pub(super) fn into_http2(self, seed: Seed) -> Self {
-        let kind = match self.kind {
-            Kind::Http1(client) => Kind::Http2(Box::new(client.into_http2(seed))),
-            other @ (Kind::Http2(_)
-            | Kind::Agent(_)
-            | Kind::Admin(_)
-            | Kind::Outbound(_)
-            | Kind::Inbound(_)
-            | Kind::Splice(_)) => other,
-        };
+    /// Converts an HTTP/1 client connection to another kind of client connection.
+    pub(super) fn convert(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
+        let kind = if let Kind::Http1(client) = self.kind { convert(*client) } else { self.kind };
         Self { kind, wall: None, ..self }
     }
 
@@ -406,6 +411,7 @@ impl Entry {
         match &self.kind {
             Kind::Http1(client) => &**client,
             Kind::Http2(client) => &**client,
+            Kind::Tcp(client) => &**client,
             Kind::Agent(agent) => &**agent,
             Kind::Admin(admin) => &**admin,
             Kind::Outbound(link) => &**link,
@@ -419,6 +425,7 @@ impl Entry {
         match &mut self.kind {
             Kind::Http1(client) => &mut **client,
             Kind::Http2(client) => &mut **client,
+            Kind::Tcp(client) => &mut **client,
             Kind::Agent(agent) => &mut **agent,
             Kind::Admin(admin) => &mut **admin,
             Kind::Outbound(link) => &mut **link,

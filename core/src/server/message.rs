@@ -146,6 +146,8 @@ pub enum ToNode {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ToWorker {
+    /// The driver has these facts about the connection that it reports next.
+    Accepting(ConnId, Box<crate::host::ConnectionInfo>),
     /// A caller's stream event, for a tunnel of this worker.
     CallerEvent {
         /// The tunnel's connection.

@@ -4,6 +4,7 @@ use crate::head::Fields;
 use crate::routing::HEADER;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// The settings of a node that [`Settings`](super::Settings) cannot hold, because that struct is
 /// released and cannot gain fields.
@@ -17,6 +18,11 @@ pub struct Options {
     pub admin_hosts: Option<Vec<String>>,
     /// Whether the gossip port accepts only queries for an IP address or `localhost`.
     pub check_gossip_host: bool,
+    /// How long a connection to a TCP endpoint may carry no data before it is reset.
+    pub tcp_idle_timeout: Option<Duration>,
+    /// The address to which the proxy port is bound. TCP services receive it as the destination of
+    /// a connection for which the driver reports no other.
+    pub proxy_address: Option<core::net::SocketAddr>,
 }
 
 impl Options {

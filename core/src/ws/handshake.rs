@@ -67,6 +67,11 @@ pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
 /// Validates a client's handshake request and builds the 101 response. Does not check the request
 /// target.
 pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
+    respond_with(head, SUBPROTOCOL)
+}
+
+/// Like [`respond`], for any subprotocol.
+pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<ResponseHead, Reason> {
     if head.method != Method::GET {
         return Err(Reason::MethodNotAllowed);
     }
@@ -74,7 +79,7 @@ pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
     let offered = fields
         .all("sec-websocket-protocol")
         .flat_map(elements)
-        .any(|protocol| protocol == SUBPROTOCOL.as_bytes());
+        .any(|protocol| protocol == subprotocol.as_bytes());
     let asked = fields.has_token("upgrade", "websocket")
         && single_value(fields, "sec-websocket-version") == Some(VERSION)
         && offered;
@@ -83,7 +88,7 @@ pub fn respond(head: &RequestHead) -> Result<ResponseHead, Reason> {
     let mut answer = Fields::with_capacity(3, 128);
     answer.push(b"Upgrade", b"websocket");
     answer.push(b"Sec-WebSocket-Accept", codec::accept_key(key).as_bytes());
-    answer.push(b"Sec-WebSocket-Protocol", SUBPROTOCOL.as_bytes());
+    answer.push(b"Sec-WebSocket-Protocol", subprotocol.as_bytes());
     Ok(ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"Switching Protocols", answer))
 }
 

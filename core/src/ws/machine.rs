@@ -3,7 +3,7 @@
 use super::codec::{self, Control, Header, Opcode};
 use super::masking_keys::MaskingKeys;
 use super::reader::{Event, Reader};
-use super::{Action, Input, Role, close};
+use super::{Action, Input, Kind, Role, close};
 use crate::limits::Limits;
 use crate::machine::next_action;
 use crate::outbox::Outbox;
@@ -264,6 +264,13 @@ impl Machine {
             self.pending_ping = None;
             let span = self.limits.linger_timeout.saturating_add(more);
             self.stage = Stage::Closing { until: self.clock.advance(now) + span, span };
+        }
+    }
+
+    /// Sends a message like [`Input::Message`], but from a single buffer.
+    pub(crate) fn send(&mut self, kind: Kind, payload: BytesMut) {
+        if self.stage.is_open() {
+            self.frame(Opcode::Data(kind), payload.len(), [payload]);
         }
     }
 

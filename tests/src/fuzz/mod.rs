@@ -18,6 +18,7 @@ mod prefaces;
 mod records;
 mod rpc;
 mod rpc_wire;
+mod tcp;
 mod tls_peer;
 mod wire;
 mod ws;
@@ -28,7 +29,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 29] = [
+pub const TARGETS: [(&str, Target); 31] = [
     ("agent", agent),
     ("bench", bench),
     ("chain", chain),
@@ -50,6 +51,8 @@ pub const TARGETS: [(&str, Target); 29] = [
     ("rpc", rpc),
     ("rpc_blocks", rpc_blocks),
     ("rpc_model", rpc_model),
+    ("tcp_request", tcp_request),
+    ("tcp_stream", tcp_stream),
     ("tls", tls),
     ("tls_peer", tls_peer),
     ("tunnel", tunnel),
@@ -177,6 +180,16 @@ pub fn tunnel(data: &[u8]) {
 /// Compares two connected tunnels, including the WebSocket layer, with the reference model.
 pub fn tunnel_model(data: &[u8]) {
     model::rpc::pair::play::<pico_core::tunnel::Machine<u64>>(data);
+}
+
+/// Fuzzes the requests that ask a node for a connection to a TCP endpoint.
+pub fn tcp_request(data: &[u8]) {
+    tcp::request(data);
+}
+
+/// Fuzzes both ends of a forwarded TCP connection, raw or over a WebSocket.
+pub fn tcp_stream(data: &[u8]) {
+    tcp::stream(data);
 }
 
 /// Fuzzes both ends of a TLS connection, with arbitrary chunking and occasional corruption.

@@ -21,4 +21,5 @@ mod request_log;
 mod retry;
 mod shared;
 mod shortcuts;
+mod tcp;
 mod tokens;

@@ -42,6 +42,7 @@ mod signals;
 mod silent_tunnels;
 mod stale_routes;
 mod stream;
+mod tcp;
 mod tcp_options;
 mod terminal;
 mod time_of_day;

@@ -31,6 +31,7 @@ hold! {
     the_laws_hold_for_records: fuzz::records,
     the_laws_hold_for_a_tunnel: fuzz::rpc,
     a_header_block_means_the_same_when_sent_on: fuzz::rpc_blocks,
+    a_tcp_stream_ends_cleanly_only_when_it_is_complete: fuzz::tcp_stream,
     the_ends_of_a_wire_by_tls_agree: fuzz::tls,
     whatever_a_peer_sends_by_tls_has_one_outcome: fuzz::tls_peer,
     the_ends_of_a_wire_under_keys_agree: fuzz::wire,

@@ -31,4 +31,5 @@ mod shortcuts;
 mod silent_tunnels;
 mod stale_routes;
 mod status;
+mod tcp;
 mod tokens;

@@ -3,3 +3,4 @@
 mod machine;
 mod oracle;
 mod spec;
+mod tcp;

@@ -7,7 +7,7 @@ use pico_core::auth;
 use pico_core::gossip::{Counts, Lag, State};
 use pico_core::id::Boot;
 use pico_core::internal::server::Details;
-use pico_core::routing::PeerHealth;
+use pico_core::routing::{EndpointId, PeerHealth};
 use pico_core::rpc::Identity;
 use pico_core::server::status::{
     self, EndpointReport, GossipNumbers, Listing, NodeRow, Numbers, PlaceRow, Report, TunnelRow,
@@ -114,7 +114,8 @@ object! {
 object! {
     /// One entry in the list of endpoints.
     EndpointRow from row: &status::EndpointRow {
-        endpoint: String = row.endpoint.to_string(),
+        endpoint: String = name(&row.endpoint),
+        protocol: Option<String> = Some(protocol(&row.endpoint).into()),
         upstreams: u64 = row.upstreams,
         nodes: Vec<String> = row.nodes.clone(),
         nodes_total: usize = row.nodes_total,
@@ -125,7 +126,8 @@ object! {
     /// The response body of `/status/endpoints/<id>`.
     Endpoint from (node, report): (String, &EndpointReport) {
         node: String = node,
-        endpoint: String = report.row.endpoint.to_string(),
+        endpoint: String = name(&report.row.endpoint),
+        protocol: Option<String> = Some(protocol(&report.row.endpoint).into()),
         upstreams: u64 = report.row.upstreams,
         nodes_total: usize = report.row.nodes_total,
         places: Vec<Place> = report.places.iter().map(Place::from).collect(),
@@ -156,7 +158,8 @@ object! {
 object! {
     /// One entry in the list of agent tunnels.
     Tunnel from row: &TunnelRow {
-        endpoint: String = row.endpoint.to_string(),
+        endpoint: String = name(&row.endpoint),
+        protocol: Option<String> = Some(protocol(&row.endpoint).into()),
         id: String = format!("{}-{}", row.id.0.0, row.id.1),
         worker: u16 = row.id.0.0,
         peer: String = row.peer.to_string(),
@@ -256,6 +259,15 @@ object! {
         strange: u64 = counts.strange,
         malformed: u64 = counts.malformed,
     }
+}
+
+/// Returns the ID of the endpoint that has the routing key `key`.
+fn name(key: &EndpointId) -> String {
+    key.tcp_name().unwrap_or(key.as_str()).into()
+}
+
+fn protocol(key: &EndpointId) -> &'static str {
+    if key.tcp_name().is_some() { "tcp" } else { "http" }
 }
 
 /// Returns the name of a membership state, as used in JSON and in metric labels.

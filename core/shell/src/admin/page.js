@@ -6,6 +6,7 @@ const at = (id) => document.getElementById(id);
 
 // The selected node, and the pagination cursor of each list.
 let selectedNode = "";
+const endpointName = (one) => one.endpoint + (one.protocol === "tcp" ? " (tcp)" : "");
 const after = { nodes: "", endpoints: "", tunnels: "" };
 
 const formatDuration = (seconds) => {
@@ -53,10 +54,10 @@ const rows = {
   endpoints: (list) => list.endpoints.map((endpoint) => {
     const more = endpoint.nodes_total - endpoint.nodes.length;
     const nodes = endpoint.nodes.join(", ") + (more > 0 ? ` and ${more} more` : "");
-    return row([endpoint.endpoint, [endpoint.upstreams, "number"], nodes]);
+    return row([endpointName(endpoint), [endpoint.upstreams, "number"], nodes]);
   }),
   tunnels: (list) => list.tunnels.map((tunnel) => row([
-    tunnel.endpoint,
+    endpointName(tunnel),
     tunnel.id,
     `${tunnel.agent.id} (${tunnel.agent.software})`,
     tunnel.peer,

@@ -30,7 +30,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     agent.settings.log_requests &= logged || show != Show::Nothing;
     let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
     PresentedToken { first, file }.explain();
-    let screen = Arc::new(Screen::open(show, &agent.settings, curl_target(&agent)));
+    let screen = Arc::new(Screen::open(show, &agent.options().listeners, curl_target(&agent)));
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.using_proxy(&proxy.to_string(), from);
         log::using_proxy(&proxy.to_string(), from);

@@ -106,7 +106,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 
 fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refusal> {
     let Some((name, matches)) = matches.subcommand() else {
-        return Err(Refusal("expected pico agent http or pico agent start".into()));
+        return Err(Refusal("expected pico agent http, pico agent tcp or pico agent start".into()));
     };
     if name == "start" && !matches.contains_id("config") {
         return Err(Refusal(
@@ -118,7 +118,11 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = word("addr").map(|addr| {
         let endpoint = word("endpoint").cloned().map_or_else(|| random_name::generate(token), Ok);
-        settings::listener(&endpoint.map_err(|why| Refusal(why.to_string()))?, addr)
+        let endpoint = endpoint.map_err(|why| Refusal(why.to_string()))?;
+        if name == "tcp" {
+            return Ok((settings::tcp_listener(&endpoint, addr)?, false));
+        }
+        settings::listener(&endpoint, addr)
     });
     let named = named.transpose();
     let ((mut agent, effective), named) = match (loaded, named) {
@@ -126,8 +130,10 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
         (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
         (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
     };
-    if let Some((listener, tls)) = named {
-        agent.set_only_listener(listener, tls)?;
+    match named {
+        Some((listener, _)) if name == "tcp" => agent.set_only_tcp_listener(listener)?,
+        Some((listener, tls)) => agent.set_only_listener(listener, tls)?,
+        None => {}
     }
     let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
         (true, _) => Show::Nothing,
@@ -145,7 +151,7 @@ fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refus
 fn command(runtime: &'static str) -> Command {
     let pico = Command::new("pico")
         .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
-        .about("A clustered reverse tunnel for HTTP services behind NAT or a firewall")
+        .about("A clustered reverse tunnel for HTTP and TCP services behind NAT or a firewall")
         .propagate_version(true)
         .after_help(EXAMPLES)
         .styles(Styles::plain())
@@ -201,38 +207,39 @@ fn agent_command() -> Command {
     ];
     let short = settings::AGENT_KEYS.summary() + AGENT_EXAMPLES;
     let long = format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}");
+    let single = |command: Command, service: &'static str| {
+        let endpoint =
+            "Endpoint name that clients use to reach the service [default: a random name]";
+        command
+            .after_help(&short)
+            .after_long_help(&long)
+            .allow_missing_positional(true)
+            .arg(word("endpoint", "ENDPOINT", endpoint))
+            .arg(word("addr", "SERVICE", service).required(true))
+            .args(shown.clone())
+            .args(settings::AGENT_KEYS.arguments())
+    };
     Command::new("agent")
         .about("Run an agent that exposes local services through a server")
         .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
         .subcommand_required(true)
+        .subcommand(single(
+            Command::new("http").about("Expose one HTTP service as an endpoint"),
+            "Address of the service: a port, HOST:PORT, or an http:// or https:// URL",
+        ))
         .subcommand(
-            Command::new("http")
-                .about("Expose one HTTP service as an endpoint")
-                .after_help(&short)
-                .after_long_help(&long)
-                .allow_missing_positional(true)
-                .arg(word(
-                    "endpoint",
-                    "ENDPOINT",
-                    "Endpoint name that clients use to reach the service [default: a random name]",
-                ))
-                .arg(
-                    word(
-                        "addr",
-                        "SERVICE",
-                        "Address of the service: a port, HOST:PORT, or an http:// or https:// URL",
-                    )
-                    .required(true),
-                )
-                .args(shown.clone())
-                .args(settings::AGENT_KEYS.arguments()),
+            single(
+                Command::new("tcp").about("Expose one TCP service, such as SSH or a database"),
+                "Address of the service: a port or HOST:PORT",
+            )
+            .after_help(TCP_EXAMPLES),
         )
         .subcommand(
             Command::new("start")
                 .about("Expose the services listed in a configuration file")
-                .after_help(short)
-                .after_long_help(long)
-                .args(shown)
+                .after_help(&short)
+                .after_long_help(&long)
+                .args(shown.clone())
                 .args(settings::AGENT_KEYS.arguments()),
         )
 }
@@ -373,6 +380,14 @@ Examples:
   pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
   pico agent start --config agent.yaml
   pico agent http my-endpoint 3000 --json | jq .event";
+
+const TCP_EXAMPLES: &str = "\
+Examples:
+  pico agent tcp db 5432
+  pico agent tcp ssh 10.0.0.7:22 --connect.url https://pico.example.com:8002
+  pico agent tcp mail 25 --service.proxy-protocol v2
+
+Use --help to list all options.";
 
 const KEYGEN: &str = "\
 A key is 32 random bytes in base64. Keep it secret: anyone with a key from cluster.keys can join

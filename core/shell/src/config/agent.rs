@@ -3,10 +3,13 @@
 mod access;
 mod http_version;
 mod keys;
+mod tcp;
 
 use access::ServiceAccess;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
+use tcp::TcpListeners;
+pub(crate) use tcp::tcp_listener;
 
 use super::layers::{ListenerItem, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
@@ -27,6 +30,7 @@ use pico_core::agent::{HostHeader, Listener, Proxy, Server, Service, Settings, s
 use pico_core::endpoints::Users;
 use pico_core::head::valid_value;
 use pico_core::host::Wire;
+use pico_core::internal::agent::Options;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use std::collections::BTreeMap;
@@ -65,6 +69,8 @@ pub struct Agent {
     host_header: HostHeader,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
+    /// Which listeners serve TCP, and their options.
+    tcp: TcpListeners,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
     /// Warnings about values in the configuration file that were accepted but are probably
@@ -98,7 +104,22 @@ impl Agent {
             errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
         }
         let (mut before, mut by_tls) = (BTreeMap::new(), false);
+        // An endpoint may be listed with several services, which then share its requests. Listing
+        // the same endpoint and service twice is an error.
+        let mut check_duplicate = |item: &ListenerItem, listener: &Listener| {
+            let Service { host, port } = listener.service.clone();
+            let Some(at) = before.insert((listener.endpoint.clone(), host, port), item.at) else {
+                return Ok(());
+            };
+            let place = item.location(item.at);
+            Err(format!("{place}: duplicate listener: same endpoint and addr as at {at}"))
+        };
         for item in &layers.listeners {
+            if agent.is_tcp(item) {
+                let added = agent.add_tcp_item(item, &mut errors);
+                errors.take(added.map_or(Ok(()), |listener| check_duplicate(item, &listener)));
+                continue;
+            }
             let found = item_listener(item, &mut agent, &mut errors);
             let Some((listener, tls, http_version)) = found else { continue };
             by_tls |= tls.is_some();
@@ -106,15 +127,7 @@ impl Agent {
             if let Err((entry, why)) = access.apply_listener(&item.entries) {
                 errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
             }
-            let Service { host, port } = &listener.service;
-            // An endpoint may be listed with several services, which then share its requests.
-            // Listing the same endpoint and service twice is an error.
-            let both = (listener.endpoint.clone(), host.clone(), *port);
-            if let Some(at) = before.insert(both, item.at) {
-                let place = item.location(item.at);
-                errors
-                    .add(format!("{place}: duplicate listener: same endpoint and addr as at {at}"));
-            }
+            errors.take(check_duplicate(item, &listener));
             match access.rule(&listener.endpoint, &mut agent.users) {
                 Ok(rule) => agent.settings.service_rules.push(rule),
                 Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
@@ -135,6 +148,10 @@ impl Agent {
         if runnable && !by_tls && agent.service_tls != ClientTls::default() {
             errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }
+        agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
+        if runnable {
+            agent.tcp.check(layers.listeners.len()).into_iter().for_each(|why| errors.add(why));
+        }
         agent.check(&mut errors);
         layers.locate(&mut errors);
         errors.finish()?;
@@ -150,9 +167,13 @@ impl Agent {
         listener: Listener,
         tls: bool,
     ) -> Result<(), Refusal> {
-        self.settings.listeners.clear();
-        self.settings.service_wires.clear();
-        self.settings.service_protocols.clear();
+        self.clear_listeners();
+        if self.http_version == HttpVersion::Tcp {
+            return Err(Refusal("service.protocol: use pico agent tcp for a TCP service".into()));
+        }
+        if let Some(unused) = self.tcp.check(1).pop() {
+            return Err(Refusal(unused));
+        }
         let rule = self.access.rule(&listener.endpoint, &mut self.users);
         let rule = rule.map_err(|why| Refusal(format!("service.access.{why}")))?;
         self.settings.service_rules = vec![rule];
@@ -167,6 +188,23 @@ impl Agent {
             self.http_version,
         )
         .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))
+    }
+
+    fn clear_listeners(&mut self) {
+        self.settings.listeners.clear();
+        self.settings.service_wires.clear();
+        self.settings.service_protocols.clear();
+        self.settings.service_rules.clear();
+        self.tcp.clear();
+    }
+
+    /// Returns the options of the agent's state machine.
+    pub(crate) fn options(&self) -> Options {
+        let mut options = Options::from(self.settings.clone());
+        for listener in &mut options.listeners {
+            listener.tcp = self.tcp.get(listener);
+        }
+        options
     }
 
     /// Returns the warnings that the agent logs at startup and that `pico config` prints.
@@ -322,6 +360,7 @@ impl Default for Agent {
             host_header: HostHeader::Keep,
             warnings: Vec::new(),
             access: ServiceAccess::default(),
+            tcp: TcpListeners::default(),
             users: BTreeMap::new(),
         }
     }
@@ -389,6 +428,9 @@ fn item_listener(
             "host-header" | "protocol" if entry.unset => {}
             "host-header" => host_header = Some(entry),
             "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
+            "proxy-protocol" => {
+                errors.add(format!("{}: {}: {}", place(entry.at), entry.name, tcp::ONLY_TCP));
+            }
             "protocol" => match HttpVersion::parse(&entry.text) {
                 Ok(found) => http_version = found,
                 Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
@@ -401,17 +443,11 @@ fn item_listener(
                 Ok(found) => tls.insecure = found,
                 Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
             },
-            other => {
-                let known = KEYS.listener.iter().copied();
-                let why = unknown(other, known);
-                errors.add(format!("{}: {why}", place(entry.key)));
-            }
+            _ => errors.add(unknown_key(item, entry)),
         }
     }
-    let missing_key =
-        |name| format!("{}: this listener is missing the required key {name}", place(item.at));
-    let endpoint = errors.take(endpoint.ok_or_else(|| missing_key("endpoint")));
-    let addr = errors.take(addr.ok_or_else(|| missing_key("addr")));
+    let endpoint = errors.take(endpoint.ok_or_else(|| missing_key(item, "endpoint")));
+    let addr = errors.take(addr.ok_or_else(|| missing_key(item, "addr")));
     let (endpoint, addr) = (endpoint?, addr?);
     let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
     let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
@@ -437,6 +473,14 @@ fn item_listener(
     }
     let listener = Listener { endpoint: id?, service, host_header };
     Some((listener, secure.then_some(tls), http_version))
+}
+
+fn unknown_key(item: &ListenerItem, entry: &Entry) -> String {
+    format!("{}: {}", item.location(entry.key), unknown(&entry.name, KEYS.listener.iter().copied()))
+}
+
+fn missing_key(item: &ListenerItem, name: &str) -> String {
+    format!("{}: this listener is missing the required key {name}", item.location(item.at))
 }
 
 /// Parses a `host-header` value: `keep`, `rewrite` or a fixed host.

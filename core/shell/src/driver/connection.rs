@@ -27,6 +27,8 @@ pub(crate) struct Connection<P: Platform> {
     writer: Waker,
     pub(crate) slot: Slot,
     lowat: NotSentLowat,
+    /// Whether closing the socket sends a TCP reset, even if the process dies.
+    resets: bool,
 }
 
 pub(crate) enum Socket<P: Platform> {
@@ -57,6 +59,7 @@ impl<P: Platform> Connection<P> {
             writer: ready.waker(Token::Write(conn)),
             slot: Slot::default(),
             lowat: NotSentLowat::default(),
+            resets: false,
         }
     }
 
@@ -134,13 +137,25 @@ impl<P: Platform> Connection<P> {
         let _ = (self, turn);
     }
 
-    /// Makes closing the socket send a TCP reset, unless the write side was already shut down
-    /// cleanly. Call this before dropping a connection that the state machine closes.
-    pub(crate) fn reset_on_close(&self) {
+    /// Makes the kernel reset the connection if the process dies. It would otherwise send a FIN,
+    /// which the peer of a raw stream cannot tell from a clean end.
+    pub(crate) fn reset_on_exit(&mut self) {
         if let Socket::Open(stream) = &self.socket
-            && !self.channel.is_finished()
+            && !std::mem::replace(&mut self.resets, true)
         {
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
+        }
+    }
+
+    /// Makes closing the socket send a TCP reset, unless the write side was already shut down
+    /// cleanly. After [`reset_on_exit`](Self::reset_on_exit), the read side must have ended too.
+    /// Call this before dropping a connection that the state machine closes.
+    pub(crate) fn reset_on_close(&self) {
+        let is_clean = self.channel.is_finished() && (!self.resets || self.channel.has_ended());
+        if let Socket::Open(stream) = &self.socket
+            && is_clean == self.resets
+        {
+            let _ = stream.socket().set_linger((!is_clean).then_some(Duration::ZERO));
         }
     }
 

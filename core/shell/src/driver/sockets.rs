@@ -206,6 +206,9 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
     fn read(&mut self, host: &H, conn: ConnId) -> Result<Event, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let found = connection.read(self.scheduler.turn(), host.room(conn), &mut self.buffer);
+        if host.is_raw(conn) {
+            connection.reset_on_exit();
+        }
         if matches!(found, Err(Stop::Pending)) && host.awaits_rest(conn) {
             connection.quick_ack(self.scheduler.turn());
         }
@@ -214,6 +217,9 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
 
     fn write(&mut self, host: &H, conn: ConnId, outbox: Option<&Outbox>) -> Result<usize, Stop> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
+        if host.is_raw(conn) {
+            connection.reset_on_exit();
+        }
         let count = connection.write(self.scheduler.turn(), outbox, &mut self.buffer)?;
         connection.record_write(self.now, count, || host.min_rtt(conn));
         Ok(count)

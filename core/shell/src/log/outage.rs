@@ -3,6 +3,7 @@
 use super::escape;
 use pico_core::Reason;
 use pico_core::host::Fault;
+use pico_core::internal::tcp;
 use pico_core::note::{ProxyError, TlsError, Why};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -20,6 +21,7 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
         Why::Reason(Reason::Unauthenticated) => {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
+        Why::Reason(Reason::NotImplemented) => NO_TCP.into(),
         Why::Reason(reason) => reason.to_string(),
         // An upstream port never answers an agent with one of the statuses below, so the address
         // must be wrong.
@@ -63,6 +65,7 @@ pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
         () if is(Reason::BadRequest) => TLS_PORT.into(),
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
+        () if code == tcp::UNSUPPORTED => format!(": {NO_TCP}"),
         () => String::new(),
     };
     format!("{status} {code}{hint}")
@@ -91,3 +94,4 @@ const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
+const NO_TCP: &str = "the server does not support TCP endpoints; upgrade it to a newer version";

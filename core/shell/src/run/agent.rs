@@ -13,7 +13,7 @@ use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::{Agent as Machine, Message, Options};
+use pico_core::internal::agent::{Agent as Machine, Message};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -116,7 +116,7 @@ impl Plan {
     /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker,
     /// and each worker has at least one listener.
     fn workers(&self) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
-        let mut shared = Options::from(self.agent.settings.clone());
+        let mut shared = self.agent.options();
         let listeners = std::mem::take(&mut shared.listeners);
         let workers = self.agent.workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         let post = passwords::for_agent(self.post.clone(), self.clock, workers);

@@ -88,6 +88,7 @@ impl Plan {
         if redirect.is_some() && server.node.redirect.is_none() {
             server.node.redirect = Some(proxy.local_addr()?.port());
         }
+        server.options.proxy_address = Some(proxy.local_addr()?);
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
         let post = passwords::for_node(post, clock, server.workers);

@@ -20,6 +20,9 @@ pub(super) fn check(
     rule: &EndpointRule,
     head: &mut RequestHead,
 ) -> Result<Option<Box<PasswordCheck>>, Refused> {
+    if rule.needs_http() && crate::tcp::call::is_request(head) {
+        return Err((Reason::Forbidden, None));
+    }
     for client in clients(&head.fields) {
         rule.check(head, client)?;
     }

@@ -2,7 +2,7 @@
 
 use super::{Call, CallId, Calls, Request, access, heads};
 use crate::agent::io::{Io, Timer};
-use crate::agent::listeners::{ListenerKey, Listeners};
+use crate::agent::listeners::{Listener, ListenerKey, Listeners};
 use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
@@ -16,9 +16,10 @@ use crate::id::{ConnId, StreamId};
 use crate::note::Note;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
-use crate::tunnel;
 use crate::varint::{narrow, wide};
+use crate::{tcp, tunnel};
 use alloc::boxed::Box;
+use alloc::string::ToString as _;
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 
@@ -59,10 +60,13 @@ impl<'a> Callers<'a> {
         let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
         let client = heads::connection(&head);
+        let is_tcp = listener.tcp.is_some();
+        let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
         let allowed =
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
         let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
-        let rewrite = heads::prepare(&mut head, upgrade.is_some(), listener);
+        let rewrite =
+            if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), listener) };
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
         let id = self.calls.insert(Box::new(Call {
             route,
@@ -77,7 +81,9 @@ impl<'a> Callers<'a> {
         }));
         self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
         match allowed {
+            _ if !is_match => self.reset(id, Reason::NotImplemented, false),
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
+            Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
             Err(refused) => self.deny(id, refused),
             Ok(Some(check)) => return self.check_password(id, check),
             Ok(None) => return Some(id),
@@ -122,6 +128,9 @@ impl<'a> Callers<'a> {
         record.http2 = http2;
         record.path =
             if self.calls.log_queries { call::text(head.target()) } else { call::path(head) };
+        if tcp::call::is_request(head) {
+            record.path = tcp::call::addresses(head).source.to_string();
+        }
         record
     }
 
@@ -145,6 +154,18 @@ impl<'a> Callers<'a> {
             self.send(id, STOP_SENDING);
         }
         self.finish(id, Some(reason));
+    }
+
+    /// Resets a denied TCP call, which cannot have an error response.
+    fn deny_tcp(&mut self, id: CallId) {
+        if let Some(record) = self.calls.get_mut(id).and_then(|call| call.record.as_mut()) {
+            record.refused_by = Some("access".into());
+        }
+        self.reset(id, Reason::Forbidden, false);
+    }
+
+    pub(in crate::agent) fn listener(&self, key: ListenerKey) -> &Listener {
+        self.listeners.get(key)
     }
 
     /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
@@ -312,7 +333,7 @@ impl<'a> Callers<'a> {
     }
 
     /// Aborts a call and sends a reset to the server.
-    fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
+    pub(crate) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
         self.send(id, Word::Reset(Reset { reason, started }));
         self.finish(id, Some(reason));
     }

@@ -210,6 +210,11 @@ impl Request {
         true
     }
 
+    /// Returns the response credit that the caller has granted so far.
+    pub(crate) const fn credit(&self) -> usize {
+        self.credit
+    }
+
     pub(crate) const fn add_credit(&mut self, count: usize) {
         self.credit = self.credit.saturating_add(count);
     }

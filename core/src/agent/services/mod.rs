@@ -44,6 +44,7 @@ mod http2;
 mod persistence;
 mod pool;
 mod route;
+mod tcp;
 
 pub(super) use route::Route;
 
@@ -62,19 +63,21 @@ use core::time::Duration;
 use http1::Http1;
 use http2::Http2;
 use route::Path;
+use tcp::Tcp;
 
 /// The connections to all services, by protocol. A call keeps its protocol across retries.
 #[derive(Debug)]
 pub(super) struct Services {
     http1: Http1,
     http2: Http2,
+    tcp: Tcp,
 }
 
 impl Services {
     pub(super) fn new(limits: &Limits) -> Self {
         // The server enforces the response timeout, by resetting the call.
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        Self { http1: Http1::new(Arc::clone(&limits)), http2: Http2::new(limits) }
+        Self { http1: Http1::new(Arc::clone(&limits)), http2: Http2::new(limits), tcp: Tcp::new() }
     }
 
     pub(super) fn add(&mut self, listener: ListenerKey) {
@@ -98,7 +101,21 @@ impl Services {
         self.http1.awaits_response(conn)
     }
 
+    /// Returns `true` if `conn` leads to a TCP service.
+    pub(super) fn is_tcp(&self, conn: ConnId) -> bool {
+        self.tcp.contains(conn)
+    }
+
+    /// Returns `true` if any connection to a TCP service is open, even if only to write the last
+    /// bytes of a finished call.
+    pub(super) fn has_tcp(&self) -> bool {
+        !self.tcp.is_empty()
+    }
+
     pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
+        if self.is_tcp(conn) {
+            return self.tcp.on_change(cx, conn, change);
+        }
         match (change, self.http2.connection(conn).is_some()) {
             (Change::Connected, false) => self.http1.on_connected(cx, conn),
             (Change::Connected, true) => self.http2.on_connected(cx, conn),
@@ -115,20 +132,25 @@ impl Services {
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {
         self.http1.close(io, conn);
         self.http2.close(io, conn);
+        self.tcp.close(io, conn);
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
-        self.http1.connection(conn).or_else(|| self.http2.connection(conn))
+        let http = self.http1.connection(conn).or_else(|| self.http2.connection(conn));
+        http.or_else(|| self.tcp.connection(conn))
     }
 
     pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
-        self.http1.connection_mut(conn).or_else(|| self.http2.connection_mut(conn))
+        let http = self.http1.connection_mut(conn).or_else(|| self.http2.connection_mut(conn));
+        http.or_else(|| self.tcp.connection_mut(conn))
     }
 
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
     pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
         if self.http2.connection(conn).is_some() {
             self.http2.poll(cx, conn);
+        } else if self.is_tcp(conn) {
+            self.tcp.poll(cx, conn);
         } else {
             self.http1.poll(cx, conn);
         }
@@ -138,6 +160,7 @@ impl Services {
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
         match cx.calls.get_mut(id).map(|call| call.route) {
             Some(route) if route.http2 => self.http2.connect(cx, route.listener, id),
+            Some(route) if route.tcp => self.tcp.connect(cx, id),
             Some(_) => self.http1.connect(cx, id),
             None => debug_assert!(false, "a new call is in flight"),
         }
@@ -149,6 +172,8 @@ impl Services {
         let (next, route) = (call.route.on_resolved(cx.io, id, result), call.route);
         if route.http2 {
             self.http2.dial(cx, id, route, next);
+        } else if route.tcp {
+            self.tcp.dial(cx, id, route, next);
         } else {
             self.http1.dial(cx, id, route, next);
         }
@@ -181,7 +206,7 @@ impl Services {
             self.send(cx.io, route, word);
             if cx.calls.get_mut(id).is_some_and(|call| call.is_over()) {
                 cx.finish(id, None);
-                route.conn().into_iter().for_each(|conn| self.http1.detach(conn));
+                route.conn().into_iter().for_each(|conn| self.release(conn));
             }
         }
     }
@@ -207,9 +232,16 @@ impl Services {
     fn send(&mut self, io: &mut Io, route: Route, word: Word) {
         match route.path {
             Path::Open { conn, stream } if route.http2 => self.http2.send(io, conn, stream, word),
+            Path::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, word),
             Path::Open { conn, .. } => self.http1.send(io, conn, word),
             Path::Resolving { .. } | Path::Dialing { .. } => {}
         }
+    }
+
+    /// Records that the call on `conn` has finished.
+    fn release(&mut self, conn: ConnId) {
+        self.http1.detach(conn);
+        self.tcp.detach(conn);
     }
 
     /// Stops the lookup, dial or exchange of a call that the server has reset.
@@ -219,7 +251,7 @@ impl Services {
             Path::Dialing { conn, .. } => self.close(cx.io, conn),
             Path::Open { conn, .. } => {
                 self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));
-                self.http1.detach(conn);
+                self.release(conn);
             }
         }
         if route.http2 {

@@ -14,6 +14,7 @@ use core::net::SocketAddr;
 pub(crate) struct Route {
     pub(crate) listener: ListenerKey,
     pub(crate) http2: bool,
+    pub(super) tcp: bool,
     pub(super) service: NameId,
     pub(super) wire: Wire,
     pub(super) path: Path,
@@ -47,7 +48,8 @@ impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
     pub(crate) fn new(key: ListenerKey, listener: &Listener, http2: Option<Wire>) -> Self {
         let (wire, path) = (http2.unwrap_or(listener.wire), Path::Resolving { stale: None });
-        Self { listener: key, http2: http2.is_some(), service: listener.service, wire, path }
+        let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
+        Self { listener: key, http2, tcp, service: listener.service, wire, path }
     }
 
     /// Returns the call's connection, if it is open.

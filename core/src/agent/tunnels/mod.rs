@@ -21,6 +21,7 @@ use crate::note::{Note, Why};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc;
+use crate::tcp;
 use crate::time::Instant;
 use crate::tunnel::Refusal;
 use alloc::string::String;
@@ -186,7 +187,8 @@ impl Tunnels {
     /// Starts the handshake, with the additional headers `more`, on a connection that reached the
     /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
     pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, more: Fields) {
-        self.uplinks.start_handshake(io, conn, self.groups.at(at.listener).endpoint.as_str(), more);
+        let Group { endpoint, tcp, .. } = self.groups.at(at.listener);
+        self.uplinks.start_handshake(io, conn, endpoint.as_str(), *tcp, more);
         if self.dials.granted() {
             self.start_queued_dials(io);
         }
@@ -217,6 +219,7 @@ impl Tunnels {
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
     fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+        self.group_mut(at).unsupported_left = None;
         let boot = self.uplinks.get(conn).and_then(|uplink| uplink.boot);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, boot);
         if taken && !self.get(at).extra {
@@ -235,13 +238,27 @@ impl Tunnels {
     /// Handles an HTTP error response to a handshake in which the agent presented the token of
     /// generation `token`.
     fn on_refused(&mut self, io: &mut Io, at: Slot, conn: ConnId, refusal: &Refusal, token: usize) {
-        let (status, code) = (refusal.status, refusal.code());
+        let (status, mut code) = (refusal.status, refusal.code());
         // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
         // the node may be transient.
         let lasts = Refusal::lasts(status) && is_from_node(&code, &refusal.body);
         // If the agent has been online before, `bad_request` is not permanent: this one node may
         // have switched to TLS.
         let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.told().code);
+        // A node without TCP support takes the end of the path for a part of the endpoint ID.
+        if self.group(at).tcp && code == Reason::InvalidEndpoint.told().code {
+            let left = &mut self.group_mut(at).unsupported_left;
+            if *left != Some(0) {
+                *left = left.map(|left| left - 1);
+                return self.on_dial_failed(
+                    io,
+                    at,
+                    conn,
+                    Why::Reason(Reason::NotImplemented).into(),
+                );
+            }
+            code = tcp::UNSUPPORTED.into();
+        }
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
         let by_token = self.fresh_tokens && matches!(status, 401 | 403);
         if by_token {
@@ -343,12 +360,13 @@ impl Tunnels {
         if !other_online {
             self.make_sole_dialer(io, at);
         }
+        let draining_max = if self.group(at).tcp { DRAINING_TCP_MAX } else { DRAINING_MAX };
         let registration = self.get_mut(at);
         registration.extra = false;
         registration.first = registration.first.wrapping_add(1);
         registration.old.push(conn);
         registration.node = String::new();
-        let surplus = registration.old.len() > DRAINING_MAX;
+        let surplus = registration.old.len() > draining_max;
         let surplus = surplus.then(|| registration.old.first().copied()).flatten();
         let wait = if registration.is_stable(io) {
             registration.failures = 0;
@@ -432,3 +450,5 @@ fn is_from_node(code: &str, body: &[u8]) -> bool {
 /// The maximum number of draining tunnels per registration. If nodes keep asking the agent to
 /// reconnect faster than its old tunnels drain, the oldest is closed.
 const DRAINING_MAX: usize = 4;
+/// The same limit for a TCP endpoint, whose old tunnels can carry connections for days.
+const DRAINING_TCP_MAX: usize = 256;

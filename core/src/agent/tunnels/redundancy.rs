@@ -25,6 +25,11 @@ use core::time::Duration;
 pub(super) struct Group {
     listener: ListenerKey,
     pub(super) endpoint: EndpointId,
+    /// Whether the endpoint is a TCP endpoint.
+    pub(super) tcp: bool,
+    /// How many more nodes without TCP support the listener may reach before it is rejected. `None`
+    /// once a node has accepted it.
+    pub(super) unsupported_left: Option<u8>,
     /// The service's display name.
     service: String,
     pub(super) state: State,
@@ -52,6 +57,8 @@ impl Group {
         Self {
             listener: key,
             endpoint: listener.endpoint.clone(),
+            tcp: listener.tcp.is_some(),
+            unsupported_left: Some(UNSUPPORTED_RETRIES),
             service: listener.name.clone(),
             state: State::Active,
             registrations: (0..count).map(registration).collect(),
@@ -166,3 +173,7 @@ impl Group {
         }
     }
 }
+
+/// How often a TCP listener retries after reaching a node without TCP support. During an upgrade,
+/// a load balancer may lead the next attempt to a newer node.
+const UNSUPPORTED_RETRIES: u8 = 5;

@@ -14,6 +14,7 @@ mod writing;
 use super::connection::{Activity, Connection, Reading, Timer, Writing};
 use super::head::HeadProgress;
 use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::host::Event;
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
 use crate::reason::Reason;
@@ -148,6 +149,8 @@ pub struct Machine {
     discard_until: Option<Instant>,
     /// Whether the response completed before the request body did.
     is_early: bool,
+    /// Whether a CONNECT request is reported as an upgrade request instead of being rejected.
+    accepts_connect: bool,
 }
 
 /// The lifecycle state of the connection.
@@ -189,7 +192,14 @@ impl Machine {
             wall: None,
             discard_until: None,
             is_early: false,
+            accepts_connect: false,
         }
+    }
+
+    /// Reports a CONNECT request like an upgrade request. The caller must then take over the
+    /// connection with [`into_raw`](Self::into_raw), and write the response itself.
+    pub(crate) const fn accept_connect(&mut self) {
+        self.accepts_connect = true;
     }
 
     /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
@@ -241,6 +251,11 @@ impl Machine {
     /// Returns whether the client has sent FIN.
     pub(crate) const fn has_ended(&self) -> bool {
         self.conn.eof
+    }
+
+    /// Returns the socket event that ended the client's direction, if it has ended.
+    pub(crate) fn end_of_input(&self) -> Option<Event> {
+        self.conn.eof.then_some(if self.truncated { Event::Truncated } else { Event::Eof })
     }
 
     /// Takes over the connection after a 101 response, for a caller that implements the new

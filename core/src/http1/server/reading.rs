@@ -8,7 +8,7 @@ use crate::http1::head::{self, HeadProgress, ParseError, Syntax};
 use crate::reason::Reason;
 use bytes::BytesMut;
 use core::time::Duration;
-use http::Version;
+use http::{Method, Version};
 
 impl Machine {
     /// Processes as much buffered input as the current state and the flow-control credit allow.
@@ -100,14 +100,17 @@ impl Machine {
             expects: false,
             offers: false,
         };
-        let body = match framing::request(&head, version) {
+        let connects = self.accepts_connect && head.method == Method::CONNECT;
+        let framing = if connects { framing::connect } else { framing::request };
+        let body = match framing(&head, version) {
             Ok(body) => body,
             Err(reason) => {
                 self.discard_input();
                 return self.reject(reason);
             }
         };
-        let upgrade = framing::offers_upgrade(&head, version, body, self.conn.limits.replay_bytes);
+        let upgrade = connects
+            || framing::offers_upgrade(&head, version, body, self.conn.limits.replay_bytes);
         let behind = Reading::after_head(body, &head.fields, Syntax::Strict);
         self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
         self.exchange.offers = upgrade;

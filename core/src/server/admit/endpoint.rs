@@ -7,7 +7,7 @@ use crate::endpoints::{
     Access, EndpointRule, EndpointRules, Lookup, Refused, basic_challenge, basic_credentials,
     look_up,
 };
-use crate::head::{Fields, RequestHead};
+use crate::head::{Fields, RequestHead, valid_value};
 use crate::host::Port;
 use crate::note::Note;
 use crate::quotas::Quota;
@@ -20,6 +20,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt::Display;
 use core::net::IpAddr;
+use http::Method;
 
 /// The result of checking a client's request head against the endpoint rules.
 #[derive(Debug)]
@@ -79,6 +80,30 @@ impl Admission {
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };
         CheckedRequest { endpoint, credentials }
+    }
+
+    /// Applies the endpoint's rule to a TCP connection, and extracts the credentials from `head`.
+    pub(in crate::server) fn check_tcp(
+        &self,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        peer: IpAddr,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let rule = self.endpoints.of(endpoint);
+        if head.method == Method::CONNECT {
+            let wants_password = rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)));
+            use_proxy_credentials(&mut head.fields, wants_password);
+        }
+        match rule {
+            Some(rule) if rule.needs_http() => {
+                let client = self.settings.client(peer, &head.fields).unwrap_or(peer);
+                let rule = Some((rule.endpoint.clone(), client));
+                Err(Refusal { reason: Reason::Forbidden, rule, hint: None })
+            }
+            Some(rule) => self.by_rule(rule, endpoint, head, peer, known),
+            None => self.by_token(head, known),
+        }
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
@@ -171,6 +196,19 @@ impl Refusal {
         let (endpoint, rule) = (endpoint.as_str().into(), rule.as_str().into());
         Some(Note::Denied { endpoint, rule, client, reason: self.reason, suppressed: 0 })
     }
+}
+
+/// Makes `Proxy-Authorization` the header that authenticates the client. Most CONNECT clients
+/// support only the Basic scheme, so its password is the token unless the rule `wants_password`.
+fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
+    const NAME: &str = "proxy-authorization";
+    let Some(value) = fields.get(NAME) else { return };
+    let basic = basic_credentials(fields, NAME).filter(|_| !wants_password);
+    let password = basic.as_ref().and_then(|text| text.splitn(2, |byte| *byte == b':').nth(1));
+    let value = password.map_or_else(|| value.to_vec(), |token| [b"Bearer ", token].concat());
+    // A repeated header or a malformed token is invalid, like an empty value.
+    let is_valid = fields.all(NAME).nth(1).is_none() && valid_value(&value);
+    fields.set(TOKEN_FIELD.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
 }
 
 /// Creates a refusal that no endpoint rule caused.

@@ -1,6 +1,7 @@
 //! One client request and its response, independent of the HTTP version.
 
 mod passwords;
+mod tcp;
 mod tokens;
 
 use super::forward::{self, RequestContext};
@@ -159,6 +160,11 @@ impl Exchange {
             // The client continues on the HTTPS port, so close this connection.
             return Reuse::Last;
         }
+        if self.http2 && client.admission.is_tcp_request(&request.head) {
+            self.open(client, request.end, request.upgrade, record);
+            self.charge(client, rate_limit_key, PendingRequest::Refuse(Reason::NotImplemented));
+            return Reuse::Allowed;
+        }
         let Request { mut head, version, end, upgrade } = request;
         self.grpc = self.http2 && http2::is_grpc(&head.fields);
         let vary = Vary::of(&head, &client.admission.options);
@@ -239,6 +245,9 @@ impl Exchange {
     fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
         match next {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
+            PendingRequest::Refuse(reason @ Reason::NotImplemented) if self.http2 => {
+                self.refuse_with(client, reason, &tcp::NEEDS_HTTP1);
+            }
             PendingRequest::Refuse(reason) => self.refuse(client, reason),
             PendingRequest::Call(endpoint, credentials, head, end) => {
                 let token = match credentials {

@@ -4,6 +4,7 @@ use super::Client;
 use super::chunked_offer::ChunkedOffer;
 use super::exchange::{Exchange, Reuse};
 use super::http2::Http2Connection;
+use super::tcp::TcpConnection;
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
 use crate::endpoints::EndpointRules;
@@ -35,6 +36,8 @@ pub(in crate::server) struct Http1Connection {
     exchange: Exchange,
     /// An upgrade request whose chunked body is being buffered before its exchange starts.
     offer: Option<Box<ChunkedOffer>>,
+    /// A request for a TCP endpoint, stored until the worker converts the connection.
+    tcp_request: Option<Box<http1::Request>>,
     client: Client,
     /// The number of bytes of the HTTP/2 preface received so far, or `None` once HTTP/2 is ruled
     /// out.
@@ -46,9 +49,13 @@ impl Http1Connection {
     /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(client: Client) -> Self {
         let limits = Arc::clone(&client.settings.limits);
-        let http = http1::Machine::new(client.clock.now(), limits);
+        let mut http = http1::Machine::new(client.clock.now(), limits);
+        if client.redirect.is_none() {
+            http.accept_connect();
+        }
         let preface = client.settings.http2.then_some(0);
-        Self { http, exchange: Exchange::default(), offer: None, client, preface, closed: false }
+        let (exchange, offer, tcp_request) = (Exchange::default(), None, None);
+        Self { http, exchange, offer, tcp_request, client, preface, closed: false }
     }
 
     /// Returns whether `event` completes the first line of the HTTP/2 preface. Call this for each
@@ -71,6 +78,11 @@ impl Http1Connection {
         Http2Connection::new(self.client, seed, begun)
     }
 
+    /// Converts the connection after [`Action::ConnectTcp`].
+    pub(in crate::server) fn into_tcp(self, request: http1::Request) -> TcpConnection {
+        TcpConnection::after_request(self.client, self.exchange, self.http, request)
+    }
+
     fn feed(&mut self, input: http1::Input) {
         self.http.handle(self.client.clock.now(), input);
     }
@@ -80,9 +92,9 @@ impl Http1Connection {
     fn pump(&mut self) {
         loop {
             self.answer();
-            // Stop parsing HTTP after an agent has registered on this connection: any further bytes
-            // belong to its tunnel.
-            if self.exchange.registration.is_some() {
+            // Stop parsing HTTP after an agent's registration or a request for a TCP endpoint: any
+            // further bytes belong to the tunnel or the TCP connection.
+            if self.exchange.registration.is_some() || self.tcp_request.is_some() {
                 return;
             }
             let Some(action) = self.http.poll() else { return };
@@ -116,6 +128,8 @@ impl Http1Connection {
         let (exchange, client) = (&mut self.exchange, &mut self.client);
         if client.redirect.is_none() && client.admission.is_registration(&request.head) {
             exchange.register(client, &request);
+        } else if client.redirect.is_none() && client.admission.is_tcp_request(&request.head) {
+            self.tcp_request = Some(Box::new(request));
         } else if ChunkedOffer::is(&request) {
             let limits = &client.settings.limits;
             let more_than_fits = limits.replay_bytes.saturating_add(1);
@@ -243,6 +257,9 @@ impl Connection for Http1Connection {
         if self.client.actions.is_empty() && self.exchange.registration.is_some() && !self.closed {
             return self.exchange.registration.take().map(Action::Register);
         }
+        if self.client.actions.is_empty() && self.tcp_request.is_some() && !self.closed {
+            return self.tcp_request.take().map(Action::ConnectTcp);
+        }
         next_action(&mut self.client.actions, false)
     }
 
@@ -304,6 +321,12 @@ impl Connection for Http1Connection {
         let goes = !self.closed && self.exchange.placed(&mut self.client, serial, place);
         self.pump();
         goes
+    }
+
+    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
+        self.client.clock.advance(now);
+        self.exchange.wrong_protocol(&mut self.client, serial);
+        self.pump();
     }
 
     fn call(&self, serial: u64) -> Option<&Call> {

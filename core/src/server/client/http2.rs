@@ -335,6 +335,12 @@ impl Connection for Http2Connection {
         goes
     }
 
+    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
+        self.client.clock.advance(now);
+        self.with(stream_of(serial), |one, client| one.wrong_protocol(client, serial));
+        self.pump();
+    }
+
     fn call(&self, serial: u64) -> Option<&Call> {
         self.streams.get(&stream_of(serial))?.call(serial)
     }

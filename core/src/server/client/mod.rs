@@ -7,6 +7,7 @@ pub(super) mod http1;
 pub(super) mod http2;
 mod max_forwards;
 mod redirect;
+pub(super) mod tcp;
 mod vary;
 
 use crate::call::{self, Record};
@@ -31,6 +32,8 @@ pub(super) struct Client {
     clock: Monotonic,
     me: (WorkerId, ConnId),
     peer: SocketAddr,
+    /// The address to which the peer connected, if it is known.
+    pub(super) local: Option<SocketAddr>,
     /// The peer's IP address as text, for `X-Forwarded-For`.
     address: Box<str>,
     /// The scheme of the connection: `http` or `https`.
@@ -76,6 +79,7 @@ impl Client {
             clock,
             me,
             peer,
+            local: None,
             address: peer.ip().to_canonical().to_string().into(),
             scheme: "http",
             certificate: None,

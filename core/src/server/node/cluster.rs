@@ -346,7 +346,7 @@ impl Cluster {
             self.peers_have_records = true;
             return Some(Event::Records(records::Input::Advertised(boot, summary)));
         }
-        if !op.endpoint.is_public() {
+        if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
             return legacy_revocations::read(&op).map(Event::Revoked);
         }
         let place = Place::Node(boot);

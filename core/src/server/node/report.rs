@@ -62,7 +62,9 @@ impl Node {
             Query::Gossip => NodePart::Gossip(Box::new(self.numbers())),
             Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
             Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging)),
-            Query::Endpoint(endpoint) => NodePart::Endpoint(self.endpoint(endpoint)),
+            Query::Endpoint(endpoint) => NodePart::Endpoint(
+                self.endpoint(endpoint).or_else(|| self.endpoint(&endpoint.tcp_key()?)),
+            ),
             Query::Revocations(paging) => NodePart::Revocations(self.revocations.list.page(paging)),
             Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
         }

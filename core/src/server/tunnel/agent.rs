@@ -195,7 +195,7 @@ impl AgentConnection {
             return None;
         };
         Some(TunnelRow {
-            endpoint: registration.endpoint.clone(),
+            endpoint: registration.key.clone(),
             id: (worker, self.number),
             peer: self.peer,
             subject: registration.subject().into(),
@@ -242,7 +242,7 @@ impl AgentConnection {
                 registration.serves = true;
                 registration.since = now;
                 registration.agent = Some(agent);
-                let (endpoint, peer) = (registration.endpoint.clone(), self.peer);
+                let (endpoint, peer) = (registration.key.clone(), self.peer);
                 let note = registration.note(peer);
                 self.actions.push_back(Action::Serves(endpoint, self.number, registration.holder));
                 self.actions.push_back(Action::note(note));
@@ -278,7 +278,7 @@ impl AgentConnection {
         if let Some(registration) = &mut self.registration
             && core::mem::take(&mut registration.serves)
         {
-            let endpoint = registration.endpoint.clone();
+            let endpoint = registration.key.clone();
             self.actions.push_back(Action::Leaves(endpoint, self.number, reason));
         }
     }

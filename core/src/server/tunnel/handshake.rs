@@ -33,7 +33,8 @@ pub(super) struct ServerHandshake {
     /// The deadline for answering a query. Set only on connections that have sent one.
     due: Option<Instant>,
     since: Instant,
-    limits: Arc<Limits>,
+    /// The limits of the handshake, and of the tunnel that it opens.
+    pub(super) limits: Arc<Limits>,
 }
 
 /// An event of the server handshake.

@@ -16,6 +16,8 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Registration {
     pub(super) endpoint: EndpointId,
+    /// The ID under which nodes route the endpoint, which differs for a TCP endpoint.
+    pub(super) key: EndpointId,
     /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
     pub(super) holder: Option<Boot>,
     /// Whether the tunnel has been reported to the worker as serving.

@@ -58,7 +58,8 @@ impl Worker {
 
     /// Sends an agent the public URLs of its endpoint, if a public URL is configured.
     pub(super) fn send_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
-        let Some(url) = &self.settings.public_url else { return };
+        let is_http = endpoint.tcp_name().is_none();
+        let Some(url) = self.settings.public_url.as_ref().filter(|_| is_http) else { return };
         let (now, urls) = (self.clock.now(), url.all(endpoint, &self.endpoints.hosts));
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             agent.send_urls(now, urls);

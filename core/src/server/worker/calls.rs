@@ -7,7 +7,7 @@ use crate::http1::rules;
 use crate::id::ConnId;
 use crate::outbox::unpin;
 use crate::reason::Reason;
-use crate::routing::{self, Failure, Place, Tried, Upstream, choose, choose_sticky};
+use crate::routing::{self, EndpointId, Failure, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
@@ -88,11 +88,8 @@ impl Worker {
         if found.is_none() && !node_asked {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
-        let Some(chosen) = found else {
-            self.placed(pending.call, None);
-            return;
-        };
-        let (place, holder) = if may_substitute {
+        let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
+        let (place, holder) = if may_substitute && pending.endpoint.tcp_name().is_none() {
             self.substitute(&pending, chosen, forwarded)
         } else {
             (chosen.place, None)
@@ -106,6 +103,22 @@ impl Worker {
             self.tally.sent_to(place);
             self.send_to_callee(place, call, Word::Request { head, end });
         }
+    }
+
+    /// Tells a caller on this worker that its call has no upstream.
+    fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
+        let (now, PendingCall { call, endpoint, tried, .. }) = (self.clock.now(), pending);
+        let is_served = |key: &EndpointId| !self.routes.get(key).is_empty();
+        if !forwarded
+            && tried.is_none()
+            && !is_served(endpoint)
+            && endpoint.other_protocol().as_ref().is_some_and(is_served)
+            && let Some(entry) = self.conns.get_mut(call.conn)
+        {
+            entry.with_wall_clock(now, self.wall).wrong_protocol(now, call.serial);
+            return self.touch(call.conn);
+        }
+        self.placed(*call, None);
     }
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call

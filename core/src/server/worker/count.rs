@@ -242,6 +242,7 @@ impl Worker {
                 | connection::Action::Verify(..)
                 | connection::Action::CheckPassword(..)
                 | connection::Action::Register(_)
+                | connection::Action::ConnectTcp(_)
                 | connection::Action::Shortcut(_)
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)

@@ -20,8 +20,8 @@ mod tokens;
 use super::admin::AdminConnection;
 use super::admit::{self, Admission};
 use super::answer;
-use super::client::{Client, http1::Http1Connection};
-use super::connection::{self, Entry, Kind, Role};
+use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
+use super::connection::{self, Entry, Kind, QuotaState, Role};
 use super::message::{Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
@@ -32,7 +32,8 @@ use super::tunnel::inbound::InboundLink;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};
-use crate::host::{self, Action, Event, Host, Input, Notice, Port};
+use crate::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
+use crate::http1::server::Request;
 use crate::id::{ConnId, ConnMap, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
@@ -89,6 +90,8 @@ pub struct Worker {
     /// The RNG that selects agents to move when rebalancing, and connections to shed.
     rebalance_dice: Dice,
     accepted: u64,
+    /// The facts about the connection that the driver reports next.
+    accepting: Option<(ConnId, Box<ConnectionInfo>)>,
     evictable: EvictionCandidates,
     tally: Tally,
     refusals: Refusals,
@@ -136,6 +139,7 @@ impl Worker {
             rebalance_dice: seed.fork("lots").roll(),
             seed,
             accepted: 0,
+            accepting: None,
             evictable: EvictionCandidates::default(),
             tally: Tally::default(),
             refusals: Refusals::default(),
@@ -165,6 +169,12 @@ impl Worker {
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
+        let info = self
+            .accepting
+            .take()
+            .filter(|(id, _)| *id == conn)
+            .map(|(_, info)| *info)
+            .unwrap_or_default();
         let now = self.clock.now();
         self.evict_inactive(if port == Port::Admin { admit::RESERVE / 2 } else { 0 });
         let limits = &self.settings.limits;
@@ -189,7 +199,11 @@ impl Worker {
                 if port == Port::Redirect {
                     client.redirect(redirect.unwrap_or(443));
                 }
-                Kind::Http1(Box::new(Http1Connection::new(client)))
+                client.local = info.local.or(self.options.proxy_address);
+                match info.endpoint {
+                    Some(endpoint) => Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint))),
+                    None => Kind::Http1(Box::new(Http1Connection::new(client))),
+                }
             }
             Port::Upstream => {
                 let seed = self.seed.fork_at("upstream", self.accepted);
@@ -212,6 +226,26 @@ impl Worker {
         self.count(conn);
         self.sync_drain_step(conn);
         self.claim_connection(conn, port, peer.ip());
+        self.start(conn);
+    }
+
+    /// Converts an HTTP/1 connection whose client has requested a TCP endpoint.
+    fn connect_tcp(&mut self, conn: ConnId, request: Request) {
+        if let Some(entry) = self.conns.remove(conn) {
+            let entry = entry.convert(|client| Kind::Tcp(Box::new(client.into_tcp(request))));
+            self.conns.insert(conn, entry);
+            self.start(conn);
+        }
+    }
+
+    /// Starts a new connection, unless it is waiting for its quota check.
+    fn start(&mut self, conn: ConnId) {
+        let now = self.clock.now();
+        if let Some(entry) = self.conns.get_mut(conn)
+            && entry.quota_state != QuotaState::Pending
+        {
+            entry.with_wall_clock(now, self.wall).start(now);
+        }
         self.touch(conn);
     }
 
@@ -221,7 +255,8 @@ impl Worker {
             && let Some(entry) = self.conns.remove(conn)
         {
             let seed = self.seed.fork_at("http2", conn.number());
-            self.conns.insert(conn, entry.into_http2(seed));
+            let entry = entry.convert(|client| Kind::Http2(Box::new(client.into_http2(seed))));
+            self.conns.insert(conn, entry);
         }
         let limit_reached = self.consultations >= self.settings.limits.consults;
         if let Some(entry) = self.conns.get_mut(conn) {
@@ -307,6 +342,7 @@ impl Worker {
             }
             connection::Action::Verify(port, token, owner) => self.verify(conn, port, token, owner),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
+            connection::Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
             connection::Action::CheckPassword(serial, check) => {
                 self.check_password(conn, serial, check);
             }
@@ -370,6 +406,7 @@ impl Worker {
             ToWorker::CallerEvent { to, call, word } => self.caller_event(to, call, word, true),
             ToWorker::RelayedRequest { to, call, word } => self.caller_event(to, call, word, false),
             ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),
+            ToWorker::Accepting(conn, info) => self.accepting = Some((conn, info)),
             ToWorker::Routes(routes) => self.routes = routes,
             ToWorker::OfferShortcut { tunnel, first, wanted } => {
                 self.offer_shortcut(tunnel, first, wanted);
@@ -507,6 +544,10 @@ impl Host for Worker {
         self.conns.get(conn)?.connection().min_rtt()
     }
 
+    fn is_raw(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(|one| matches!(&one.kind, Kind::Tcp(tcp) if tcp.is_raw()))
+    }
+
     fn poll_event(&mut self) -> Option<event::Event> {
         self.events.poll()
     }
@@ -514,7 +555,9 @@ impl Host for Worker {
     fn notice(&self, notice: Notice) -> Option<Message> {
         match notice {
             Notice::Overloaded { since } => Some(Message::Worker(ToWorker::Overloaded(since))),
-            Notice::Accepting { .. } => None,
+            Notice::Accepting { conn, info } => {
+                Some(Message::Worker(ToWorker::Accepting(conn, info)))
+            }
         }
     }
 }

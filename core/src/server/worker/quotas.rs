@@ -72,6 +72,9 @@ impl Worker {
                 self.drop_excess(conn);
             }
         }
+        if is_new {
+            self.start(conn);
+        }
     }
 
     /// Closes a connection without a response. Used when its address is so far over the connection
@@ -102,7 +105,7 @@ impl Worker {
         if let Some(subject) = token {
             self.spend(Quota::TokenRequests, || Owner::Token(subject))?;
         }
-        self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.clone()))
+        self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.without_protocol()))
     }
 
     /// Counts one request against a rate limit, if that limit is configured.

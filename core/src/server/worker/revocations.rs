@@ -136,7 +136,7 @@ impl Worker {
                     holders.set_tunnel(conn, endpoint, access.grant());
                 }
             }
-            (Some(Kind::Http1(_) | Kind::Http2(_)), Some(access)) => {
+            (Some(Kind::Http1(_) | Kind::Http2(_) | Kind::Tcp(_)), Some(access)) => {
                 holders.add_client(conn, access.grant());
             }
             (Some(_) | None, _) => {}
@@ -150,7 +150,8 @@ impl Worker {
             return self.revoked_tunnels(&extended).filter(|agent| agent.is_serving()).count();
         }
         let Ok(endpoint) = revocation.name.text().parse::<EndpointId>() else { return 0 };
-        self.serving.range((endpoint.clone(), 0)..=(endpoint, u64::MAX)).count()
+        let keys = endpoint.tcp_key().into_iter().chain([endpoint]);
+        keys.map(|key| self.serving.range((key.clone(), 0)..=(key, u64::MAX)).count()).sum()
     }
 
     /// Sends the control plane the issuers of the tunnels that `revocation` would close.

@@ -136,7 +136,8 @@ impl Worker {
 
     /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
     fn splice(&mut self, conn: ConnId, admitted: Admitted) {
-        let (now, Admitted { endpoint, answer, token, shortcut }) = (self.clock.now(), admitted);
+        let (now, Admitted { endpoint, answer, token, shortcut, .. }) =
+            (self.clock.now(), admitted);
         let may = self.shortcuts.may_splice(&endpoint) && self.tunnels_of(&endpoint) > 0;
         if let Some(shortcut) =
             shortcut.filter(|one| may && self.is_healthy(Place::Node(one.first)))

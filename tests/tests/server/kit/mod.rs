@@ -14,7 +14,7 @@ pub use cluster::{Cluster, boot};
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
-use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
+use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
@@ -159,6 +159,14 @@ impl Rig {
         let (conn, peer) = (self.ids[worker].issue(), peer.parse().unwrap());
         self.input(worker, Input::Accepted { conn, port, peer });
         (worker, conn)
+    }
+
+    /// Accepts a connection on `port`, about which the driver reports `info`.
+    pub fn accept_with(&mut self, worker: usize, port: Port, info: ConnectionInfo) -> At {
+        let conn = self.ids[worker].clone().issue();
+        let letter = self.workers[worker].notice(Notice::Accepting { conn, info: Box::new(info) });
+        self.input(worker, Input::Letter(letter.unwrap()));
+        self.accept(worker, port)
     }
 
     /// Connects a new client to the proxy port and sends `request`.

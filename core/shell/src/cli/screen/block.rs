@@ -174,7 +174,9 @@ impl Block {
             (false, true) => "   press p to pause",
             (false, false) => "",
         };
-        lines.push(format!("Requests   {}{failed}{stopping}{pause}", self.served));
+        let only_tcp = !self.rows.is_empty() && self.rows.iter().all(|row| row.listed.is_tcp());
+        let label = if only_tcp { "Closed  " } else { "Requests" };
+        lines.push(format!("{label}   {}{failed}{stopping}{pause}", self.served));
         let most = viewport.width.max(10);
         lines
             .iter()
@@ -193,7 +195,8 @@ impl Block {
         }
         let mut lines = vec![format!("Endpoint   {endpoint}  ->  {}", url(service))];
         lines.extend(status_lines);
-        if let (Some(clients), Status::Online { .. }) = (&self.clients, &row.status) {
+        let clients = self.clients.as_ref().filter(|_| !row.listed.is_tcp());
+        if let (Some(clients), Status::Online { .. }) = (clients, &row.status) {
             let curl = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
             // Split the command instead of truncating it, so that the user can copy it.
             if curl.len() + clients.len() + 3 <= viewport.width {
@@ -208,6 +211,9 @@ impl Block {
     fn request(&self, request: &Request, viewport: Viewport) -> String {
         let Request { endpoint, method, path, status, reason, bytes_out, took, .. } = request;
         let of = if self.rows.len() > 1 { format!("{endpoint}  ") } else { String::new() };
+        if super::is_tcp(request) {
+            return truncate_str(&(of + &plain::connection(request)), viewport.width, "…").into();
+        }
         let most =
             viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
         // On a narrow screen, omit the response size to leave more space for the path.
@@ -298,8 +304,8 @@ fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<Strin
     let (first, second) = (widest(|l| &l.endpoint), widest(|l| &l.service));
     let line = |row: &&Row| {
         let endpoint = truncate_str(&row.listed.endpoint, first, "…");
-        let service = truncate_str(&row.listed.service, second, "…");
-        let service = url(&service);
+        let service = url(&row.listed.service);
+        let service = truncate_str(&service, second + SCHEME, "…");
         let status = status(&row.status, now, viewport);
         format!("{endpoint:<first$}  ->  {service:<0$}   {status}", second + SCHEME)
     };

@@ -94,10 +94,24 @@ pub(super) fn line(note: &Note) -> Option<String> {
     }))
 }
 
-/// Builds the `request` event.
+/// Builds the `request` event, or the `connection` event for a TCP connection.
 pub(super) fn request(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
     let Request { bytes_in, bytes_out, took, .. } = request;
+    let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+    if super::is_tcp(request) {
+        return json!({
+            "event": "connection",
+            "request_id": id,
+            "endpoint": endpoint,
+            "client": path,
+            "code": reason.map(|reason| reason.told().code),
+            "refused_by": refused_by,
+            "bytes_in": bytes_in,
+            "bytes_out": bytes_out,
+            "took_us": took_us,
+        });
+    }
     json!({
         "event": "request",
         "request_id": id,
@@ -110,7 +124,7 @@ pub(super) fn request(request: &Request) -> Value {
         "refused_by": refused_by,
         "bytes_in": bytes_in,
         "bytes_out": bytes_out,
-        "took_us": u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+        "took_us": took_us,
     })
 }
 

@@ -14,8 +14,7 @@ use crate::sys::clock::Clock;
 use live::Live;
 use outages::Outages;
 use pico_core::Reason;
-use pico_core::agent::{Listener, Settings, service_name};
-use pico_core::host::Wire;
+use pico_core::internal::agent::ListenerOptions;
 use pico_core::note::{Note, Request};
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
@@ -73,10 +72,8 @@ pub(crate) enum Screen {
 impl Screen {
     /// Opens a screen for the agent's listeners. `clients` is the likely URL of the server's proxy
     /// port, for the example `curl` command.
-    pub(crate) fn open(show: Show, agent: &Settings, clients: Option<String>) -> Self {
-        let wires = agent.service_wires.iter().copied().chain(std::iter::repeat(Wire::Plain));
-        let listed: Vec<Listed> =
-            agent.listeners.iter().zip(wires).map(|(one, wire)| Listed::new(one, wire)).collect();
+    pub(crate) fn open(show: Show, listeners: &[ListenerOptions], clients: Option<String>) -> Self {
+        let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
         match show {
             Show::Auto => {
                 if io::stdout().is_terminal()
@@ -200,15 +197,23 @@ struct Listed {
 }
 
 impl Listed {
-    fn new(listener: &Listener, wire: Wire) -> Self {
-        let (endpoint, service) = (listener.endpoint.to_string(), &listener.service);
-        Self { endpoint, service: service_name(service, wire) }
+    fn new(listener: &ListenerOptions) -> Self {
+        Self { endpoint: listener.endpoint.to_string(), service: listener.service_name() }
+    }
+
+    fn is_tcp(&self) -> bool {
+        self.service.starts_with("tcp://")
     }
 }
 
 /// Formats a service address as a URL.
 fn url(service: &str) -> String {
-    if service.starts_with("https://") { service.into() } else { format!("http://{service}") }
+    if service.contains("://") { service.into() } else { format!("http://{service}") }
+}
+
+/// Returns whether an entry of the access log is a TCP connection. Its path is the client's address.
+fn is_tcp(request: &Request) -> bool {
+    request.method == "CONNECT"
 }
 
 /// Tracks which listeners cannot be identified by their endpoint alone.

@@ -4,6 +4,7 @@ use super::{
     Listed, Shared, append_size, describe_fault, describe_outage, millis, node_only_notes, refusal,
     url,
 };
+use pico_core::Reason;
 use pico_core::note::{Note, Request};
 
 /// Formats the line that announces a listener.
@@ -72,6 +73,9 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
     if many {
         line.extend([endpoint, "  "]);
     }
+    if super::is_tcp(request) {
+        return line + &connection(request);
+    }
     line += method;
     line += &"       "[method.len().min(6)..];
     line += path;
@@ -89,4 +93,16 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
         line += "  HTTP/2";
     }
     line
+}
+
+/// Formats a finished TCP connection: its client, its duration, and the bytes in each direction.
+pub(super) fn connection(request: &Request) -> String {
+    let Request { path, reason, bytes_in, bytes_out, took, .. } = request;
+    let line = append_size(format!("TCP    {path}  {} ms  in ", millis(*took)), *bytes_in);
+    let line = append_size(line + "  out ", *bytes_out);
+    match reason {
+        None => line,
+        Some(Reason::Canceled) => line + "  reset by the client or the node",
+        Some(reason) => format!("{line}  {reason}"),
+    }
 }

@@ -60,7 +60,8 @@ pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Res
             let more = row.nodes_total.saturating_sub(row.nodes.len());
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let nodes = row.nodes.join(", ") + &more;
-            table.row([row.endpoint, row.upstreams.to_string(), nodes]);
+            let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
+            table.row([endpoint, row.upstreams.to_string(), nodes]);
         }
         Page { total: found.total, next: found.next, complete: true }
     })
@@ -107,7 +108,9 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
                 let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
                 let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
                 table.row([
-                    tunnel.endpoint + &shortcut.unwrap_or_default() + paused,
+                    with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
+                        + &shortcut.unwrap_or_default()
+                        + paused,
                     tunnel.id,
                     tunnel.agent.id,
                     tunnel.agent.software,
@@ -153,6 +156,11 @@ fn list<T: DeserializeOwned>(
         text.push_str("\nincomplete: a worker on the node did not respond in time\n");
     }
     Ok(text)
+}
+
+/// Appends `(tcp)` to the ID of a TCP endpoint.
+fn with_protocol(endpoint: String, protocol: Option<&str>) -> String {
+    if protocol == Some("tcp") { endpoint + " (tcp)" } else { endpoint }
 }
 
 /// Appends `*` to the ID of the node that answered the query.

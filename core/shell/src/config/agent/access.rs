@@ -54,6 +54,16 @@ impl ServiceAccess {
         Ok(())
     }
 
+    /// Returns the first key that is set and that only HTTP requests can be checked against.
+    pub(super) fn http_key(&self) -> Option<&'static str> {
+        let keys = [
+            ("methods", !self.methods.is_empty()),
+            ("paths", !self.paths.is_empty()),
+            ("users-file", self.users_file.is_some()),
+        ];
+        keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
+    }
+
     /// Builds the access rule for `endpoint`, or returns `None` if there are no restrictions.
     /// `known` caches the users files that have already been read.
     pub(super) fn rule(

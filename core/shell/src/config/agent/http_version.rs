@@ -11,6 +11,8 @@ pub(crate) enum HttpVersion {
     Auto,
     Http1,
     Http2,
+    /// No HTTP at all: the listener forwards raw TCP.
+    Tcp,
 }
 
 impl HttpVersion {
@@ -21,7 +23,8 @@ impl HttpVersion {
             "auto" => Ok(Self::Auto),
             "http1" => Ok(Self::Http1),
             "h2c" | "h2" => Ok(Self::Http2),
-            _ => Err(format!("expected auto, http1, h2c or h2, not {text:?}")),
+            "tcp" => Ok(Self::Tcp),
+            _ => Err(format!("expected auto, http1, h2c, h2 or tcp, not {text:?}")),
         }
     }
 
@@ -30,7 +33,7 @@ impl HttpVersion {
     pub(super) const fn to_protocol(self, wire: Wire) -> Protocol {
         match self {
             Self::Auto => Protocol::Auto(wire),
-            Self::Http1 => Protocol::Http1,
+            Self::Http1 | Self::Tcp => Protocol::Http1,
             Self::Http2 => Protocol::Http2(wire),
         }
     }

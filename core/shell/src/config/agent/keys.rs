@@ -1,6 +1,6 @@
 //! The configuration keys of `pico agent`.
 
-use super::{Agent, HttpVersion, host_header_of};
+use super::{Agent, HttpVersion, host_header_of, tcp};
 use crate::config::key::{Key, Keys};
 use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
@@ -41,6 +41,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "addr",
         "host-header",
         "protocol",
+        "proxy-protocol",
         "access.methods",
         "access.paths",
         "access.networks",
@@ -115,11 +116,18 @@ const SERVER: &[Key<Agent>] = &[
 const SERVICE: &[Key<Agent>] = &[
     Key {
         name: "service.protocol",
-        value: "auto|http1|h2c|h2",
+        value: "auto|http1|h2c|h2|tcp",
         default: "auto",
-        help: "HTTP version to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 \
-               for gRPC and HTTP/1 for everything else",
+        help: "Protocol to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 for \
+               gRPC and HTTP/1 for everything else. tcp forwards raw TCP connections",
         set: |a, text| HttpVersion::parse(text).map(|found| a.http_version = found),
+    },
+    Key {
+        name: "service.proxy-protocol",
+        value: "off|v1|v2",
+        default: "off",
+        help: "Send TCP services a PROXY protocol header with the client's address",
+        set: |a, text| tcp::proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found),
     },
     Key {
         name: "service.host-header",

@@ -155,6 +155,17 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
         set: |s, text| timeout(text).map(|found| s.limits.idle_timeout = found),
     },
     Key {
+        name: "proxy.timeout.tcp-idle",
+        value: "DURATION",
+        default: "off",
+        help: "Reset a connection to a TCP endpoint after it has carried no data for this long",
+        set: |s, text| {
+            let is_off = text.eq_ignore_ascii_case("off");
+            s.options.tcp_idle_timeout = Some(timeout(text)?).filter(|_| !is_off);
+            Ok(())
+        },
+    },
+    Key {
         name: "proxy.timeout.discard",
         value: "DURATION",
         default: "1m",

@@ -442,6 +442,11 @@ impl Channel {
         self.reading == Reading::On
     }
 
+    /// Returns whether the peer has closed its side of the stream.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.reading == Reading::Ended
+    }
+
     /// Returns whether reading is paused because the state machine has no read capacity.
     pub fn is_paused(&self) -> bool {
         self.reading == Reading::Paused

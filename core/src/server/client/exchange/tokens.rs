@@ -153,9 +153,14 @@ impl Exchange {
                     if client.settings.log_requests {
                         call.record.subject = subject.map(Into::into);
                     }
-                    match self.own_response.take() {
-                        Some(reply) => self.answer(client, *reply, None),
-                        None => call.begin(now, endpoint, head, end, &mut client.call_actions),
+                    let key =
+                        if call.record.is_tcp() { endpoint.tcp_key() } else { Some(endpoint) };
+                    match (self.own_response.take(), key) {
+                        (Some(reply), _) => self.answer(client, *reply, None),
+                        (None, Some(key)) => {
+                            call.begin(now, key, head, end, &mut client.call_actions);
+                        }
+                        (None, None) => self.refuse(client, Reason::InvalidEndpoint),
                     }
                 }
             }

@@ -29,7 +29,7 @@ impl AgentConnection {
                 self.actions.push_back(Action::Silent);
                 return self.bounce(call, Reason::NotMine);
             }
-            let others = || routes.get(&registration.endpoint).len() > 1;
+            let others = || routes.get(&registration.key).len() > 1;
             let until = match (&word, registration.suspected) {
                 // This tunnel may be dead, but the node that forwarded the call could not take that
                 // into account. Queue the call until the agent responds or the ping times out.

@@ -13,9 +13,11 @@ use crate::server::access::Lease;
 use crate::server::connection::{Action, Admitted};
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
+use crate::tcp;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
+use alloc::sync::Arc;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 
@@ -60,7 +62,7 @@ impl AgentConnection {
         if claims.is_empty() {
             return self.register(now, admitted);
         }
-        let endpoint = admitted.endpoint.clone();
+        let endpoint = admitted.key.clone();
         self.waiting = Some(Box::new(Waiting::Quotas(admitted)));
         self.actions.push_back(Action::Claim(endpoint, claims));
     }
@@ -69,13 +71,17 @@ impl AgentConnection {
         if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.settings.boot) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
-        let Admitted { endpoint, answer, token, shortcut } = admitted;
-        let Some(handshake) = self.stage.take_handshake() else { return };
+        let Admitted { endpoint, key, answer, token, shortcut } = admitted;
+        let Some(mut handshake) = self.stage.take_handshake() else { return };
+        if key.tcp_name().is_some() {
+            handshake.limits = Arc::new(tcp::tunnel_limits(&self.settings.limits));
+        }
         let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
         let (serves, asked_to_move, agent, rtt) = (false, false, None, None);
         self.registration = Some(Box::new(Registration {
             endpoint,
+            key,
             holder: shortcut.map(|shortcut| shortcut.holder),
             serves,
             asked_to_move,

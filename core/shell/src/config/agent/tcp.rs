@@ -1,0 +1,194 @@
+//! Listeners for TCP endpoints (`spec/tcp.md`).
+
+use super::access::ServiceAccess;
+use super::{Agent, HttpVersion, endpoint_id};
+use crate::config::layers::ListenerItem;
+use crate::config::{ConfigErrors, Refusal};
+use crate::parse::address::{place, service};
+use crate::parse::yaml::Entry;
+use crate::transport::tls::ClientTls;
+use pico_core::agent::{HostHeader, Listener, Service};
+use pico_core::host::Wire;
+use pico_core::internal::agent::{ListenerOptions, ProxyProtocol, TcpOptions};
+use pico_core::routing::EndpointId;
+use std::collections::BTreeMap;
+
+/// The settings of an agent's TCP listeners.
+#[derive(Clone, Default, Debug)]
+pub(super) struct TcpListeners {
+    /// The default for `proxy-protocol`. A listener can override it.
+    pub(super) proxy_protocol: Option<ProxyProtocol>,
+    /// The options of each TCP listener, by endpoint, host and port.
+    options: BTreeMap<(EndpointId, String, u16), TcpOptions>,
+    /// Those of [`HTTP_KEYS`] that the user has set.
+    pub(super) http_keys: Vec<&'static str>,
+}
+
+impl TcpListeners {
+    /// Returns the options of a listener, or `None` if it serves HTTP.
+    pub(super) fn get(&self, listener: &ListenerOptions) -> Option<TcpOptions> {
+        let Service { host, port } = listener.service.clone();
+        self.options.get(&(listener.endpoint.clone(), host, port)).copied()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.options.clear();
+    }
+
+    /// Rejects agent-wide keys that apply to none of the `total` listeners.
+    pub(super) fn check(&self, total: usize) -> Vec<String> {
+        if self.options.is_empty() {
+            let why = format!("service.proxy-protocol: {ONLY_TCP}");
+            self.proxy_protocol.map(|_| why).into_iter().collect()
+        } else if self.options.len() == total {
+            self.http_keys.iter().map(|key| format!("{key}: {ONLY_HTTP}")).collect()
+        } else {
+            Vec::new()
+        }
+    }
+}
+
+impl Agent {
+    /// Replaces all listeners with a TCP listener.
+    pub(crate) fn set_only_tcp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
+        if !matches!(self.http_version, HttpVersion::Auto | HttpVersion::Tcp) {
+            return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
+        }
+        self.clear_listeners();
+        let access = self.access.clone();
+        self.serve_tcp(listener, &access, self.tcp.proxy_protocol)
+            .map_err(|why| Refusal(format!("service.{why}")))?;
+        let mut unused = self.tcp.check(1);
+        if self.service_tls != ClientTls::default() {
+            unused.push(format!("service.tls: {ONLY_HTTP}"));
+        }
+        if unused.is_empty() { Ok(()) } else { Err(Refusal(unused.join("\n"))) }
+    }
+
+    /// Returns whether an item of the `listeners` list is a TCP listener.
+    pub(super) fn is_tcp(&self, item: &ListenerItem) -> bool {
+        let find = |name| item.entries.iter().find(|entry| entry.name == name && !entry.unset);
+        match find("protocol") {
+            Some(entry) => HttpVersion::parse(&entry.text) == Ok(HttpVersion::Tcp),
+            None if find("addr").is_some_and(|addr| without_scheme(&addr.text).is_some()) => true,
+            None => self.http_version == HttpVersion::Tcp,
+        }
+    }
+
+    /// Adds a TCP listener from the `listeners` list, and returns it unless it is invalid.
+    pub(super) fn add_tcp_item(
+        &mut self,
+        item: &ListenerItem,
+        errors: &mut ConfigErrors,
+    ) -> Option<Listener> {
+        let locate =
+            |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
+        let (mut endpoint, mut addr, mut version) = (None, None, self.tcp.proxy_protocol);
+        for entry in &item.entries {
+            match entry.name.as_str() {
+                "endpoint" => endpoint = Some(entry),
+                "addr" => addr = Some(entry),
+                "proxy-protocol" if entry.unset => {}
+                "proxy-protocol" => match proxy_protocol(&entry.text) {
+                    Ok(found) => version = found,
+                    Err(why) => errors.add(locate(entry, why)),
+                },
+                "protocol" | "access.networks" => {}
+                other if super::KEYS.listener.contains(&other) => {
+                    errors.add(locate(entry, ONLY_HTTP.into()));
+                }
+                _ => errors.add(super::unknown_key(item, entry)),
+            }
+        }
+        let endpoint = errors.take(endpoint.ok_or_else(|| super::missing_key(item, "endpoint")));
+        let addr = errors.take(addr.ok_or_else(|| super::missing_key(item, "addr")));
+        let (endpoint, addr) = (endpoint?, addr?);
+        let id = errors.take(tcp_endpoint(&endpoint.text).map_err(|why| locate(endpoint, why)));
+        let service = errors.take(tcp_service(&addr.text).map_err(|why| locate(addr, why)));
+        let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
+        let mut access = self.access.clone();
+        errors.take(access.apply_listener(&item.entries).map_err(|(one, why)| locate(one, why)));
+        let added = self.serve_tcp(listener.clone(), &access, version);
+        // The listener's own HTTP restrictions were reported above.
+        if self.access.http_key().is_some() {
+            errors.take(added.map_err(|why| format!("{}: service.{why}", item.location(item.at))));
+        }
+        Some(listener)
+    }
+
+    /// Adds a TCP listener. Fails if `access` has a restriction that raw bytes would bypass.
+    fn serve_tcp(
+        &mut self,
+        listener: Listener,
+        access: &ServiceAccess,
+        proxy_protocol: Option<ProxyProtocol>,
+    ) -> Result<(), String> {
+        if let Some(key) = access.http_key() {
+            return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
+        }
+        let rule = access.rule(&listener.endpoint, &mut self.users)?;
+        let mut options = TcpOptions::default();
+        options.proxy_protocol = proxy_protocol;
+        let Service { host, port } = listener.service.clone();
+        self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
+        self.settings.listeners.push(listener);
+        self.settings.service_wires.push(Wire::Plain);
+        self.settings.service_protocols.push(HttpVersion::Tcp.to_protocol(Wire::Plain));
+        self.settings.service_rules.push(rule);
+        Ok(())
+    }
+}
+
+/// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
+pub(crate) fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+    let endpoint = tcp_endpoint(endpoint).map_err(|why| format!("ENDPOINT: {why}"));
+    match (endpoint, tcp_service(addr).map_err(|why| format!("SERVICE: {why}"))) {
+        (Ok(endpoint), Ok(service)) => {
+            Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
+        }
+        (Err(one), Err(other)) => Err(Refusal(format!("{one}\n{other}"))),
+        (Err(one), Ok(_)) | (Ok(_), Err(one)) => Err(Refusal(one)),
+    }
+}
+
+/// Parses a `proxy-protocol` value.
+pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "off" => Ok(None),
+        "v1" => Ok(Some(ProxyProtocol::V1)),
+        "v2" => Ok(Some(ProxyProtocol::V2)),
+        _ => Err(format!("expected off, v1 or v2, not {text:?}")),
+    }
+}
+
+fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
+    let id = endpoint_id(text)?;
+    let wrong = "the ID of a TCP endpoint has at most 123 characters and does not start with '~'";
+    id.tcp_key().map(|_| id).ok_or_else(|| wrong.into())
+}
+
+/// Parses the address of a TCP service: a local port, or `host:port` with an optional `tcp://`.
+fn tcp_service(text: &str) -> Result<Service, String> {
+    let addr = without_scheme(text).unwrap_or(text);
+    // The error does not repeat a URL, which may contain a password.
+    if addr.contains("//") {
+        return Err("expected a port or HOST:PORT for a TCP service, not a URL".into());
+    }
+    if !addr.bytes().all(|byte| byte.is_ascii_digit()) && !addr.starts_with(':') {
+        place(addr, None)?;
+    }
+    Ok(service(addr)?.0)
+}
+
+fn without_scheme(addr: &str) -> Option<&str> {
+    let (scheme, rest) = addr.split_once("://")?;
+    scheme.eq_ignore_ascii_case("tcp").then_some(rest)
+}
+
+/// The agent-wide keys that have no effect on TCP listeners.
+pub(super) const HTTP_KEYS: &[&str] =
+    &["service.host-header", "service.timeout.body", "service.keep-alive", "access-log.query"];
+
+const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP";
+pub(super) const ONLY_TCP: &str =
+    "applies only to TCP listeners; an HTTP service gets the client's address in X-Forwarded-For";

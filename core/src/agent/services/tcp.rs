@@ -1,0 +1,229 @@
+//! Connections to TCP services, each of which belongs to one call (`spec/tcp.md`).
+
+use super::route::{Next, Path, Route};
+use crate::agent::calls::{CallId, Callers};
+use crate::agent::io::{Change, Connection, Io, earliest};
+use crate::agent::options::ProxyProtocol;
+use crate::host::{Action, Event, Fault};
+use crate::id::{ConnId, ConnMap};
+use crate::outbox::Outbox;
+use crate::proxy_protocol::{Addresses, encode_v1, encode_v2};
+use crate::rpc::Word;
+use crate::tcp::{self, Stream};
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use bytes::BytesMut;
+
+/// The connections to all TCP services.
+#[derive(Debug)]
+pub(super) struct Tcp {
+    conns: ConnMap<Box<Conn>>,
+}
+
+#[derive(Debug)]
+struct Conn {
+    /// The connection's call. The connection outlives it until the last bytes have been written.
+    call: Option<CallId>,
+    /// The state of the socket, or `None` while connecting.
+    stream: Option<Stream>,
+    /// The deadline for connecting or, after the call, for the service to read more.
+    due: Option<Instant>,
+}
+
+impl Tcp {
+    pub(super) const fn new() -> Self {
+        Self { conns: ConnMap::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.conns.is_empty()
+    }
+
+    pub(super) fn contains(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some()
+    }
+
+    pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        Some(&**self.conns.get(conn)?)
+    }
+
+    pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
+        Some(&mut **self.conns.get_mut(conn)?)
+    }
+
+    /// Starts connecting for a new call.
+    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        let (next, route) = (call.route.resolve(cx.io, id), call.route);
+        self.dial(cx, id, route, next);
+    }
+
+    /// Takes the next step toward a connection for a call.
+    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+        match next {
+            Next::Wait => {}
+            Next::Fail(fault) => cx.unreachable(id, fault),
+            Next::Dial(conn, to) => {
+                let due = Some(cx.io.dial(conn, to, route.wire));
+                self.conns.insert(conn, Box::new(Conn { call: Some(id), stream: None, due }));
+            }
+        }
+    }
+
+    pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        match (change, &mut local.stream) {
+            (Change::Connected, _) => local.open(cx, conn),
+            (Change::Lost(fault), None) => {
+                cx.io.set_lost(conn, fault);
+                self.on_dial_failed(cx, conn, fault);
+            }
+            (Change::Lost(fault), Some(stream)) => {
+                cx.io.set_lost(conn, fault);
+                stream.event(cx.io.now(), Event::Lost(fault));
+                self.poll(cx, conn);
+            }
+            (Change::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
+            (Change::Timeout, Some(_)) => _ = self.close(cx.io, conn),
+            (Change::Expiring, _) => {}
+        }
+    }
+
+    /// Handles a failed attempt to connect, by trying the next address.
+    fn on_dial_failed(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+        let id = self.close(cx.io, conn);
+        if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
+            let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
+            self.dial(cx, id, route, next);
+        }
+    }
+
+    /// Passes a stream event from the caller to a connection.
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
+        match self.conns.get_mut(conn).and_then(|local| local.stream.as_mut()) {
+            Some(stream) => send(stream, io.now(), word),
+            None => debug_assert!(false, "a call ends when its connection closes"),
+        }
+        io.mark(conn);
+    }
+
+    /// Records that the call on `conn` has finished.
+    pub(super) fn detach(&mut self, conn: ConnId) {
+        if let Some(local) = self.conns.get_mut(conn) {
+            local.call = None;
+        }
+    }
+
+    /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
+    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        while let Some(action) = local.stream.as_mut().and_then(Stream::poll) {
+            match (action, local.call) {
+                (tcp::Action::Finish, _) => cx.io.push(Action::Finish(conn)),
+                (tcp::Action::Closed, _) => {
+                    let call = self.close(cx.io, conn);
+                    return debug_assert!(call.is_none(), "a connection outlives its call");
+                }
+                (tcp::Action::Written(_), None) => local.due = None,
+                (tcp::Action::Data { .. } | tcp::Action::Reset(_), None) => {}
+                (tcp::Action::Data { bytes, end }, Some(id)) => {
+                    local.call = (!cx.data(id, bytes, end)).then_some(id);
+                }
+                (tcp::Action::Written(count), Some(id)) => cx.taken(id, count),
+                (tcp::Action::Reset(reason), Some(id)) => {
+                    local.call = None;
+                    cx.reset(id, reason, true);
+                }
+            }
+        }
+        // Without a call, no client can end the connection, so a stalled service needs a timeout.
+        if local.call.is_none() {
+            local.due.get_or_insert(cx.io.now() + cx.io.limits.write_timeout);
+        }
+        cx.io.settle(conn, Some(&**local));
+    }
+
+    /// Closes a connection immediately. Returns the call that was using it.
+    pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
+        let local = self.conns.remove(conn)?;
+        let unsent = local.outbox().is_some_and(|outbox| !outbox.is_empty());
+        io.close(conn, false, unsent || local.was_cut());
+        local.call
+    }
+}
+
+impl Conn {
+    /// Reports a newly established connection to the caller, and starts forwarding.
+    fn open(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+        let Some((id, route)) = self.call.and_then(|id| Some((id, cx.calls.get_mut(id)?.route)))
+        else {
+            return debug_assert!(false, "a dial ends with its call");
+        };
+        cx.set_reachable(route.listener);
+        let version = cx.listener(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        call.route.path = Path::Open { conn, stream: 0 };
+        let mut outbox = Outbox::new();
+        if let Some((version, head)) = version.zip(call.request.head()) {
+            let Addresses { source, destination } = tcp::call::addresses(head);
+            outbox.put(&match version {
+                ProxyProtocol::V1 => encode_v1(source, destination),
+                ProxyProtocol::V2 => encode_v2(source, destination),
+            });
+        }
+        let now = cx.io.now();
+        let stream =
+            self.stream.insert(Stream::new(BytesMut::new(), outbox, Arc::clone(&cx.io.limits)));
+        stream.open(now);
+        stream.credit(now, call.request.credit());
+        call.request.accept_upgrade(|word| send(stream, now, word));
+        self.due = None;
+        cx.response(id, tcp::call::response(), false);
+        cx.io.mark(conn);
+    }
+}
+
+fn send(stream: &mut Stream, now: Instant, word: Word) {
+    match word {
+        Word::Data { bytes, end } => stream.send(now, bytes, end),
+        Word::Credit(count) => stream.credit(now, count),
+        Word::Reset(reset) => stream.abort(now, reset.reason),
+        Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {
+            debug_assert!(false, "a raw stream carries only data");
+        }
+    }
+}
+
+impl Connection for Conn {
+    fn feed(&mut self, now: Instant, event: Event) {
+        if let Some(stream) = &mut self.stream {
+            stream.event(now, event);
+        }
+    }
+
+    fn tick(&mut self, now: Instant) -> bool {
+        self.stream.iter_mut().for_each(|stream| stream.tick(now));
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        earliest(self.due, self.stream.as_ref().and_then(Stream::deadline))
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        self.stream.as_ref().map(Stream::outbox)
+    }
+
+    fn room(&self) -> usize {
+        self.stream.as_ref().map_or(0, Stream::room)
+    }
+
+    fn is_dialing(&self) -> bool {
+        self.stream.is_none()
+    }
+
+    fn was_cut(&self) -> bool {
+        self.stream.as_ref().is_some_and(Stream::was_cut)
+    }
+}

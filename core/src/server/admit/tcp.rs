@@ -1,0 +1,97 @@
+//! Recognizes and validates the requests that open a connection to a TCP endpoint.
+
+use super::Admission;
+use crate::head::{Fields, RequestHead, ResponseHead, elements};
+use crate::http1::framing;
+use crate::http1::server::Request;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, endpoint_by_authority};
+use crate::{tcp, ws};
+use alloc::boxed::Box;
+use http::Method;
+
+/// A client's request for a connection to a TCP endpoint.
+#[derive(Debug)]
+pub(in crate::server) struct TcpRequest {
+    pub(in crate::server) way: Way,
+    /// The endpoint, or the reason why the request is invalid.
+    pub(in crate::server) endpoint: Result<EndpointId, Reason>,
+    /// The head that carries the client's credentials. A direct connection has no headers.
+    pub(in crate::server) head: RequestHead,
+    /// The response that accepts a WebSocket.
+    pub(in crate::server) accept: Option<Box<ResponseHead>>,
+}
+
+/// How a client reaches a TCP endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::server) enum Way {
+    /// Without HTTP: on a fixed port, or by TLS passthrough.
+    Direct,
+    Connect,
+    WebSocket,
+}
+
+impl TcpRequest {
+    /// Creates the request of a connection whose endpoint the driver has determined.
+    pub(in crate::server) fn direct(endpoint: EndpointId) -> Self {
+        let head = RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), Fields::new());
+        Self { way: Way::Direct, endpoint: valid(endpoint), head, accept: None }
+    }
+}
+
+impl Way {
+    /// Returns the name that the access log shows.
+    pub(in crate::server) const fn name(self) -> &'static str {
+        match self {
+            Self::Direct => "direct",
+            Self::Connect => "connect",
+            Self::WebSocket => "websocket",
+        }
+    }
+}
+
+impl Admission {
+    /// Returns whether a request on the proxy port asks for a connection to a TCP endpoint.
+    pub(in crate::server) fn is_tcp_request(&self, head: &RequestHead) -> bool {
+        let offered = || head.fields.all("sec-websocket-protocol").flat_map(elements);
+        head.method == Method::CONNECT
+            || head.target().starts_with(tcp::PATH.as_bytes())
+                && head.method == Method::GET
+                && offered().any(|protocol| protocol == tcp::SUBPROTOCOL.as_bytes())
+                && !self.options.selects_by_header(&head.fields)
+    }
+
+    /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.
+    pub(in crate::server) fn tcp_request(&self, request: Request) -> TcpRequest {
+        if request.head.method == Method::CONNECT {
+            let (hosts, public) = (&self.endpoints.hosts, self.settings.public_url.as_ref());
+            let endpoint = endpoint_by_authority(hosts, public, request.head.target());
+            let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
+            return TcpRequest { way, endpoint, head: request.head, accept: None };
+        }
+        let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+        let endpoint = EndpointId::parse(path.get(tcp::PATH.len()..).unwrap_or_default());
+        let (endpoint, accept) = match accept_websocket(&request) {
+            Ok(accept) => (endpoint.and_then(valid), Some(Box::new(accept))),
+            Err(reason) => (Err(reason), None),
+        };
+        TcpRequest { way: Way::WebSocket, endpoint, head: request.head, accept }
+    }
+}
+
+fn accept_websocket(request: &Request) -> Result<ResponseHead, Reason> {
+    // Browsers always send `Origin`. A web page must not reach a service from a visitor's network.
+    if request.head.fields.get("origin").is_some() {
+        return Err(Reason::Forbidden);
+    }
+    if framing::upgrade_body_length(&request.head.fields) > 0 || !request.upgrade && !request.end {
+        return Err(Reason::BadRequest);
+    }
+    let accept = ws::handshake::respond_with(&request.head, tcp::SUBPROTOCOL)?;
+    if request.upgrade { Ok(accept) } else { Err(Reason::UpgradeRequired) }
+}
+
+/// Rejects an ID that no TCP endpoint can have.
+fn valid(endpoint: EndpointId) -> Result<EndpointId, Reason> {
+    endpoint.tcp_key().map(|_| endpoint).ok_or(Reason::InvalidEndpoint)
+}

@@ -1,0 +1,82 @@
+//! The start of a call to a TCP endpoint, and the errors that keep TCP and HTTP apart.
+
+use super::{Exchange, PendingRequest};
+use crate::call::Record;
+use crate::quotas::Quota;
+use crate::reason::Reason;
+use crate::rpc::Word;
+use crate::server::admit::TcpRequest;
+use crate::server::client::{Client, forward};
+use crate::tcp::call::{self, Origin};
+use http::Method;
+
+impl Exchange {
+    /// Starts the admission of a TCP connection, and then its call.
+    pub(in crate::server::client) fn begin_tcp(
+        &mut self,
+        client: &mut Client,
+        request: TcpRequest,
+    ) {
+        let TcpRequest { way, endpoint, mut head, .. } = request;
+        let (peer, local) = (client.peer, client.local);
+        let origin =
+            Origin { peer, local, client: client.settings.client(peer.ip(), &head.fields) };
+        let id = forward::request_id(&head.fields, client.next_salt());
+        let mut record = Record::new(client.clock.now(), id.clone(), Some(Method::CONNECT));
+        if client.settings.log_requests {
+            record.endpoint = endpoint.as_ref().map_or("", |id| id.as_str()).into();
+            record.path = way.name().into();
+            record.client = origin.client.or(Some(peer.ip().to_canonical()));
+        }
+        self.open(client, false, true, record);
+        let rate_limit_key = client.admission.rate_limit_key(&head.fields, peer.ip());
+        let next = match client.admission.request(endpoint) {
+            Err(Reason::QuotaExceeded) => {
+                return self.mark_over_quota(client, Quota::ClientConnections);
+            }
+            Err(Reason::Overloaded) => return self.refuse(client, Reason::Overloaded),
+            Err(reason) => PendingRequest::Refuse(reason),
+            Ok(endpoint) => {
+                let known = self.presented.as_ref().map(|presented| presented.token());
+                let credentials =
+                    client.admission.check_tcp(&endpoint, &mut head, peer.ip(), known);
+                let head = call::request(&endpoint, origin, &id);
+                PendingRequest::Call(endpoint, credentials, head, false)
+            }
+        };
+        self.charge(client, rate_limit_key, next);
+    }
+
+    /// Handles a stream event from the callee of a TCP call, which has only one valid response.
+    pub(in crate::server::client) fn tcp_callee_event(
+        &mut self,
+        client: &mut Client,
+        serial: u64,
+        word: Word,
+    ) {
+        let Some(open) = self.call.as_mut().filter(|_| serial == self.serial) else { return };
+        match &word {
+            Word::Response { head, end: false } if call::is_response(head) => {}
+            Word::Response { .. } | Word::Trailers(_) => {
+                return self.refuse(client, Reason::BadResponse);
+            }
+            Word::Request { .. } | Word::Data { .. } | Word::Credit(_) | Word::Reset(_) => {}
+        }
+        open.on_callee_event(client.clock.now(), word, false, &mut client.call_actions);
+    }
+
+    /// Refuses the call with this serial number, because its endpoint serves the other protocol.
+    pub(in crate::server::client) fn wrong_protocol(&mut self, client: &mut Client, serial: u64) {
+        if let Some(call) = self.call(serial) {
+            let why = if call.record.is_tcp() { SERVES_HTTP } else { SERVES_TCP };
+            self.refuse_with(client, Reason::NotImplemented, &why);
+        }
+    }
+}
+
+const SERVES_HTTP: &str =
+    "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
+const SERVES_TCP: &str = "this endpoint serves TCP, not HTTP: connect with pico forward or CONNECT";
+/// The error message for CONNECT over HTTP/2, other than for an ordinary WebSocket.
+pub(super) const NEEDS_HTTP1: &str =
+    "over HTTP/2, CONNECT only opens WebSockets to HTTP endpoints: use HTTP/1.1 for TCP endpoints";

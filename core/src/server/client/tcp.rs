@@ -1,0 +1,347 @@
+//! Client connections to TCP endpoints (`spec/tcp.md`).
+
+use super::Client;
+use super::exchange::Exchange;
+use crate::auth::{Revocation, Token};
+use crate::call::{Call, Placement};
+use crate::endpoints::EndpointRules;
+use crate::head::{Fields, ResponseHead};
+use crate::host::{Event, Port};
+use crate::http1::put_response;
+use crate::http1::server::{self as http1, Request};
+use crate::machine::next_action;
+use crate::note::Note;
+use crate::outbox::Outbox;
+use crate::quotas::Quota;
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::rpc::Word;
+use crate::seed::Seed;
+use crate::server::access::Access;
+use crate::server::admit::{TcpRequest, Way};
+use crate::server::connection::{Action, Connection, Role, Step};
+use crate::tcp::{self, Stream};
+use crate::time::Instant;
+use crate::wall::Wall;
+use crate::ws;
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::BytesMut;
+use http::StatusCode;
+
+/// A client connection whose bytes are forwarded to a TCP endpoint, as a single call.
+#[derive(Debug)]
+pub(in crate::server) struct TcpConnection {
+    stream: Stream,
+    exchange: Exchange,
+    client: Client,
+    way: Way,
+    stage: Stage,
+    wall: Option<Wall>,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// The connection waits for [`Connection::start`].
+    New(Box<TcpRequest>),
+    /// The connection waits for the agent. Holds the response that accepts a WebSocket.
+    Connecting(Option<Box<ResponseHead>>),
+    /// The agent has connected to the service.
+    Established,
+    Closed,
+}
+
+impl TcpConnection {
+    /// Creates the state for a newly accepted connection whose endpoint the driver has determined.
+    pub(in crate::server) fn direct(client: Client, endpoint: EndpointId) -> Self {
+        let limits = Arc::clone(&client.settings.limits);
+        let stream = Stream::new(BytesMut::new(), Outbox::new(), limits);
+        Self::new(client, Exchange::default(), stream, TcpRequest::direct(endpoint))
+    }
+
+    /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
+    pub(super) fn after_request(
+        client: Client,
+        exchange: Exchange,
+        http: http1::Machine,
+        request: Request,
+    ) -> Self {
+        let end = http.end_of_input();
+        let (input, outbox) = http.into_raw();
+        let mut stream = Stream::new(input, outbox, Arc::clone(&client.settings.limits));
+        if let Some(event) = end {
+            stream.event(client.clock.now(), event);
+        }
+        let request = client.admission.tcp_request(request);
+        Self::new(client, exchange, stream, request)
+    }
+
+    fn new(client: Client, exchange: Exchange, stream: Stream, request: TcpRequest) -> Self {
+        let (way, stage) = (request.way, Stage::New(Box::new(request)));
+        Self { stream, exchange, client, way, stage, wall: None }
+    }
+
+    /// Returns whether the client would take a FIN for the end of the service's data.
+    pub(in crate::server) const fn is_raw(&self) -> bool {
+        matches!((self.way, &self.stage), (Way::Direct, _) | (Way::Connect, Stage::Established))
+    }
+
+    /// Runs `act` on the exchange, and processes the resulting output.
+    fn with(&mut self, now: Instant, act: impl FnOnce(&mut Exchange, &mut Client)) {
+        self.client.clock.advance(now);
+        if !self.is_closed() {
+            act(&mut self.exchange, &mut self.client);
+            self.pump();
+        }
+    }
+
+    /// Passes events between the call and the socket, until neither has any.
+    fn pump(&mut self) {
+        let now = self.client.clock.now();
+        loop {
+            while let Some(word) = self.exchange.poll(&mut self.client) {
+                self.send_to_client(now, word);
+            }
+            let (exchange, client) = (&mut self.exchange, &mut self.client);
+            match self.stream.poll() {
+                Some(tcp::Action::Data { bytes, end }) => {
+                    client.active = now;
+                    exchange.caller_event(client, Word::Data { bytes, end });
+                }
+                Some(tcp::Action::Written(count)) => {
+                    client.active = now;
+                    exchange.on_written(client, count);
+                }
+                Some(tcp::Action::Reset(Reason::ConnectionLost)) => {
+                    exchange.give_up(client, Reason::Canceled);
+                }
+                Some(tcp::Action::Reset(reason)) => exchange.give_up(client, reason),
+                Some(tcp::Action::Finish) => client.actions.push_back(Action::Finish),
+                Some(tcp::Action::Closed) => {
+                    exchange.close(client);
+                    self.stage = Stage::Closed;
+                    client.actions.push_back(Action::Closed);
+                }
+                None => return,
+            }
+        }
+    }
+
+    fn send_to_client(&mut self, now: Instant, word: Word) {
+        match word {
+            Word::Data { bytes, end } if matches!(self.stage, Stage::Established) => {
+                self.stream.send(now, bytes, end);
+            }
+            Word::Credit(more) => self.stream.credit(now, more),
+            Word::Response { head, .. } if tcp::call::is_response(&head) => self.establish(now),
+            Word::Reset(reset) => self.abort(reset.reason),
+            // Any other response is the node's own error response, whose body has one chunk.
+            Word::Response { head, .. } => self.write_refusal(now, head),
+            Word::Data { bytes, .. } => {
+                self.stream.preamble().into_iter().for_each(|outbox| outbox.put(&bytes));
+                self.stream.refuse(now);
+                self.exchange.finish(&mut self.client);
+            }
+            Word::Request { .. } | Word::Trailers(_) => {
+                debug_assert!(false, "a raw stream carries only data");
+            }
+        }
+    }
+
+    /// Tells the client that the agent has connected to the service, and starts forwarding.
+    fn establish(&mut self, now: Instant) {
+        let Stage::Connecting(accept) = core::mem::replace(&mut self.stage, Stage::Established)
+        else {
+            return debug_assert!(false, "a call has one final response");
+        };
+        self.client.active = now;
+        if let Some(accept) = accept {
+            self.write_head(&accept, b"Connection: Upgrade\r\n");
+            // A server does not mask its frames, so the seed is not used.
+            return self.stream.open_websocket(now, ws::Role::Server, &Seed::from_u64(0));
+        }
+        if self.way == Way::Connect {
+            let head = ResponseHead::new(StatusCode::OK, b"Connection established", Fields::new());
+            self.write_head(&head, b"");
+        }
+        self.stream.open(now);
+    }
+
+    /// Writes the head of an error response, or resets a connection that does not use HTTP.
+    fn write_refusal(&mut self, now: Instant, mut head: ResponseHead) {
+        match (self.way, head.status) {
+            (Way::Direct, status) => {
+                // The client sees only a reset, so the operator needs a hint without an access log.
+                if status == StatusCode::UNAUTHORIZED {
+                    let (peer, reason) = (self.client.peer, Reason::Unauthenticated);
+                    let note = Note::Refused { port: Port::Proxy, peer, reason, suppressed: 0 };
+                    self.client.actions.push_back(Action::note(note));
+                }
+                return self.stream.abort(now, Reason::Canceled);
+            }
+            (Way::Connect, StatusCode::UNAUTHORIZED) => {
+                let status = StatusCode::PROXY_AUTHENTICATION_REQUIRED;
+                head = ResponseHead::new(status, b"Proxy Authentication Required", head.fields);
+                head.fields.retain(|name, _| name != b"www-authenticate");
+                head.fields.push(b"proxy-authenticate", b"Basic realm=\"pico\", charset=\"UTF-8\"");
+            }
+            (Way::Connect | Way::WebSocket, _) => {}
+        }
+        self.write_head(&head, b"Connection: close\r\n");
+    }
+
+    fn write_head(&mut self, head: &ResponseHead, connection: &[u8]) {
+        let wall = self.wall.filter(|_| head.status.as_u16() >= 400);
+        let date = wall.map(|wall| format!("Date: {wall}\r\n")).unwrap_or_default();
+        if let Some(outbox) = self.stream.preamble() {
+            put_response(outbox, head, |_| true, &[date.as_bytes(), connection]);
+        }
+    }
+
+    /// Resets the connection at both ends.
+    fn abort(&mut self, reason: Reason) {
+        self.exchange.give_up(&mut self.client, reason);
+        self.stream.abort(self.client.clock.now(), reason);
+    }
+
+    /// Returns when the connection will have been idle for too long, if there is such a timeout.
+    fn idle_deadline(&self) -> Option<Instant> {
+        let timeout = self.client.admission.options.tcp_idle_timeout?;
+        let is_open = matches!(self.stage, Stage::Established) && self.stream.is_active();
+        is_open.then(|| self.client.active + timeout)
+    }
+}
+
+impl Connection for TcpConnection {
+    fn start(&mut self, now: Instant) {
+        self.client.clock.advance(now);
+        if !matches!(self.stage, Stage::New(_)) {
+            return;
+        }
+        if let Stage::New(mut request) = core::mem::replace(&mut self.stage, Stage::Closed) {
+            self.stage = Stage::Connecting(request.accept.take());
+            self.with(now, |exchange, client| exchange.begin_tcp(client, *request));
+        }
+    }
+
+    fn event(&mut self, now: Instant, event: Event) {
+        self.stream.event(self.client.clock.advance(now), event);
+        self.pump();
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let now = self.client.clock.advance(now);
+        if self.idle_deadline().is_some_and(|due| due <= now) {
+            self.abort(Reason::IdleTimeout);
+        }
+        self.stream.tick(now);
+        self.with(now, |exchange, client| exchange.tick(client, false));
+    }
+
+    fn poll(&mut self) -> Option<Action> {
+        next_action(&mut self.client.actions, false)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let own = self.idle_deadline().or(self.exchange.deadline());
+        own.into_iter().chain(self.stream.deadline()).min()
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        Some(self.stream.outbox())
+    }
+
+    fn room(&self) -> usize {
+        self.stream.room()
+    }
+
+    fn role(&self) -> Role {
+        Role::Client
+    }
+
+    fn drain(&mut self, now: Instant, step: Step) {
+        self.client.clock.advance(now);
+        match step {
+            Step::Finish => _ = self.client.admission.drain(),
+            Step::Close => {
+                self.abort(Reason::Draining);
+                self.pump();
+            }
+            Step::Announce | Step::Leave => {}
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        matches!(self.stage, Stage::Closed)
+    }
+
+    fn was_cut(&self) -> bool {
+        self.stream.was_cut()
+    }
+
+    fn wall(&mut self, _now: Instant, wall: Wall) {
+        self.wall = Some(wall);
+    }
+
+    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
+        let mut goes = false;
+        self.with(now, |exchange, client| goes = exchange.placed(client, serial, place));
+        goes
+    }
+
+    fn wrong_protocol(&mut self, now: Instant, serial: u64) {
+        self.with(now, |exchange, client| exchange.wrong_protocol(client, serial));
+    }
+
+    fn call(&self, serial: u64) -> Option<&Call> {
+        self.exchange.call(serial)
+    }
+
+    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
+        self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, word));
+    }
+
+    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
+        self.with(now, |exchange, client| exchange.verified(client, at, access));
+    }
+
+    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
+        self.with(now, |exchange, client| exchange.password_decided(client, serial, decision));
+    }
+
+    fn revoked(&mut self, now: Instant, revocation: &Revocation) {
+        self.with(now, |exchange, client| exchange.revoked(client, revocation));
+    }
+
+    fn token_endpoints(&self) -> Vec<EndpointId> {
+        self.exchange.token_endpoint().into_iter().collect()
+    }
+
+    fn tokens(&mut self) -> Vec<(Port, Token)> {
+        self.exchange.token().into_iter().collect()
+    }
+
+    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
+        self.with(now, |exchange, client| exchange.quota_decided(client, serial, ruling));
+    }
+
+    fn mark_over_quota(&mut self) {
+        self.client.admission.mark_over_quota();
+    }
+
+    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
+        self.client.admission.set_rules(rules);
+    }
+
+    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
+        self.exchange.give_up(&mut self.client, Reason::Draining);
+        core::mem::take(&mut self.client.actions)
+    }
+
+    fn calls_in_flight(&self) -> usize {
+        usize::from(self.exchange.is_open())
+    }
+}

@@ -1,0 +1,68 @@
+//! The heads that open a TCP call on a tunnel or link.
+
+use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::http1::rules;
+use crate::proxy_protocol::Addresses;
+use crate::routing::EndpointId;
+use alloc::format;
+use alloc::string::ToString as _;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use http::{Method, StatusCode};
+
+/// What the entry node knows about the two ends of a client's connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin {
+    /// The socket's peer, which may be an HTTP proxy.
+    pub(crate) peer: SocketAddr,
+    /// The client's IP address, or `None` if a proxy did not supply a valid one.
+    pub(crate) client: Option<IpAddr>,
+    /// The address to which the peer connected.
+    pub(crate) local: Option<SocketAddr>,
+}
+
+/// Builds the request that asks an agent to connect to its service.
+pub(crate) fn request(endpoint: &EndpointId, origin: Origin, request_id: &str) -> RequestHead {
+    let Origin { peer, client, local } = origin;
+    let ip = client.unwrap_or(UNKNOWN.ip());
+    let source = SocketAddr::new(ip, if ip == peer.ip().to_canonical() { peer.port() } else { 0 });
+    let unknown = if ip.is_ipv4() { UNKNOWN } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
+    let local = local.map_or(unknown, |local| (local.ip().to_canonical(), local.port()).into());
+    let client = client.map_or_else(|| "unknown".into(), |client| client.to_string());
+    let mut fields = Fields::with_capacity(5, 256);
+    fields.push(b"upgrade", PROTOCOL);
+    fields.push(rules::CLIENT.as_bytes(), client.as_bytes());
+    fields.push(rules::ADDRESSES.as_bytes(), format!("{source} {local}").as_bytes());
+    fields.push(b"x-request-id", request_id.as_bytes());
+    RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), fields)
+}
+
+/// Returns whether a request on a tunnel or link opens a TCP call. A node never forwards a client's
+/// own CONNECT request, so a client cannot imitate such a call.
+pub(crate) fn is_request(head: &RequestHead) -> bool {
+    head.method == Method::CONNECT
+}
+
+/// Returns the addresses in a [`request`]. Missing or invalid addresses count as unknown.
+pub(crate) fn addresses(head: &RequestHead) -> Addresses {
+    let parse = || {
+        let text = str::from_utf8(head.fields.get(rules::ADDRESSES)?).ok()?;
+        let (source, destination) = text.split_once(' ')?;
+        Some(Addresses { source: source.parse().ok()?, destination: destination.parse().ok()? })
+    };
+    parse().unwrap_or(Addresses { source: UNKNOWN, destination: UNKNOWN })
+}
+
+/// Builds the response with which an agent reports that it has connected to its service.
+pub(crate) fn response() -> ResponseHead {
+    let mut fields = Fields::with_capacity(1, 16);
+    fields.push(b"upgrade", PROTOCOL);
+    ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields)
+}
+
+/// Returns whether `head` is a valid [`response`].
+pub(crate) fn is_response(head: &ResponseHead) -> bool {
+    head.status == StatusCode::SWITCHING_PROTOCOLS && head.fields.get("upgrade") == Some(PROTOCOL)
+}
+
+const PROTOCOL: &[u8] = b"pico-tcp";
+const UNKNOWN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

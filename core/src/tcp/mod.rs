@@ -1,0 +1,34 @@
+//! The parts of TCP endpoints that nodes, agents and clients share (`spec/tcp.md`).
+
+pub(crate) mod call;
+mod stream;
+mod websocket;
+
+pub use stream::{Action, Stream};
+
+use crate::limits::Limits;
+
+/// The path prefix at which a client opens a WebSocket to a TCP endpoint. The endpoint ID follows.
+pub const PATH: &str = "/pico/v1/tcp/";
+
+/// The subprotocol of a WebSocket that carries a TCP connection.
+pub const SUBPROTOCOL: &str = "pico.tcp.v1";
+
+/// The end of the path at which an agent registers a TCP endpoint.
+pub(crate) const REGISTRATION_SUFFIX: &str = "/tcp";
+
+/// The error code that an agent reports if its server predates TCP endpoints. No node sends it.
+pub const UNSUPPORTED: &str = "tcp_unsupported";
+
+/// Returns the limits of a TCP endpoint's tunnel.
+///
+/// TCP connections last long and are mostly idle, so one tunnel carries as many as a worker can
+/// accept. The budget for window growth stays the same.
+pub(crate) fn tunnel_limits(limits: &Limits) -> Limits {
+    let streams = limits.connections.min(STREAMS_MAX).max(limits.streams);
+    let windows = limits.window_bytes.saturating_mul(streams - limits.streams).saturating_mul(2);
+    Limits { streams, tunnel_bytes: limits.tunnel_bytes.saturating_add(windows), ..limits.clone() }
+}
+
+/// The maximum number of calls on a TCP tunnel, however high the connection limit is.
+const STREAMS_MAX: usize = 1 << 20;

@@ -1,0 +1,171 @@
+//! An agent's TCP listeners (`spec/tcp.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
+use pico_core::Reason;
+use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::host::{Host as _, Input};
+use pico_core::id::{ConnId, StreamId};
+use pico_core::internal::agent::{Options, ProxyProtocol, TcpOptions};
+use pico_core::internal::proxy_protocol::encode_v2;
+use pico_core::note::Note;
+use pico_core::rpc::{Reset, Word};
+
+const FIELDS: [(&str, &str); 3] = [
+    ("upgrade", "pico-tcp"),
+    ("x-pico-client", "192.0.2.7"),
+    ("x-pico-addresses", "192.0.2.7:5 192.0.2.1:22"),
+];
+
+fn options(proxy_protocol: Option<ProxyProtocol>) -> Options {
+    let (mut options, mut tcp) = (settings(&["a"]), TcpOptions::default());
+    tcp.proxy_protocol = proxy_protocol;
+    options.listeners[0].tcp = Some(tcp);
+    options
+}
+
+fn online(options: Options) -> (Rig, Node) {
+    let mut rig = Rig::new(options);
+    let node = rig.online();
+    (rig, node)
+}
+
+/// Opens a call, and lets the service accept its connection.
+fn connect(rig: &mut Rig, node: &mut Node) -> (StreamId, ConnId) {
+    let call = node.call_bare(rig, "CONNECT", &FIELDS, false);
+    assert!(node.heard(call).is_empty(), "the response waits for the service");
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    node.pump(rig);
+    assert_eq!(node.heard(call), ["101"]);
+    (call, local)
+}
+
+#[test]
+fn the_service_speaks_first_and_each_direction_ends_on_its_own() {
+    for service_first in [true, false] {
+        let (mut rig, mut node) = online(options(None));
+        let (call, local) = connect(&mut rig, &mut node);
+        assert!(rig.agent.is_raw(local) && !rig.agent.is_raw(node.conn));
+        rig.receive(local, b"hello");
+        if service_first {
+            rig.input(Input::Eof { conn: local });
+        }
+        rig.pass([&mut node], 2 * 3600);
+        node.say(&mut rig, call, data(b"bye", true));
+        assert_eq!((&*rig.text(local), &rig.finished[..]), ("bye", &[local][..]));
+        assert_eq!(rig.closed.contains(&local), service_first);
+        if !service_first {
+            rig.input(Input::Eof { conn: local });
+            node.pump(&mut rig);
+        }
+        assert_eq!(node.heard(call).concat(), "hello.");
+        assert_eq!((rig.agent.calls(), &rig.closed[..]), (0, &[local][..]));
+    }
+}
+
+#[test]
+fn a_reset_stays_a_reset_in_both_directions() {
+    let (mut rig, mut node) = online(options(None));
+    let [(one, first), (other, second), (_, third)] =
+        [(); 3].map(|()| connect(&mut rig, &mut node));
+    rig.receive(first, b"error");
+    rig.lose(first);
+    node.pump(&mut rig);
+    assert_eq!(node.heard(one), ["error", "ConnectionLost true"]);
+    node.say(&mut rig, other, Word::Reset(Reset { reason: Reason::Closed, started: true }));
+    rig.lose(node.conn);
+    assert_eq!((&rig.closed[..], &rig.finished[..]), (&[second, third][..], &[][..]));
+}
+
+#[test]
+fn the_proxy_header_precedes_the_data() {
+    let v2 = encode_v2("192.0.2.7:5".parse().unwrap(), "192.0.2.1:22".parse().unwrap());
+    let v1 = b"PROXY TCP4 192.0.2.7 192.0.2.1 5 22\r\n".to_vec();
+    for (version, header) in [(ProxyProtocol::V1, v1), (ProxyProtocol::V2, v2)] {
+        let (mut rig, mut node) = online(options(Some(version)));
+        let (call, local) = connect(&mut rig, &mut node);
+        assert_eq!(rig.out[&local], header);
+        node.say(&mut rig, call, data(b"x", false));
+        assert_eq!(rig.out[&local], [&header[..], b"x"].concat());
+    }
+}
+
+#[test]
+fn a_call_of_the_other_protocol_never_reaches_the_service() {
+    let (mut rig, mut node) = online(options(None));
+    for (method, end) in [("GET", false), ("CONNECT", true)] {
+        let call = node.call(&mut rig, method, &FIELDS, end);
+        assert_eq!(node.heard(call), ["NotImplemented false"]);
+    }
+    let (mut http, mut node) = up();
+    let call = node.call_bare(&mut http, "CONNECT", &FIELDS, false);
+    assert_eq!(node.heard(call), ["NotImplemented false"]);
+    assert!(rig.dials.is_empty() && http.dials.is_empty());
+}
+
+#[test]
+fn a_refused_call_has_not_started() {
+    let open = EndpointRule {
+        endpoint: EndpointPattern::parse("a").unwrap(),
+        access: Access::Public,
+        methods: Vec::new(),
+        paths: Vec::new(),
+        networks: vec!["192.0.2.0/24".parse().unwrap()],
+    };
+    let far = EndpointRule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..open.clone() };
+    let http = EndpointRule { methods: vec![http::Method::CONNECT], ..open.clone() };
+    for (rule, reason) in [(open, "ServiceUnreachable"), (far, "Forbidden"), (http, "Forbidden")] {
+        let mut options = options(None);
+        options.listeners[0].rule = Some(rule);
+        let (mut rig, mut node) = online(options);
+        let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
+        while let Some((conn, _)) = rig.dials.pop_front() {
+            rig.refuse(conn);
+        }
+        node.pump(&mut rig);
+        assert_eq!(node.heard(call), [format!("{reason} false")]);
+    }
+}
+
+#[test]
+fn shutdown_waits_until_the_service_has_the_last_bytes() {
+    let (mut rig, mut node) = online(options(None));
+    let (call, local) = connect(&mut rig, &mut node);
+    rig.input(Input::Eof { conn: local });
+    rig.stuck.push(local);
+    node.say(&mut rig, call, data(b"last", true));
+    rig.drain();
+    rig.pass([&mut node], 5);
+    assert!(node.closed && !rig.done);
+    rig.stuck.clear();
+    rig.write(local);
+    rig.settle();
+    assert!(rig.done && rig.text(local) == "last");
+}
+
+#[test]
+fn a_server_without_tcp_support_is_given_up_unless_another_node_has_it() {
+    let body = r#"{"error":"","code":"invalid_endpoint","request_id":""}"#;
+    let old = format!("HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let mut rig = Rig::new(options(None));
+    for _ in 0..6 {
+        rig.redial();
+        let conn = rig.answer(&old);
+        assert!(rig.text(conn).starts_with("GET /pico/v1/listener/a/tcp "));
+    }
+    let last = rig.notes.last();
+    assert!(matches!(last, Some(Note::Rejected { code, .. }) if code == "tcp_unsupported"));
+    assert!(rig.done && rig.agent.failed());
+
+    let (mut rig, node) = online(options(None));
+    rig.lose(node.conn);
+    for _ in 0..20 {
+        rig.redial();
+        rig.answer(&old);
+    }
+    rig.redial();
+    rig.dialed(SERVER);
+}

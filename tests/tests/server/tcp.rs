@@ -1,0 +1,321 @@
+//! TCP endpoints on a node (`spec/tcp.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::words::{GET, body, credit, fields};
+use crate::kit::{Agent, At, Cluster, Rig, boot, data};
+use http::{Method, StatusCode};
+use pico_core::Reason;
+use pico_core::auth::{EndpointPattern, Grant};
+use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
+use pico_core::head::ResponseHead;
+use pico_core::host::{ConnectionInfo, Host as _, Port};
+use pico_core::id::StreamId;
+use pico_core::internal::server::Options;
+use pico_core::note::Note;
+use pico_core::quotas::{Quota, Quotas};
+use pico_core::routing::Hosts;
+use pico_core::rpc::{Reset, Word};
+use pico_core::server::Settings;
+use pico_sim::table;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONNECT: &str = "CONNECT a:22 HTTP/1.0\r\n\r\n";
+const ESTABLISHED: &str = "HTTP/1.1 200 Connection established\r\n\r\n";
+const WEBSOCKET: &str = "GET /pico/v1/tcp/a HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\n\
+    Connection: upgrade\r\nSec-WebSocket-Version: 13\r\n\
+    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.tcp.v1\r\n\r\n";
+
+fn with_header(request: &str, header: &str) -> String {
+    request.replace("\r\n\r\n", &format!("\r\n{header}\r\n\r\n"))
+}
+
+fn switched() -> Word {
+    let fields = fields(&[("upgrade", "pico-tcp")]);
+    Word::Response {
+        head: ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields),
+        end: false,
+    }
+}
+
+fn online(settings: Settings) -> (Rig, Agent) {
+    let mut rig = Rig::with(1, settings);
+    let agent = Agent::online(&mut rig, 0, "a/tcp");
+    (rig, agent)
+}
+
+/// Accepts a connection on a fixed port of the endpoint `a`.
+fn direct(rig: &mut Rig) -> At {
+    let mut info = ConnectionInfo::default();
+    (info.endpoint, info.local) = ("a".parse().ok(), "192.0.2.1:22".parse().ok());
+    rig.accept_with(0, Port::Proxy, info)
+}
+
+/// Lets the agent accept its next call.
+fn accept(rig: &mut Rig, agent: &mut Agent) -> StreamId {
+    let (stream, _) = agent.called(rig);
+    agent.say(rig, stream, switched());
+    stream
+}
+
+fn was_reset(rig: &Rig, client: At) -> bool {
+    rig.closed.contains(&client) && !rig.finished.contains(&client)
+}
+
+fn is_end(word: &Word) -> bool {
+    matches!(word, Word::Data { end: true, .. })
+}
+
+/// Returns the status and the error code of a refusal, after which the node must have sent FIN.
+fn refusal(rig: &mut Rig, client: At) -> String {
+    let text = rig.text(client);
+    assert!(rig.finished.contains(&client) && text.matches("HTTP/1.1 ").count() == 1, "{text}");
+    let code = text.split("\"code\":\"").nth(1).and_then(|rest| rest.split('"').next());
+    format!("{} {}", &text[9..12], code.unwrap())
+}
+
+#[test]
+fn early_data_waits_for_the_service_and_each_direction_ends_on_its_own() {
+    let (mut rig, mut agent) = online(Settings { log_requests: true, ..Settings::default() });
+    let client = rig.ask(0, &(with_header(CONNECT, "X-Pico-Addresses: forged") + "early"));
+    let (stream, head) = agent.called(&mut rig);
+    assert_eq!((&head.method, head.target()), (&Method::CONNECT, &b"a"[..]));
+    assert!(head.fields.all("x-pico-addresses").eq([b"192.0.2.7:5 0.0.0.0:0"]));
+    assert!(body(&agent.heard(&mut rig, stream)).is_empty() && rig.text(client).is_empty());
+    agent.say(&mut rig, stream, switched());
+    assert!(rig.text(client) == ESTABLISHED && rig.workers[0].is_raw(client.1));
+    rig.eof(client);
+    let words = agent.heard(&mut rig, stream);
+    assert!(body(&words) == b"early" && words.iter().any(is_end));
+    agent.say(&mut rig, stream, data(b"late", true));
+    assert_eq!(rig.text(client), "late");
+    assert!(rig.finished.contains(&client) && rig.closed.contains(&client) && rig.calls() == 0);
+    let Some(Note::Request(line)) = rig.notes.last() else { panic!("{:?}", rig.notes) };
+    assert_eq!((&*line.endpoint, &*line.path, line.reason), ("a", "connect", None));
+    assert_eq!((line.bytes_in, line.bytes_out, rig.workers[0].counts().answered), (5, 4, 1));
+}
+
+#[test]
+fn a_websocket_is_accepted_only_once_the_service_is_connected() {
+    let (mut rig, mut agent) = online(Settings::default());
+    let client = rig.ask(0, WEBSOCKET);
+    let (stream, _) = agent.called(&mut rig);
+    let reset = Reset { reason: Reason::ServiceUnreachable, started: false };
+    agent.say(&mut rig, stream, Word::Reset(reset));
+    assert_eq!(refusal(&mut rig, client), "502 service_unreachable");
+    let client = rig.ask(0, &with_header(WEBSOCKET, "Origin: https://example.com"));
+    assert_eq!(refusal(&mut rig, client), "403 forbidden");
+
+    let client = rig.ask(0, WEBSOCKET);
+    let stream = accept(&mut rig, &mut agent);
+    let head = rig.text(client);
+    assert!(head.starts_with("HTTP/1.1 101 ") && head.contains(": pico.tcp.v1\r\n"), "{head}");
+    assert!(head.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo=") && head.contains("Connection: Upgrade"));
+    rig.receive(client, b"\x82\x82\0\0\0\0hi");
+    assert_eq!(body(&agent.heard(&mut rig, stream)), b"hi");
+    rig.lose(agent.at);
+    assert_eq!(rig.bytes(client), b"\x88\x0f\x03\xf3upstream_lost");
+}
+
+#[test]
+fn a_reset_stays_a_reset_in_both_directions() {
+    let (mut rig, mut agent) = online(Settings::default());
+    let clients = [(); 3].map(|()| direct(&mut rig));
+    let streams = clients.map(|_| accept(&mut rig, &mut agent));
+    rig.lose(clients[0]);
+    assert!(matches!(agent.heard(&mut rig, streams[0]).last(), Some(Word::Reset(_))));
+    rig.stall(clients[1]);
+    agent.say(&mut rig, streams[1], data(b"error", false));
+    agent.reset(&mut rig, streams[1], true);
+    rig.take(clients[1], 5);
+    assert!(rig.text(clients[1]) == "error" && was_reset(&rig, clients[1]));
+    rig.lose(agent.at);
+    assert!(was_reset(&rig, clients[2]) && rig.calls() == 0);
+}
+
+#[test]
+fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connection() {
+    for timeout in [None, Some(Duration::from_mins(30))] {
+        let mut options = Options::default();
+        options.tcp_idle_timeout = timeout;
+        let mut rig = Rig::new(1).with_options(options);
+        let mut agent = Agent::online(&mut rig, 0, "a/tcp");
+        let client = direct(&mut rig);
+        let stream = accept(&mut rig, &mut agent);
+        rig.receive(client, &vec![0; 70_000]);
+        rig.stall(client);
+        agent.heard(&mut rig, stream);
+        agent.say(&mut rig, stream, data(&vec![0; 65_536], false));
+        assert!(!rig.has_room(client) && credit(&agent.heard(&mut rig, stream)) == 0);
+        for step in 1..=720 {
+            rig.pass(Duration::from_secs(5));
+            agent.pump(&mut rig);
+            assert!(step > 355 || !rig.closed.contains(&client));
+        }
+        assert_eq!(was_reset(&rig, client), timeout.is_some());
+        if timeout.is_none() {
+            rig.take(client, 65_536);
+            assert!(credit(&agent.heard(&mut rig, stream)) > 0);
+            agent.say(&mut rig, stream, Word::Credit(65_536));
+            assert!(rig.has_room(client));
+        }
+    }
+}
+
+#[test]
+fn a_connection_fails_over_to_another_node_until_it_is_established() {
+    let mut c = Cluster::new(&[1, 1, 1]);
+    let agents = [1, 2].map(|node| {
+        c.route(0, "~tcp~a", node);
+        c.online(node, 0, "a/tcp")
+    });
+    let client = c.ask(0, 0, &format!("{CONNECT}early"));
+    let (first, _) = crate::kit::words::called(&mut c, agents);
+    let (node, lost) = (c.agents[first].0, c.agents[first].1.at);
+    c.nodes[node].lose(lost);
+    c.settle();
+    let (stream, head) = c.called(1 - first);
+    assert!(head.fields.get("x-pico-addresses").is_some(), "{head:?}");
+    c.say(1 - first, stream, switched());
+    assert!(c.text(client) == ESTABLISHED && body(&c.heard(1 - first, stream)) == b"early");
+    c.kill(3 - node);
+    assert!(was_reset(&c.nodes[0], client.1));
+}
+
+#[test]
+fn the_two_protocols_never_mix() {
+    let (mut rig, mut tcp) = online(Settings { boot: boot(0), ..Settings::default() });
+    let client = rig.ask(0, GET);
+    let text = rig.text(client);
+    assert!(text.starts_with("HTTP/1.1 501") && text.contains("serves TCP"), "{text}");
+    let client = rig.ask(0, &GET.replace(": a", ": ~tcp~a"));
+    assert!(rig.text(client).contains("invalid_endpoint"));
+    let mut old_node = Agent::link(&mut rig, 0, boot(1));
+    let stream = old_node.call(&mut rig, &[("x-pico-endpoint", "~tcp~a")]);
+    let refused = Word::Reset(Reset { reason: Reason::NotImplemented, started: false });
+    assert!(old_node.heard(&mut rig, stream).contains(&refused));
+
+    let mut http = Agent::online(&mut rig, 0, "a");
+    for _ in 0..8 {
+        rig.ask(0, GET);
+        rig.ask(0, CONNECT);
+        assert_eq!(http.called(&mut rig).1.method, Method::GET);
+        assert_eq!(tcp.called(&mut rig).1.method, Method::CONNECT);
+    }
+    let client = rig.ask(0, CONNECT);
+    let (stream, _) = tcp.called(&mut rig);
+    tcp.respond(&mut rig, stream, &[], false);
+    assert_eq!(refusal(&mut rig, client), "502 bad_response");
+    rig.lose(tcp.at);
+    let (client, raw) = (rig.ask(0, &format!("{CONNECT}{GET}")), direct(&mut rig));
+    assert_eq!(refusal(&mut rig, client), "501 not_implemented");
+    http.pump(&mut rig);
+    assert!(was_reset(&rig, raw) && rig.bytes(raw).is_empty() && http.called.is_empty());
+}
+
+#[test]
+fn connect_targets_select_endpoints_as_specified() {
+    let rows = table::rows(&table::page("tcp.md"), "target");
+    assert!(rows.len() >= 10);
+    for row in rows {
+        let [target, expected] = [0, 1].map(|at| row[at].trim_matches('`'));
+        let public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
+        let mut rig = Rig::with(1, Settings { public_url, ..Settings::default() });
+        let mut agent = Agent::online(&mut rig, 0, &format!("{expected}/tcp"));
+        let client = rig.ask(0, &format!("CONNECT {target} HTTP/1.1\r\n\r\n"));
+        agent.pump(&mut rig);
+        if expected.contains('_') {
+            assert_eq!(refusal(&mut rig, client), format!("400 {expected}"));
+        } else {
+            assert_eq!(agent.called.len(), 1, "{target}");
+        }
+    }
+    let mut rig = Rig::new(1);
+    let client = rig.ask(0, &with_header(CONNECT, "Content-Length: 1"));
+    assert_eq!(refusal(&mut rig, client), "400 bad_request");
+}
+
+fn protected(rule: Option<EndpointRule>) -> (Rig, Agent) {
+    let endpoints = Arc::new(EndpointRules::new(Vec::from_iter(rule), Hosts::default()));
+    let (mut rig, agent) =
+        online(Settings { tokens: [Port::Proxy].into(), endpoints, ..Settings::default() });
+    let endpoints = vec![EndpointPattern::parse("a").unwrap()];
+    rig.grant = Some(Grant { endpoints, lasts: Duration::from_hours(1), ..Grant::default() });
+    (rig, agent)
+}
+
+#[test]
+fn a_token_is_required_on_every_way() {
+    let (mut rig, mut agent) = protected(None);
+    for header in ["X: y", "Proxy-Authorization: Basic dTo=", "Proxy-Authorization: Basic dToNCg=="]
+    {
+        let client = rig.ask(0, &with_header(CONNECT, header));
+        assert_eq!(refusal(&mut rig, client), "407 unauthenticated");
+    }
+    let client = rig.ask(0, &with_header(WEBSOCKET, "Proxy-Authorization: Bearer t"));
+    assert_eq!(refusal(&mut rig, client), "401 unauthenticated");
+    let client = rig.ask(0, "CONNECT b:1 HTTP/1.1\r\nProxy-Authorization: Bearer t\r\n\r\n");
+    assert_eq!(refusal(&mut rig, client), "403 forbidden");
+    let client = direct(&mut rig);
+    assert!(was_reset(&rig, client) && rig.calls() == 0);
+    for (request, header) in [
+        (CONNECT, "Proxy-Authorization: Bearer t"),
+        (CONNECT, "Proxy-Authorization: Basic dTp0"),
+        (WEBSOCKET, "Authorization: Bearer t"),
+    ] {
+        rig.ask(0, &with_header(request, header));
+        let (_, head) = agent.called(&mut rig);
+        assert_eq!(head.fields.len(), 4, "no header of the client is forwarded: {head:?}");
+    }
+}
+
+#[test]
+fn the_rule_decides_on_a_way_without_credentials() {
+    let public = EndpointRule {
+        endpoint: EndpointPattern::parse("a").unwrap(),
+        access: Access::Public,
+        methods: Vec::new(),
+        paths: Vec::new(),
+        networks: vec!["192.0.2.0/24".parse().unwrap()],
+    };
+    for (rule, admitted) in [
+        (public.clone(), true),
+        (EndpointRule { access: Access::Token, ..public.clone() }, false),
+        (EndpointRule { networks: vec!["10.0.0.0/8".parse().unwrap()], ..public.clone() }, false),
+        (EndpointRule { methods: vec![Method::CONNECT], ..public }, false),
+    ] {
+        let (mut rig, _agent) = protected(Some(rule));
+        let client = direct(&mut rig);
+        assert_eq!((rig.calls(), was_reset(&rig, client)), (admitted.into(), !admitted));
+    }
+}
+
+#[test]
+fn quotas_apply_before_the_service_is_dialed() {
+    for quota in [Quota::ClientConnections, Quota::AddressRequests, Quota::EndpointRequests] {
+        let quotas = Quotas { most: [(quota, 1)].into(), workers: 1 };
+        let (mut rig, mut agent) = online(Settings { quotas, ..Settings::default() });
+        let clients = [direct(&mut rig), direct(&mut rig), rig.ask(0, CONNECT)];
+        agent.pump(&mut rig);
+        assert!(agent.called.len() == 1 && was_reset(&rig, clients[1]), "{quota:?}");
+        assert_eq!(refusal(&mut rig, clients[2]), "429 quota_exceeded");
+    }
+}
+
+#[test]
+fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
+    let (mut rig, mut agent) = online(Settings::default());
+    let client = direct(&mut rig);
+    let stream = accept(&mut rig, &mut agent);
+    rig.drain();
+    let end = rig.now + Settings::default().grace_period;
+    while !rig.closed.contains(&client) {
+        agent.say(&mut rig, stream, data(b"x", false));
+        assert_eq!(rig.text(client), "x");
+        rig.pass(Duration::from_secs(1));
+    }
+    assert!(rig.now >= end && was_reset(&rig, client));
+    rig.pass(Duration::from_secs(10));
+    assert!(rig.notes.contains(&Note::Drained { cut: 1 }), "{:?}", rig.notes);
+}
