@@ -81,7 +81,7 @@ pub(super) fn stream(data: &[u8]) {
         peer.poll(end, hostile);
     }
     for end in ends.iter().filter(|_| !faults) {
-        assert!(end.closed && end.received_end && !end.reset, "{end:?}");
+        assert!(end.closed && end.received_fin && !end.reset, "{end:?}");
     }
 }
 
@@ -92,10 +92,10 @@ struct End {
     stream: Stream,
     sent: usize,
     written: usize,
-    sent_end: bool,
+    sent_fin: bool,
     credit: usize,
     received: usize,
-    received_end: bool,
+    received_fin: bool,
     finished: bool,
     reset: bool,
     closed: bool,
@@ -112,15 +112,15 @@ impl End {
             stream.open(Instant::ZERO);
         }
         let (sent, written, credit, received) = (0, 0, 0, 0);
-        let [sent_end, received_end, finished, reset, closed, signaled] = [false; 6];
+        let [sent_fin, received_fin, finished, reset, closed, signaled] = [false; 6];
         Self {
             stream,
             sent,
             written,
-            sent_end,
+            sent_fin,
             credit,
             received,
-            received_end,
+            received_fin,
             finished,
             reset,
             closed,
@@ -129,9 +129,9 @@ impl End {
     }
 
     fn send(&mut self, now: Instant, count: usize, end: bool) {
-        if !self.sent_end && self.stream.is_active() {
+        if !self.sent_fin && self.stream.is_active() {
             self.stream.send(now, keyed(1, self.sent as u64, count)[..].into(), end);
-            (self.sent, self.sent_end) = (self.sent + count, end);
+            (self.sent, self.sent_fin) = (self.sent + count, end);
         }
     }
 
@@ -160,11 +160,11 @@ impl End {
             assert!(!self.closed, "{action:?} after the last action");
             match action {
                 Action::Data { bytes, end } => {
-                    assert!(!self.received_end && !self.reset && bytes.len() <= self.credit);
+                    assert!(!self.received_fin && !self.reset && bytes.len() <= self.credit);
                     assert!(hostile || bytes == keyed(1, self.received as u64, bytes.len()));
                     self.credit -= bytes.len();
-                    (self.received, self.received_end) = (self.received + bytes.len(), end);
-                    assert!(hostile || !end || peer.sent_end && peer.sent == self.received);
+                    (self.received, self.received_fin) = (self.received + bytes.len(), end);
+                    assert!(hostile || !end || peer.sent_fin && peer.sent == self.received);
                 }
                 Action::Written(count) => self.written += count,
                 Action::Reset(_) => assert!(!std::mem::replace(&mut self.reset, true)),
