@@ -5,6 +5,7 @@
 
 pub use crate::server::status::ShortcutKind;
 
+use crate::host::Fault;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::collections::VecDeque;
@@ -27,6 +28,15 @@ pub enum Event {
         shortcut: Shortcut,
         /// Why the shortcut closed.
         reason: Reason,
+    },
+    /// An agent can no longer resolve a name, and keeps using its last known addresses. The event
+    /// is not repeated until a lookup has succeeded.
+    #[non_exhaustive]
+    LookupFailed {
+        /// The host name of the server, the proxy or a service.
+        host: String,
+        /// Why the lookup failed.
+        fault: Fault,
     },
     /// An operator has removed a revocation.
     #[non_exhaustive]

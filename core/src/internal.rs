@@ -2,9 +2,13 @@
 
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
+    pub use crate::agent::admin::{AdminOptions, AdminPort, Client};
     pub use crate::agent::machine::Agent;
     pub use crate::agent::message::{ListenerId, Message, Token};
-    pub use crate::agent::options::{ListenerOptions, Options, ProxyProtocol, TcpOptions};
+    pub use crate::agent::options::{
+        ForwardedHost, ListenerOptions, Options, ProxyProtocol, TcpOptions,
+    };
+    pub use crate::agent::status::{Outcomes, Status};
 }
 
 /// The server name in a TLS handshake.

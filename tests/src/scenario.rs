@@ -56,6 +56,7 @@ scenarios! {
     "calm": "steady load without faults",
     "zone-loss": "a zone with half of the agents and their services loses power for a minute",
     "rolling-restart": "all agents restart gracefully, one after another",
+    "restarting-service": "the only service restarts, and its agent holds requests meanwhile",
     "returning-node": "one of three nodes restarts, and agents are rebalanced to it",
     "flaky-agents": "agents crash and restart repeatedly, some under a new name",
     "slow-network": "links have high latency, low bandwidth and bursts of packet loss",

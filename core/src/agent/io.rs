@@ -2,7 +2,7 @@
 
 use super::listeners::ListenerKey;
 use super::message::Message;
-use super::names::{NameId, Names, Waiter};
+use super::names::{Answer, NameId, Names, Waiter};
 use super::tunnels::Slot;
 use crate::event::Events;
 use crate::host::{self, Action, Event, Fault, Interest, Wire};
@@ -41,6 +41,8 @@ pub(super) enum Timer {
     Conn(ConnId),
     Registration(Slot),
     Name(NameId),
+    /// The next attempt to connect for the calls that wait for a listener's service.
+    Held(ListenerKey),
     /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,
@@ -57,7 +59,8 @@ pub(super) enum Change {
     Connected,
     /// The dial or the connection failed, and the driver has closed the socket.
     Lost(Fault),
-    /// The encryption keys are near their usage limit, so the connection must get no new calls.
+    /// The connection must get no new calls, because its encryption keys are near their usage limit
+    /// or its service has moved to another address.
     Expiring,
     /// The deadline that the agent has set for the connection has expired.
     Timeout,
@@ -76,6 +79,10 @@ struct Socket {
     lost: Option<Fault>,
     /// Whether the connection is plain TCP, and so is ready without a TLS or proxy handshake.
     plain: bool,
+    /// The address that was dialed.
+    peer: SocketAddr,
+    /// Whether a name has lost that address since the dial.
+    outdated: bool,
 }
 
 /// The protocol state of a connection, as far as scheduling and I/O need it.
@@ -115,8 +122,8 @@ impl Io {
         clock.advance(now);
         Self {
             clock,
+            names: Names::new(dice.long(), limits.dial_timeout),
             limits,
-            names: Names::new(dice.long()),
             dice,
             timers: Agenda::new(),
             events: Events::default(),
@@ -152,15 +159,57 @@ impl Io {
     /// Returns `true` if the addresses of `name` are cached. Otherwise `waiter` is resumed when a
     /// DNS lookup completes.
     pub(super) fn resolve(&mut self, name: NameId, waiter: Waiter) -> bool {
-        if self.names.is_cached(self.now(), name) {
+        self.touch(name);
+        if self.names.is_cached(name) {
             return true;
         }
-        let deadline = self.now() + self.limits.dial_timeout;
-        if let Some(lookup) = self.names.wait(name, waiter, deadline) {
-            self.actions.push_back(lookup);
-            self.timers.want(Timer::Name(name), Some(deadline));
-        }
+        let lookup = self.names.wait(self.now(), name, waiter);
+        self.actions.extend(lookup);
+        self.schedule(name);
         false
+    }
+
+    /// Records a use of `name`, so that its addresses are kept up to date.
+    #[inline]
+    pub(super) fn touch(&mut self, name: NameId) {
+        if let Some(lookup) = self.names.touch(self.now(), name) {
+            self.actions.push_back(lookup);
+            self.schedule(name);
+        }
+    }
+
+    /// Handles the timer of `name`.
+    pub(super) fn tick_name(&mut self, name: NameId) -> Option<Answer> {
+        let lookup = self.names.refresh(self.now(), name);
+        self.actions.extend(lookup);
+        let answer = self.names.expire(self.now(), name);
+        self.schedule(name);
+        answer
+    }
+
+    /// Sets the timer of `name`.
+    pub(super) fn schedule(&mut self, name: NameId) {
+        self.timers.forget(Timer::Name(name));
+        self.timers.want(Timer::Name(name), self.names.deadline(name));
+    }
+
+    /// Marks the connections to any of `addresses` as outdated, and returns them.
+    pub(super) fn outdate(&mut self, addresses: &[SocketAddr]) -> Vec<ConnId> {
+        let mut conns = if addresses.is_empty() { Vec::new() } else { self.conns() };
+        conns.retain(|conn| {
+            let socket = self.sockets.get_mut(*conn).filter(|one| addresses.contains(&one.peer));
+            socket.map(|socket| socket.outdated = true).is_some()
+        });
+        conns
+    }
+
+    pub(super) fn is_outdated(&self, conn: ConnId) -> bool {
+        self.sockets.get(conn).is_some_and(|socket| socket.outdated)
+    }
+
+    /// Returns the address that was dialed for `conn`.
+    pub(super) fn peer(&self, conn: ConnId) -> Option<SocketAddr> {
+        self.sockets.get(conn).map(|socket| socket.peer)
     }
 
     /// Allocates the ID for a connection, which must then be passed to [`dial`](Self::dial).
@@ -171,7 +220,15 @@ impl Io {
     /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
     pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: Wire) -> Instant {
         let (interest, plain) = (Interest::default(), wire == Wire::Plain);
-        let socket = Socket { interest, queued: false, wanted: None, lost: None, plain };
+        let socket = Socket {
+            interest,
+            queued: false,
+            wanted: None,
+            lost: None,
+            plain,
+            peer: to,
+            outdated: false,
+        };
         self.sockets.insert(conn, socket);
         self.actions.push_back(Action::Dial { conn, to, wire });
         self.mark(conn);

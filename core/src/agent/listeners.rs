@@ -3,8 +3,9 @@
 use super::io::Io;
 use super::message::ListenerId;
 use super::names::NameId;
-use super::options::{ListenerOptions, TcpOptions};
+use super::options::{ForwardedHost, ListenerOptions, TcpOptions};
 use super::settings::{self, HostHeader, Protocol};
+use super::status::Status;
 use crate::endpoints::{Access, EndpointRule, Users};
 use crate::head::Fields;
 use crate::host::{Fault, Wire};
@@ -17,6 +18,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -89,8 +91,11 @@ pub(super) struct Listener {
     pub(super) rule: Option<Box<EndpointRule>>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
+    pub(super) forwarded_host: ForwardedHost,
+    /// How long after its arrival a call keeps trying to connect to the service.
+    pub(super) retry_for: Duration,
     /// Whether the last attempt to connect to the service failed.
-    unreachable: bool,
+    pub(super) unreachable: bool,
 }
 
 impl Listeners {
@@ -109,12 +114,13 @@ impl Listeners {
             return None;
         }
         let name = options.service_name();
-        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp } = options;
+        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp, .. } =
+            options;
         let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
         let authority = settings::authority(&service.host, service.port, wire);
         let host = match host_header {
-            HostHeader::Keep => None,
-            HostHeader::Rewrite => Some(authority.clone()),
+            HostHeader::Keep if options.forwarded_host == ForwardedHost::Public => None,
+            HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
             HostHeader::Value(value) => Some(value),
         };
         let listener = Listener {
@@ -127,6 +133,8 @@ impl Listeners {
             name,
             tcp,
             rule: rule.map(Box::new),
+            forwarded_host: options.forwarded_host,
+            retry_for: options.retry_for,
             unreachable: false,
         };
         let key = ListenerKey(self.keys.issue());
@@ -147,6 +155,13 @@ impl Listeners {
 
     pub(super) fn get(&self, key: ListenerKey) -> &Listener {
         self.all.at(key)
+    }
+
+    /// Adds the state of the listeners' services to `status`.
+    pub(super) fn count(&self, status: &mut Status) {
+        for key in self.all.keys() {
+            status.unreachable += usize::from(self.get(key).unreachable);
+        }
     }
 
     /// Replaces the list of HTTP Basic authentication users `old` with the list `new`, in every

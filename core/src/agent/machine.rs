@@ -21,10 +21,11 @@ use super::options::{ListenerOptions, Options};
 use super::services::Services;
 use super::settings::SettingsError;
 use super::shortcuts::Shortcuts;
+use super::status::Status;
 use super::tunnels::{Slot, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
-use crate::host::{Action, Event, Host, Input};
-use crate::id::ConnId;
+use crate::host::{Action, Address, Event, Host, Input};
+use crate::id::{ConnId, WorkerId};
 use crate::limits::Limits;
 use crate::machine::Machine;
 use crate::note::Note;
@@ -33,6 +34,7 @@ use crate::reason::Reason;
 use crate::rpc;
 use crate::seed::Seed;
 use crate::time::Instant;
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -57,6 +59,8 @@ pub struct Agent {
     /// Whether the grace period of a shutdown has ended.
     grace_expired: bool,
     keep_running: bool,
+    /// The ID under which the agent reports to an admin port, if there is one.
+    worker: Option<WorkerId>,
 }
 
 /// The lifecycle state of an agent.
@@ -92,6 +96,7 @@ impl Agent {
             grace: options.grace,
             grace_expired: false,
             keep_running: options.keep_running,
+            worker: options.worker,
         };
         for (id, listener) in (0..).zip(options.listeners) {
             agent.add_listener(ListenerId(id), listener);
@@ -122,8 +127,26 @@ impl Agent {
                 let calls = self.calls.passwords.complete(result);
                 self.resume_calls(calls, result.decision());
             }
-            Message::CheckPassword(_) => debug_assert!(false, "an agent computes no hashes"),
+            Message::StatusRequest => self.report(false),
+            Message::CheckPassword(_) | Message::Status(..) => {
+                debug_assert!(false, "the message is not for an agent");
+            }
         }
+    }
+
+    /// Sends the agent's status to the admin port, if there is one.
+    fn report(&mut self, finished: bool) {
+        let Some(worker) = self.worker else { return };
+        let mut status = Box::new(Status {
+            finished,
+            draining: matches!(self.phase, Phase::Draining(_)),
+            paused: self.tunnels.uplinks.is_paused(),
+            ..Status::default()
+        });
+        self.tunnels.count(&mut status);
+        self.listeners.count(&mut status);
+        self.calls.count(&mut status);
+        self.io.push(Action::Letter { to: Address::Node, letter: Message::Status(worker, status) });
     }
 
     /// Continues the calls that waited for a password check.
@@ -167,6 +190,8 @@ impl Agent {
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
         let io = &mut self.io;
         io.timers.forget(Timer::Grace(Some(key)));
+        io.timers.forget(Timer::Held(key));
+        self.calls.held.remove(key);
         self.tunnels.remove(io, key);
         self.services.remove(io, key);
         let service = self.listeners.remove(key).service;
@@ -195,6 +220,7 @@ impl Agent {
         if let Phase::Draining(cut) = self.phase {
             self.io.note(Note::Drained { cut });
         }
+        self.report(true);
         self.io.push(Action::Done);
         self.phase = Phase::Done;
     }
@@ -295,6 +321,9 @@ impl Agent {
             if is_dialing || change != Change::Connected {
                 self.serve(|services, cx| services.on_change(cx, conn, change));
             }
+            if change == Change::Connected && self.io.is_outdated(conn) {
+                self.on_change(conn, Change::Expiring);
+            }
             return;
         };
         let event = match change {
@@ -315,8 +344,20 @@ impl Agent {
         }
     }
 
-    /// Resumes all operations that waited for a DNS lookup.
-    fn on_resolved(&mut self, Answer { waiters, result }: Answer) {
+    /// Retires the connections to addresses that a name has lost, and resumes all operations that
+    /// waited for its lookup.
+    fn on_resolved(&mut self, Answer { name, waiters, result, removed, outage }: Answer) {
+        if let Some((host, fault)) = outage {
+            self.io.events.push(crate::event::Event::LookupFailed { host, fault });
+        }
+        for conn in self.io.outdate(&removed) {
+            if self.services.connection(conn).is_some_and(|state| !state.is_dialing()) {
+                self.on_change(conn, Change::Expiring);
+            }
+        }
+        if name == self.tunnels.server() && result.is_ok() {
+            self.tunnels.follow_server(&mut self.io, !removed.is_empty());
+        }
         for waiter in waiters {
             match waiter {
                 Waiter::Registration(at) => self.tunnels.on_resolved(&mut self.io, at, result),
@@ -330,10 +371,16 @@ impl Agent {
         let io = &mut self.io;
         match timer {
             Timer::Registration(at) => self.tunnels.on_timer(io, at),
-            Timer::Name(name) => match io.names.tick(io.now(), name) {
-                Some(answer) => self.on_resolved(answer),
-                None => io.timers.want(timer, io.names.deadline(name)),
-            },
+            Timer::Name(name) => {
+                if let Some(answer) = io.tick_name(name) {
+                    self.on_resolved(answer);
+                }
+            }
+            Timer::Held(listener) => self.serve(|services, cx| {
+                for call in cx.retry_held(listener) {
+                    services.connect(cx, call);
+                }
+            }),
             Timer::Dials => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
             Timer::Passwords => {
@@ -386,6 +433,7 @@ impl Machine for Agent {
             Input::Expiring { conn } => self.on_change(conn, Change::Expiring),
             Input::Resolved { ask, result } => {
                 if let Some(answer) = self.io.names.answered(now, ask, result) {
+                    self.io.schedule(answer.name);
                     self.on_resolved(answer);
                 }
             }

@@ -2,9 +2,11 @@
 
 use super::options::ListenerOptions;
 use super::settings::SettingsError;
+use super::status::Status;
 use crate::endpoints::Users;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::head::valid_target;
+use crate::id::WorkerId;
 use alloc::boxed::Box;
 use alloc::string::String;
 
@@ -37,6 +39,11 @@ pub enum Message {
     CheckPassword(Box<PasswordCheck>),
     /// The response to a [`Message::CheckPassword`] of any agent in the process.
     PasswordChecked(PasswordResult),
+    /// Sent by the admin port: respond with [`Message::Status`].
+    StatusRequest,
+    /// Sent by an agent to the admin port at [`Address::Node`](crate::host::Address::Node), on
+    /// request and when the agent finishes.
+    Status(WorkerId, Box<Status>),
 }
 
 impl Message {

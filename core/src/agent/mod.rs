@@ -12,6 +12,7 @@
 //! collected when the agent is polled, or once a full batch of connections has received input, so
 //! that several calls share frames and writes.
 
+pub(crate) mod admin;
 mod calls;
 mod io;
 mod listeners;
@@ -22,6 +23,7 @@ pub(crate) mod options;
 mod services;
 mod settings;
 mod shortcuts;
+pub(crate) mod status;
 mod tunnels;
 mod uplinks;
 

@@ -1,4 +1,7 @@
-//! The agent's DNS cache. Concurrent lookups of the same name are coalesced into one.
+//! The agent's DNS cache.
+//!
+//! A name that is in use is refreshed in the background, and keeps its last addresses while lookups
+//! fail (RFC 8767). Concurrent lookups of the same name are coalesced into one.
 
 use super::calls::CallId;
 use super::message::Message;
@@ -19,7 +22,11 @@ pub(super) struct Names {
     ids: BTreeMap<(String, u16), NameId>,
     /// The number of calls to [`Names::add`] so far, which is the ID of the next new entry.
     added: u64,
+    /// The lookups in progress.
+    lookups: BTreeMap<AskId, NameId>,
     asks: u64,
+    /// The timeout of a lookup for a name that has no addresses yet.
+    timeout: Duration,
     /// A random number that selects the first address to try, so that agents do not all connect to
     /// the same address.
     rotation: u64,
@@ -44,12 +51,17 @@ pub(super) enum Waiter {
 /// addresses are available.
 pub(super) type Resolved = Result<bool, Fault>;
 
-/// The outcome of a DNS lookup.
+/// The outcome of a DNS lookup, or of waiting for one.
 #[derive(Debug)]
 pub(super) struct Answer {
+    pub(super) name: NameId,
     /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
     pub(super) result: Resolved,
+    /// The addresses that the name no longer has.
+    pub(super) removed: Vec<SocketAddr>,
+    /// The host and the error, if lookups have just begun to fail and old addresses stay in use.
+    pub(super) outage: Option<(String, Fault)>,
 }
 
 #[derive(Debug)]
@@ -59,17 +71,35 @@ struct Name {
     /// The number of calls to [`Names::add`] that have not been released.
     users: usize,
     addresses: Vec<SocketAddr>,
-    /// When the cached addresses expire, or `None` for an IP literal.
-    expires: Option<Instant>,
-    /// The ID and deadline of the lookup in progress.
-    pending: Option<(AskId, Instant)>,
+    /// Whether a new connection must wait for a lookup, because the addresses are missing, have all
+    /// failed, or are no longer being refreshed.
+    stale: bool,
+    /// Whether the last lookup failed.
+    failing: bool,
+    last_used: Instant,
+    lookup: Lookup,
     waiters: Vec<Waiter>,
+    /// When the waiters continue with the stale addresses, if there are any.
+    fall_back: Option<Instant>,
+}
+
+/// The state of a name's lookups.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Lookup {
+    /// The host is an IP address.
+    Never,
+    /// The next use of the name starts a lookup.
+    OnDemand,
+    /// The name is refreshed at this time, if it is still in use.
+    Scheduled(Instant),
+    /// A lookup is in progress, and fails at this time.
+    Running(AskId, Instant),
 }
 
 impl Names {
     /// Creates an empty cache. `rotation` is a random number that selects the first address to try.
-    pub(super) fn new(rotation: u64) -> Self {
-        Self { rotation, ..Self::default() }
+    pub(super) fn new(rotation: u64, timeout: Duration) -> Self {
+        Self { timeout, rotation, ..Self::default() }
     }
 
     /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
@@ -82,9 +112,12 @@ impl Names {
             port,
             users: 0,
             addresses: literal.into_iter().map(|ip| SocketAddr::new(ip, port)).collect(),
-            expires: literal.is_none().then_some(Instant::ZERO),
-            pending: None,
+            stale: literal.is_none(),
+            failing: false,
+            last_used: Instant::ZERO,
+            lookup: if literal.is_some() { Lookup::Never } else { Lookup::OnDemand },
             waiters: Vec::new(),
+            fall_back: None,
         });
         name.users += 1;
         id
@@ -98,34 +131,36 @@ impl Names {
             return false;
         }
         let key = (core::mem::take(&mut name.host), name.port);
+        if let Lookup::Running(ask, _) = name.lookup {
+            self.lookups.remove(&ask);
+        }
         self.ids.remove(&key);
         self.all.remove(&id);
         true
     }
 
-    /// Returns `true` if the addresses of `id` are cached and have not expired.
-    pub(super) fn is_cached(&self, now: Instant, id: NameId) -> bool {
-        self.name(id).expires.is_none_or(|expires| now < expires)
+    /// Records a use of `id`, which keeps it refreshed. Returns the action that starts a lookup, if
+    /// the name was not being refreshed.
+    pub(super) fn touch(&mut self, now: Instant, id: NameId) -> Option<Action<Message>> {
+        let name = self.name_mut(id);
+        name.last_used = now;
+        (name.lookup == Lookup::OnDemand).then(|| self.start(now, id))
     }
 
     /// Records `waiter` to be resumed when the lookup of `id` completes. If none is in progress,
-    /// returns the action that starts a lookup, which fails at `deadline`.
+    /// returns the action that starts one.
     pub(super) fn wait(
         &mut self,
+        now: Instant,
         id: NameId,
         waiter: Waiter,
-        deadline: Instant,
     ) -> Option<Action<Message>> {
-        let ask = AskId(self.asks);
         let name = self.name_mut(id);
         name.waiters.push(waiter);
-        if name.pending.is_some() {
-            return None;
+        if !name.addresses.is_empty() {
+            name.fall_back.get_or_insert(now + STALE_WAIT);
         }
-        name.pending = Some((ask, deadline));
-        let lookup = Action::Resolve { ask, host: name.host.clone(), port: name.port };
-        self.asks += 1;
-        Some(lookup)
+        (!matches!(name.lookup, Lookup::Running(..))).then(|| self.start(now, id))
     }
 
     /// Removes `waiter` from the operations that are waiting for the DNS lookup of the name `id`.
@@ -136,9 +171,8 @@ impl Names {
     /// Invalidates the cached addresses of `id`. They are kept as a fallback and for comparison
     /// with the next lookup.
     pub(super) fn invalidate(&mut self, id: NameId) {
-        if let Some(expires) = &mut self.name_mut(id).expires {
-            *expires = Instant::ZERO;
-        }
+        let name = self.name_mut(id);
+        name.stale = name.lookup != Lookup::Never;
     }
 
     /// Stores the driver's result for a lookup. Returns `None` if that lookup is no longer in
@@ -149,21 +183,51 @@ impl Names {
         ask: AskId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Answer> {
-        let open = |name: &&mut Name| name.pending.is_some_and(|(pending, _)| pending == ask);
-        self.all.values_mut().find(open).map(|name| name.conclude(now, result))
+        let id = self.lookups.remove(&ask)?;
+        Some(self.name_mut(id).conclude(now, id, result))
     }
 
-    /// Fails the DNS lookup of the name `id` if the lookup has timed out.
-    pub(super) fn tick(&mut self, now: Instant, id: NameId) -> Option<Answer> {
+    /// Fails the lookup of `id` if it has timed out, or stops waiting for a slow lookup.
+    pub(super) fn expire(&mut self, now: Instant, id: NameId) -> Option<Answer> {
         let name = self.name_mut(id);
-        let due = name.pending.is_some_and(|(_, give_up)| give_up <= now);
-        due.then(|| name.conclude(now, Err(Fault::TimedOut)))
+        match name.lookup {
+            Lookup::Running(ask, give_up) if give_up <= now => {
+                self.answered(now, ask, Err(Fault::TimedOut))
+            }
+            Lookup::Never | Lookup::OnDemand | Lookup::Scheduled(_) | Lookup::Running(..) => {
+                name.fall_back.is_some_and(|at| at <= now).then(|| name.resume(id, Ok(false)))
+            }
+        }
+    }
+
+    /// Returns the action that refreshes `id`, if that is due and the name is still in use.
+    pub(super) fn refresh(&mut self, now: Instant, id: NameId) -> Option<Action<Message>> {
+        let name = self.name_mut(id);
+        if !matches!(name.lookup, Lookup::Scheduled(at) if at <= now) {
+            return None;
+        }
+        if now.since(name.last_used) >= UNUSED_AFTER {
+            (name.lookup, name.stale) = (Lookup::OnDemand, true);
+            return None;
+        }
+        Some(self.start(now, id))
+    }
+
+    /// Returns `true` if a new connection can use the addresses of `id` without a lookup.
+    pub(super) fn is_cached(&self, id: NameId) -> bool {
+        !self.name(id).stale
+    }
+
+    /// Returns `true` if `address` is one of the addresses of `id`.
+    pub(super) fn has(&self, id: NameId, address: SocketAddr) -> bool {
+        self.name(id).addresses.contains(&address)
     }
 
     /// Returns the `nth` address to try for `id`, in round-robin order from index `first`. Returns
     /// `None` when all addresses have been tried.
     pub(super) fn address(&self, id: NameId, first: usize, nth: usize) -> Option<SocketAddr> {
         let addresses = &self.name(id).addresses;
+        let addresses = addresses.get(..TRIED_MAX).unwrap_or(addresses);
         if nth >= addresses.len() {
             return None;
         }
@@ -177,9 +241,26 @@ impl Names {
         addresses.get(at).copied()
     }
 
-    /// Returns the deadline of the DNS lookup in progress for the name `id`.
+    /// Returns when [`expire`](Self::expire) or [`refresh`](Self::refresh) is due for `id`.
     pub(super) fn deadline(&self, id: NameId) -> Option<Instant> {
-        self.name(id).pending.map(|(_, give_up)| give_up)
+        let name = self.name(id);
+        match name.lookup {
+            Lookup::Never | Lookup::OnDemand => None,
+            Lookup::Scheduled(at) | Lookup::Running(_, at) => {
+                Some(name.fall_back.map_or(at, |fall_back| fall_back.min(at)))
+            }
+        }
+    }
+
+    fn start(&mut self, now: Instant, id: NameId) -> Action<Message> {
+        let (ask, timeout) = (AskId(self.asks), self.timeout);
+        self.asks += 1;
+        self.lookups.insert(ask, id);
+        let name = self.name_mut(id);
+        // Nothing waits long for a refresh, so give the resolver time to try its other servers.
+        let timeout = if name.addresses.is_empty() { timeout } else { timeout.max(REFRESH) };
+        name.lookup = Lookup::Running(ask, now + timeout);
+        Action::Resolve { ask, host: name.host.clone(), port: name.port }
     }
 
     fn name(&self, id: NameId) -> &Name {
@@ -192,30 +273,61 @@ impl Names {
 }
 
 impl Name {
-    fn conclude(&mut self, now: Instant, result: Result<Vec<SocketAddr>, Fault>) -> Answer {
-        self.pending = None;
-        let waiters = core::mem::take(&mut self.waiters);
-        let result = match result {
-            Ok(mut addresses) if !addresses.is_empty() => {
-                addresses.truncate(ADDRESSES_MAX);
-                let changed = addresses != self.addresses;
-                self.addresses = addresses;
-                self.expires = Some(now + CACHE_TTL);
-                Ok(changed)
-            }
-            // Fall back to the stale addresses. They stay expired, so the next use starts a new
-            // lookup.
-            Ok(_) | Err(_) if !self.addresses.is_empty() => Ok(false),
-            Ok(_) => Err(Fault::NoSuchHost),
-            Err(fault) => Err(fault),
+    fn conclude(
+        &mut self,
+        now: Instant,
+        id: NameId,
+        result: Result<Vec<SocketAddr>, Fault>,
+    ) -> Answer {
+        let fault = match result {
+            Ok(addresses) if !addresses.is_empty() => return self.update(now, id, addresses),
+            Ok(_) => Fault::NoSuchHost,
+            Err(fault) => fault,
         };
-        Answer { waiters, result }
+        if self.addresses.is_empty() {
+            self.lookup = Lookup::OnDemand;
+            return self.resume(id, Err(fault));
+        }
+        // The system resolver reports an outage like an unknown name, so keep the addresses after
+        // any error.
+        self.lookup = Lookup::Scheduled(now + REFRESH_RETRY);
+        let is_new = !core::mem::replace(&mut self.failing, true);
+        Answer { outage: is_new.then(|| (self.host.clone(), fault)), ..self.resume(id, Ok(false)) }
+    }
+
+    fn update(&mut self, now: Instant, id: NameId, mut addresses: Vec<SocketAddr>) -> Answer {
+        addresses.truncate(ADDRESSES_MAX);
+        (self.lookup, self.failing) = (Lookup::Scheduled(now + REFRESH), false);
+        let removed: Vec<_> =
+            self.addresses.iter().copied().filter(|old| !addresses.contains(old)).collect();
+        // Ignore a new order, which would make an attempt in progress skip addresses. A long list
+        // is exempt, so that all of its addresses get a turn.
+        let changed = !removed.is_empty() || addresses.len() != self.addresses.len();
+        if changed || addresses.len() > TRIED_MAX {
+            self.addresses = addresses;
+        }
+        Answer { removed, ..self.resume(id, Ok(changed)) }
+    }
+
+    /// Ends the wait for a lookup.
+    fn resume(&mut self, id: NameId, result: Resolved) -> Answer {
+        (self.stale, self.fall_back) = (result.is_err(), None);
+        let waiters = core::mem::take(&mut self.waiters);
+        Answer { name: id, waiters, result, removed: Vec::new(), outage: None }
     }
 }
 
-/// How long resolved addresses are cached, which is about as long as a typical resolver caches
-/// them.
-const CACHE_TTL: Duration = Duration::from_secs(30);
-
-/// The maximum number of addresses kept per name. Trying more would take too long to be useful.
-const ADDRESSES_MAX: usize = 16;
+/// The interval between lookups of a name. The system resolver does not report TTLs, so this is
+/// about as long as a typical resolver caches addresses.
+const REFRESH: Duration = Duration::from_secs(30);
+/// The delay before a failed refresh is retried.
+const REFRESH_RETRY: Duration = Duration::from_secs(5);
+/// How long a name is refreshed after its last use. Idle connections close sooner.
+const UNUSED_AFTER: Duration = Duration::from_mins(15);
+/// How long an operation waits for a lookup before it continues with stale addresses: the client
+/// response timer of RFC 8767.
+const STALE_WAIT: Duration = Duration::from_secs(1);
+/// The maximum number of addresses kept per name.
+const ADDRESSES_MAX: usize = 256;
+/// The maximum number of addresses in one attempt. Trying more would take too long to be useful.
+const TRIED_MAX: usize = 16;

@@ -8,6 +8,7 @@ use super::settings::{
 use crate::endpoints::EndpointRule;
 use crate::head::{valid_target, valid_value};
 use crate::host::Wire;
+use crate::id::WorkerId;
 use crate::routing::EndpointId;
 use crate::rpc::Identity;
 use alloc::format;
@@ -52,6 +53,9 @@ pub struct Options {
     pub log_requests: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
+    /// The ID under which the agent reports its status to the process's admin port, if there is
+    /// one.
+    pub worker: Option<WorkerId>,
 }
 
 impl Options {
@@ -71,6 +75,7 @@ impl Options {
             grace: Duration::from_mins(1),
             log_requests: false,
             log_queries: false,
+            worker: None,
         }
     }
 
@@ -115,6 +120,21 @@ pub struct ListenerOptions {
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
+    /// The origin that the service receives in `X-Forwarded-Host` and `X-Forwarded-Proto`.
+    pub forwarded_host: ForwardedHost,
+    /// How long after its arrival a call keeps trying to connect to the service.
+    pub retry_for: Duration,
+}
+
+/// The origin that the `X-Forwarded-*` headers of a request name.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub enum ForwardedHost {
+    /// The origin that the client requested.
+    #[default]
+    Public,
+    /// The service's own origin. This turns [`HostHeader::Keep`] into [`HostHeader::Rewrite`].
+    Local,
 }
 
 impl ListenerOptions {
@@ -129,6 +149,8 @@ impl ListenerOptions {
             protocol: None,
             rule: None,
             tcp: None,
+            forwarded_host: ForwardedHost::Public,
+            retry_for: Duration::ZERO,
         }
     }
 

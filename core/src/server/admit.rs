@@ -5,7 +5,7 @@
 //! the decision is made, so an asynchronous decision changes only the timing of the response.
 
 mod endpoint;
-mod host;
+pub(crate) mod host;
 mod tcp;
 
 use super::connection::Admitted;

@@ -70,7 +70,7 @@ pub(super) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -
 pub(crate) type Reply = (ResponseHead, BytesMut);
 
 /// Builds an admin port response. Its Content Security Policy only allows resources from that port.
-pub(super) fn page(written: &Written) -> Reply {
+pub(crate) fn page(written: &Written) -> Reply {
     let mut fields = Fields::with_capacity(6, 320);
     fields.push(b"content-type", written.kind.as_bytes());
     fields.push(b"cache-control", b"no-store");
@@ -88,7 +88,7 @@ pub(super) fn json(status: u16, bytes: &[u8]) -> Reply {
 }
 
 /// Builds a plain-text response.
-pub(super) fn plain(status: u16, text: &str) -> Reply {
+pub(crate) fn plain(status: u16, text: &str) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"text/plain; charset=utf-8");
     respond(status, fields, text)

@@ -13,7 +13,7 @@
 
 mod access;
 mod admin;
-mod admit;
+pub(crate) mod admit;
 pub(crate) mod answer;
 mod client;
 mod connection;

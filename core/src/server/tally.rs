@@ -300,7 +300,7 @@ pub struct ByReason([u64; Reason::ALL.len()]);
 
 impl ByReason {
     /// Adds `more` to the counter for `reason`.
-    pub(super) fn add(&mut self, reason: Reason, more: u64) {
+    pub(crate) fn add(&mut self, reason: Reason, more: u64) {
         if let Some(cell) = self.0.get_mut(usize::from(reason.told().rpc)) {
             *cell += more;
         }
@@ -321,7 +321,7 @@ impl ByReason {
         Reason::ALL.into_iter().zip(self.0).filter(|(_, count)| *count > 0)
     }
 
-    fn sum(&mut self, other: &Self) {
+    pub(crate) fn sum(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(cell, more)| *cell += more);
     }
 }
@@ -337,7 +337,7 @@ impl Default for ByReason {
 pub struct Statuses(Box<[u64; STATUSES + 1]>);
 
 impl Statuses {
-    fn add(&mut self, status: u16) {
+    pub(crate) fn add(&mut self, status: u16) {
         let at = usize::from(status).checked_sub(FIRST).filter(|at| *at < STATUSES);
         if let Some(cell) = self.0.get_mut(at.unwrap_or(STATUSES)) {
             *cell += 1;
@@ -357,7 +357,7 @@ impl Statuses {
         met.map(move |(at, count)| (status(at), count))
     }
 
-    fn sum(&mut self, other: &Self) {
+    pub(crate) fn sum(&mut self, other: &Self) {
         self.0.iter_mut().zip(other.0.iter()).for_each(|(cell, more)| *cell += more);
     }
 }

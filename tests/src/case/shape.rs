@@ -18,6 +18,8 @@ pub struct Shape {
     pub agents: usize,
     /// The number of nodes that each agent connects to, if the cluster has that many.
     pub tunnels: usize,
+    /// How long an agent holds a request while its service accepts no connections.
+    pub retry_for: Span,
     /// The number of nodes that do not accept agents. These are the nodes with the highest indexes.
     pub client_only_nodes: usize,
     /// The number of calls from one entry node after which an agent is offered a shortcut (a direct
@@ -95,6 +97,7 @@ impl Default for Shape {
             workers: 2,
             agents: 3,
             tunnels: 2,
+            retry_for: Span::default(),
             client_only_nodes: 0,
             shortcut_requests: 1_000,
             endpoints: 2,

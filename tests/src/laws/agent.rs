@@ -164,6 +164,9 @@ impl Subject for Agent {
         if has_passwords(&limits) {
             settings.listeners[0].rule = Some(passwords::rule("a", passwords::ANN));
         }
+        if limits.window_bytes == 1000 {
+            settings.listeners[0].retry_for = Duration::from_secs(2);
+        }
         settings.log_requests = true;
         settings.fresh_tokens = true;
         settings.keep_running = endpoints.len() == 1;

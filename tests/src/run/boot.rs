@@ -85,10 +85,11 @@ impl Run {
     fn agent_seat(&mut self, member: Member, process: ProcessId, name: &str) -> SeatId {
         let service = Member { role: Role::Service, at: member.at };
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
-        let listener = ListenerOptions::new(
+        let mut listener = ListenerOptions::new(
             EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid"),
             agent::Service { host: service.ip().to_string(), port: SERVICE },
         );
+        listener.retry_for = self.case.shape.retry_for.0;
         let port = PORTS[1].1;
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
         let me = Identity { id: name.to_owned(), agent: "sim".into() };

@@ -71,13 +71,13 @@ fn who_was_served_does_not_give_up_where_nobody_understands_it_any_more() {
     let mut rig = Rig::new(settings(&["a"]));
     let node = rig.online();
     rig.lose(node.conn);
-    for (code, ends) in [("bad_request", false), ("invalid_endpoint", true)] {
+    for code in ["bad_request", "invalid_endpoint"] {
         while rig.dials.is_empty() {
             rig.wait(Duration::from_millis(100));
         }
         let body = format!("{{\"code\":\"{code}\"}}");
         let length = body.len();
         rig.answer(&format!("HTTP/1.1 400 No\r\nContent-Length: {length}\r\n\r\n{body}"));
-        assert_eq!(rig.done, ends, "{code}");
+        assert!(!rig.done, "{code}");
     }
 }

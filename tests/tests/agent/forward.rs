@@ -42,10 +42,14 @@ fn a_paused_agent_refuses_new_calls_and_goes_on_with_those_under_way() {
 }
 
 #[test]
-fn a_connection_whose_keys_will_be_used_up_serves_one_more_call() {
+fn a_connection_whose_keys_will_be_used_up_finishes_its_call_and_is_closed() {
+    let (mut rig, _, idle) = pooled();
+    rig.input(Input::Expiring { conn: idle });
+    assert!(rig.closed.contains(&idle));
+
     let (mut rig, mut node, local) = pooled();
-    rig.input(Input::Expiring { conn: local });
     let call = node.call(&mut rig, "GET", &[], true);
+    rig.input(Input::Expiring { conn: local });
     assert!(!rig.text(local).is_empty());
     answered(&mut rig, &mut node, local, call);
     assert!(rig.closed.contains(&local));

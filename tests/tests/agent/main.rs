@@ -1,13 +1,17 @@
 //! Tests of the agent state machine, in which the test plays the node at the other end of each
 //! tunnel.
 
+mod admin;
 mod attempts;
 mod dials;
+mod dns;
 mod drain;
 mod extra_tunnel;
 mod few_workers;
 mod flapping;
 mod forward;
+mod forwarded_host;
+mod held;
 mod kit;
 mod laws;
 mod listeners;

@@ -114,17 +114,20 @@ fn while_nobody_serves_an_endpoint_it_is_dialled_once_and_not_twice() {
 }
 
 #[test]
-fn a_refusal_for_good_ends_an_endpoint_only_when_no_node_serves_it() {
+fn an_endpoint_that_has_been_online_outlasts_refusals() {
     const NO: &str = "HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}";
     let (mut rig, first) = at_one_of_two();
     rig.answer(NO);
     assert!(matches!(rig.take_notes()[..], [Note::TunnelDown { why: Why::Status(403), .. }]));
     rig.lose(first.conn);
     assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+    for status in ["400", "401", "403"] {
+        rig.redial();
+        rig.answer(&NO.replace("403", status));
+        assert!(matches!(rig.take_notes()[..], [Note::Offline { why: Why::Status(_), .. }]));
+    }
     rig.redial();
-    rig.answer(NO);
-    assert!(matches!(rig.take_notes()[..], [Note::Rejected { status: 403, .. }]));
-    assert!(rig.done && rig.agent.failed());
+    rig.online();
 }
 
 #[test]
@@ -224,7 +227,8 @@ fn addresses_that_all_say_nothing_have_two_attempts_at_once_and_each_wait_is_as_
         let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
         assert_eq!(most, 2);
         rig.wait(retry.saturating_sub(step));
-        assert_eq!((rig.dials.len(), rig.asks.len()), (0, 0));
+        resolve(&mut rig);
+        assert_eq!(rig.dials.len(), 0);
         waits.push(retry);
     }
     assert!(waits.iter().any(|wait| *wait > Duration::from_secs(5)), "{waits:?}");

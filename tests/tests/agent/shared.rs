@@ -363,3 +363,32 @@ fn a_connection_that_has_yet_to_greet_outlives_the_call_that_it_was_made_for() {
     node.pump(&mut rig);
     assert_eq!(node.heard(second), ["200."]);
 }
+
+#[test]
+fn a_connection_to_an_address_that_the_name_has_lost_gets_no_new_calls() {
+    for busy in [true, false] {
+        let mut options = settings(&["a"]);
+        options.listeners[0].service.host = "service.test".into();
+        let mut rig = Rig::new(options);
+        let mut node = rig.online();
+        let first = call(&mut rig, &mut node);
+        crate::dns::resolve(&mut rig, SERVICE, &[1]);
+        let mut old = Service::accept(&mut rig, 10);
+        if !busy {
+            old.answer(&mut rig);
+        }
+        for _ in 0..30 {
+            rig.pass([&mut node], 1);
+            old.pump(&mut rig);
+        }
+        crate::dns::resolve(&mut rig, SERVICE, &[2]);
+        call(&mut rig, &mut node);
+        assert_eq!(rig.dials[0].1.ip().to_string(), "10.0.0.2");
+        if busy {
+            old.answer(&mut rig);
+        }
+        node.pump(&mut rig);
+        assert_eq!(node.heard(first), ["200."]);
+        assert!(rig.finished.contains(&old.conn) || rig.closed.contains(&old.conn));
+    }
+}

@@ -52,21 +52,15 @@ fn it_tries_for_the_first_node_then_for_a_splice_and_then_not_for_a_minute() {
 }
 
 #[test]
-fn the_name_of_the_server_is_looked_up_anew_for_it() {
+fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
     let mut named = settings(&["a"]);
     named.server.host = "pico.example".into();
     let mut rig = Rig::new(named);
-    let resolve = |rig: &mut Rig, last| {
-        let (ask, _) = rig.asks.pop_front().expect("a question");
-        let address = ([10, 0, 0, last], SERVER).into();
-        rig.input(host::Input::Resolved { ask, result: Ok(vec![address]) });
-        assert_eq!(rig.dials[0].1, address);
-    };
-    resolve(&mut rig, 1);
+    crate::dns::resolve(&mut rig, SERVER, &[1]);
     let mut holder = rig.reach(2);
     rig.pass([&mut holder], 60);
     holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
-    resolve(&mut rig, 2);
+    assert_eq!(rig.dials[0].1, ([10, 0, 0, 1], SERVER).into());
 }
 
 #[test]

@@ -169,3 +169,18 @@ fn a_server_without_tcp_support_is_given_up_unless_another_node_has_it() {
     rig.redial();
     rig.dialed(SERVER);
 }
+
+#[test]
+fn a_connection_is_held_while_the_service_restarts() {
+    let mut options = options(None);
+    options.listeners[0].retry_for = std::time::Duration::from_secs(5);
+    let (mut rig, mut node) = online(options);
+    let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
+    let refused = rig.dialed(SERVICE);
+    rig.refuse(refused);
+    rig.redial();
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    node.pump(&mut rig);
+    assert_eq!(node.heard(call), ["101"]);
+}

@@ -2,6 +2,7 @@
 
 mod access;
 mod admin;
+mod agent_admin;
 mod broken;
 mod cluster;
 mod cluster_link;

@@ -15,6 +15,7 @@ pico_sim::on_each_pair!(an_agent_reaches_its_server_and_a_service_by_tls);
 
 pico_sim::once!(
     clients_and_agents_share_one_port,
+    a_fixed_host_header_is_the_default_for_sni,
     whom_an_agent_cannot_trust_is_said_with_the_reason,
     a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name,
 );
@@ -58,7 +59,9 @@ fn https_service(pair: &kit::Pair) -> SocketAddr {
             if head.is_empty() {
                 continue;
             }
-            tls.write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\nby TLS").unwrap();
+            let sni = tls.conn.server_name().unwrap_or("none").to_owned();
+            write!(tls, "HTTP/1.1 200 OK\r\nconnection: close\r\nsni: {sni}\r\n\r\nby TLS")
+                .unwrap();
             tls.conn.send_close_notify();
             let _ = tls.flush();
         }
@@ -90,6 +93,31 @@ fn an_agent_reaches_its_server_and_a_service_by_tls(on: Pair) {
     for _ in 0..3 {
         let got = server.client().call("GET", "/", "a", "");
         assert_eq!((got.status, got.text()), (200, "by TLS".to_owned()));
+    }
+}
+
+fn a_fixed_host_header_is_the_default_for_sni(on: Pair) {
+    let ca = Authority::new("a virtual host's");
+    let (server, roots) = (server(on, "sni", &ca), file(on, "sni-roots", &ca.pem));
+    for (certified, host, server_name, sni) in [
+        ("shop.test", "shop.test:8443", "", Some("shop.test")),
+        ("localhost", "shop.test", "", Some("shop.test")),
+        ("other.test", "shop.test", "", None),
+        ("localhost", "10.0.0.1", "", Some("localhost")),
+        ("other.test", "shop.test", "other.test", Some("other.test")),
+        ("localhost", "shop.test", "other.test", None),
+    ] {
+        let port = https_service(&ca.issue(&[certified])).port();
+        let more = [
+            ["--connect.tls.root-cas", &roots],
+            ["--service.tls.root-cas", &roots],
+            ["--service.host-header", host],
+            ["--service.tls.server-name", server_name],
+        ];
+        let mut agent = agent(on, &format!("https://localhost:{port}"), &server, &more.concat());
+        wait_for(&mut agent, &["Status", "online"]);
+        let got = server.client().call("GET", "/", "a", "");
+        assert_eq!(got.head.get("sni"), sni, "{certified} {host} {server_name}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Measures how many requests fail when one of an endpoint's two services is down.
+//! Measures how many requests fail when a service is down.
 
 use pico_sim::actors::{Client, Outcome};
 use pico_sim::case::{Case, Fault, Load, Role, Shape, Span};
@@ -26,4 +26,18 @@ fn of_two_agents_at_two_nodes_each_one_whose_service_is_gone_costs_next_to_nothi
     }
     // Only the first requests may fail, until each tunnel to the dead service is being avoided.
     assert!(failed <= 32, "{failed} of 3,200 requests");
+}
+
+#[test]
+fn retry_for_saves_the_requests_that_arrive_while_the_only_service_restarts() {
+    let unreachable = |retry_for| {
+        let mut case = pico_sim::scenario::find("restarting-service".as_ref()).expect("it exists");
+        case.shape.retry_for = retry_for;
+        let run = crate::kit::play(case);
+        let records = crate::kit::records(&run).into_iter();
+        let refused = |outcome: &Outcome| matches!(outcome, Outcome::Error { code, .. } if code == "service_unreachable");
+        records.filter(|record| refused(&record.outcome)).count()
+    };
+    assert!(unreachable(Span::default()) > 5);
+    assert_eq!(unreachable(Span::secs(5)), 0);
 }

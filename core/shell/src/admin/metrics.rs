@@ -1,12 +1,14 @@
 //! Encodes a node's metrics as Prometheus or `OpenMetrics` text. `spec/metrics.md` lists every
 //! metric.
 
+pub(crate) mod agent;
+
 use super::json::state;
 use pico_core::Reason;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
 use pico_core::internal::server::Details;
-use pico_core::server::status::{Format, GossipNumbers, Metrics, Written};
-use pico_core::server::{ByReason, Histogram};
+use pico_core::server::status::{About, Format, GossipNumbers, Metrics, Written};
+use pico_core::server::{ByReason, Histogram, Statuses};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
     DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text,
@@ -17,8 +19,13 @@ use std::fmt::Result;
 
 /// Encodes `metrics` in the given exposition format.
 pub(super) fn write(metrics: &Metrics, details: Option<&Details>, format: Format) -> Written {
+    encode(Scrape(metrics.clone(), details.cloned()), format)
+}
+
+/// Encodes the metrics of `collector` in the given exposition format.
+fn encode(collector: impl Collector, format: Format) -> Written {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape(metrics.clone(), details.cloned())));
+    registry.register_collector(Box::new(collector));
     let mut out = String::new();
     let (kind, done) = match format {
         Format::Prometheus => {
@@ -51,14 +58,7 @@ impl Collector for Scrape {
 impl Scrape {
     fn process(&self, page: &mut MetricWriter<'_>) -> Result {
         let Metrics { about, workers, silent, numbers, .. } = &self.0;
-        let help = "Version and async runtime of the running binary.";
-        let mut info = page.0.encode_descriptor("pico_build", help, None, MetricType::Info)?;
-        info.encode_info(&[("version", about.version), ("runtime", about.runtime)])?;
-        let started = f64::from(u32::try_from(about.started_ms / 1_000).unwrap_or(u32::MAX));
-        let help = "Start time of the process, in seconds since the Unix epoch.";
-        let unit = Some(&Unit::Seconds);
-        let name = "process_start_time";
-        page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?.encode_gauge(&started)?;
+        page.process("pico_build", about)?;
         page.gauge(
             "pico_ready",
             "1 if the node is ready to accept requests, otherwise 0.",
@@ -89,11 +89,7 @@ impl Scrape {
         let help = "Client requests currently in flight.";
         page.gauge("pico_requests_in_flight", help, requests.in_flight)?;
         let help = "Finished client requests, by HTTP status code.";
-        let statuses = requests.statuses.iter();
-        let statuses = statuses.map(|(status, count)| {
-            (status.map_or_else(|| "other".to_owned(), |status| status.to_string()), count)
-        });
-        page.counters("pico_responses", help, None, "status", statuses)?;
+        page.by_status("pico_responses", help, &requests.statuses)?;
         let help = "Latency from the end of the request headers to the response headers.";
         page.histogram("pico_response_first_byte", help, &requests.first)?;
         let help = "Latency from the end of the request headers to the end of the response.";
@@ -224,6 +220,17 @@ fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {
 struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
 impl MetricWriter<'_> {
+    /// Encodes the version, as the info metric `name`, and the start time of the process.
+    fn process(&mut self, name: &str, about: &About) -> Result {
+        let help = "Version and async runtime of the running binary.";
+        let mut info = self.0.encode_descriptor(name, help, None, MetricType::Info)?;
+        info.encode_info(&[("version", about.version), ("runtime", about.runtime)])?;
+        let started = f64::from(u32::try_from(about.started_ms / 1_000).unwrap_or(u32::MAX));
+        let help = "Start time of the process, in seconds since the Unix epoch.";
+        let (name, unit) = ("process_start_time", Some(&Unit::Seconds));
+        self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?.encode_gauge(&started)
+    }
+
     fn gauge(&mut self, name: &str, help: &str, value: u64) -> Result {
         self.0.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
     }
@@ -271,6 +278,13 @@ impl MetricWriter<'_> {
     fn by_code(&mut self, name: &str, help: &str, counts: &ByReason) -> Result {
         let values = Reason::ALL.map(|reason| (reason.told().code, counts.get(reason)));
         self.counters(name, help, None, "code", values)
+    }
+
+    fn by_status(&mut self, name: &str, help: &str, counts: &Statuses) -> Result {
+        let values = counts.iter().map(|(status, count)| {
+            (status.map_or_else(|| "other".to_owned(), |status| status.to_string()), count)
+        });
+        self.counters(name, help, None, "status", values)
     }
 
     fn histogram(&mut self, name: &str, help: &str, times: &Histogram) -> Result {

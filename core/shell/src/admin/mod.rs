@@ -1,7 +1,7 @@
 //! Renders the responses of the admin port: the status page, the JSON status API and the metrics.
 
 pub(crate) mod json;
-mod metrics;
+pub(crate) mod metrics;
 pub(crate) mod receipt;
 
 use bytes::Bytes;

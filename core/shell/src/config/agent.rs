@@ -1,11 +1,13 @@
 //! Agent configuration.
 
 mod access;
+mod forwarding;
 mod http_version;
 mod keys;
 mod tcp;
 
 use access::ServiceAccess;
+use forwarding::Forwarding;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
 use tcp::TcpListeners;
@@ -33,7 +35,9 @@ use pico_core::host::Wire;
 use pico_core::internal::agent::Options;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
+use rustls::pki_types::{DnsName, ServerName};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -67,6 +71,12 @@ pub struct Agent {
     http_version: HttpVersion,
     /// Default `Host` header policy for services. A listener can override it.
     host_header: HostHeader,
+    /// Default forwarding settings for services. A listener can override them.
+    forwarding: Forwarding,
+    /// The forwarding settings of the listeners from the file, by index in `settings.listeners`.
+    listener_forwarding: BTreeMap<usize, Forwarding>,
+    /// The address of the admin port, if the agent has one.
+    pub(crate) admin: Option<AdminAddress>,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
     /// Which listeners serve TCP, and their options.
@@ -76,6 +86,14 @@ pub struct Agent {
     /// Warnings about values in the configuration file that were accepted but are probably
     /// mistakes.
     warnings: Vec<String>,
+}
+
+/// The value of `admin.bind-addr`.
+#[derive(Clone, Debug)]
+pub(crate) struct AdminAddress {
+    pub(crate) address: SocketAddr,
+    /// The host name, if the address was given as one.
+    pub(crate) name: Option<String>,
 }
 
 /// Settings for the access log file.
@@ -195,14 +213,16 @@ impl Agent {
         self.settings.service_wires.clear();
         self.settings.service_protocols.clear();
         self.settings.service_rules.clear();
+        self.listener_forwarding.clear();
         self.tcp.clear();
     }
 
     /// Returns the options of the agent's state machine.
     pub(crate) fn options(&self) -> Options {
         let mut options = Options::from(self.settings.clone());
-        for listener in &mut options.listeners {
+        for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.tcp = self.tcp.get(listener);
+            self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
         }
         options
     }
@@ -247,9 +267,8 @@ impl Agent {
         let (mut wire, mut http2) = (Wire::Plain, Wire::Plain);
         if let Some(tls) = tls {
             // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
-            wire = self.add_tls_profile(&tls, &listener.service.host)?;
-            http2 =
-                self.add_tls_profile(&ClientTls { http2: true, ..tls }, &listener.service.host)?;
+            wire = self.add_tls_profile(&tls, &listener)?;
+            http2 = self.add_tls_profile(&ClientTls { http2: true, ..tls }, &listener)?;
         }
         self.settings.listeners.push(listener);
         self.settings.service_wires.push(wire);
@@ -257,22 +276,41 @@ impl Agent {
         Ok(())
     }
 
-    /// Adds a TLS profile for connecting to `host` and returns the transport that refers to it.
-    fn add_tls_profile(&mut self, tls: &ClientTls, host: &str) -> Result<Wire, Vec<String>> {
-        let profile = self.profile(tls, host)?;
+    /// Adds a TLS profile for a listener's service and returns the transport that refers to it.
+    fn add_tls_profile(
+        &mut self,
+        tls: &ClientTls,
+        listener: &Listener,
+    ) -> Result<Wire, Vec<String>> {
+        let dialed = tls.name(&listener.service.host).map_err(|why| vec![why])?;
+        let profile = match virtual_host(&listener.host_header) {
+            Some(name) if tls.server_name.is_none() => {
+                Profile { config: self.tls_config(tls, Some(dialed))?, name }
+            }
+            Some(_) | None => Profile { config: self.tls_config(tls, None)?, name: dialed },
+        };
         Ok(self.add(DialProfile::Tls(profile)))
     }
 
     fn profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
+        Ok(Profile { config: self.tls_config(tls, None)?, name })
+    }
+
+    /// Returns a TLS configuration that also accepts certificates for `alias`.
+    fn tls_config(
+        &self,
+        tls: &ClientTls,
+        alias: Option<ServerName<'static>>,
+    ) -> Result<Arc<ReloadedConfig>, Vec<String>> {
         // Reuse an identical TLS configuration: many services may share the same settings, and the
         // system's list of root CAs is large.
+        let is_same = |config: &ReloadedConfig| config.tls == *tls && config.alias == alias;
         let config = self.profiles.iter().find_map(|known| match known {
-            DialProfile::Tls(known) if known.config.tls == *tls => Some(Arc::clone(&known.config)),
+            DialProfile::Tls(known) if is_same(&known.config) => Some(Arc::clone(&known.config)),
             DialProfile::Tls(_) | DialProfile::Connect(_) => None,
         });
-        let config = config.map_or_else(|| ReloadedConfig::open(tls), Ok)?;
-        Ok(Profile { config, name })
+        config.map_or_else(|| ReloadedConfig::open_with_alias(tls, alias), Ok)
     }
 
     fn add(&mut self, profile: DialProfile) -> Wire {
@@ -358,6 +396,9 @@ impl Default for Agent {
             service_tls: ClientTls::default(),
             http_version: HttpVersion::default(),
             host_header: HostHeader::Keep,
+            forwarding: Forwarding::default(),
+            listener_forwarding: BTreeMap::new(),
+            admin: None,
             warnings: Vec::new(),
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
@@ -419,13 +460,22 @@ fn item_listener(
     errors: &mut ConfigErrors,
 ) -> Option<(Listener, Option<ClientTls>, HttpVersion)> {
     let (mut tls, mut http_version) = (agent.service_tls.clone(), agent.http_version);
+    let mut forwarding = agent.forwarding;
     let place = |at| item.location(at);
+    let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
     let (mut endpoint, mut addr, mut host_header) = (None, None, None);
     for entry in &item.entries {
         match entry.name.as_str() {
             "endpoint" => endpoint = Some(entry),
             "addr" => addr = Some(entry),
-            "host-header" | "protocol" if entry.unset => {}
+            "host-header" | "protocol" | "forwarded-host" | "retry-for" if entry.unset => {}
+            "forwarded-host" => {
+                errors.take(forwarding.set_host(&entry.text).map_err(|why| locate(entry, why)));
+            }
+            "retry-for" => {
+                let result = forwarding.set_retry_for(&entry.text);
+                errors.take(result.map_err(|why| locate(entry, why)));
+            }
             "host-header" => host_header = Some(entry),
             "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
             "proxy-protocol" => {
@@ -449,7 +499,6 @@ fn item_listener(
     let endpoint = errors.take(endpoint.ok_or_else(|| missing_key(item, "endpoint")));
     let addr = errors.take(addr.ok_or_else(|| missing_key(item, "addr")));
     let (endpoint, addr) = (endpoint?, addr?);
-    let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
     let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
     let service = errors.take(service(&addr.text).map_err(|why| locate(addr, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
@@ -472,6 +521,7 @@ fn item_listener(
         errors.add(locate(entry, format!("addr {NEEDS_HTTPS}")));
     }
     let listener = Listener { endpoint: id?, service, host_header };
+    agent.listener_forwarding.insert(agent.settings.listeners.len(), forwarding);
     Some((listener, secure.then_some(tls), http_version))
 }
 
@@ -481,6 +531,13 @@ fn unknown_key(item: &ListenerItem, entry: &Entry) -> String {
 
 fn missing_key(item: &ListenerItem, name: &str) -> String {
     format!("{}: this listener is missing the required key {name}", item.location(item.at))
+}
+
+/// Returns the name in a fixed `Host` header, if it is a DNS name and so can be sent as SNI.
+fn virtual_host(header: &HostHeader) -> Option<ServerName<'static>> {
+    let HostHeader::Value(value) = header else { return None };
+    let name = value.split(':').next()?;
+    DnsName::try_from(name.to_owned()).ok().map(ServerName::DnsName)
 }
 
 /// Parses a `host-header` value: `keep`, `rewrite` or a fixed host.

@@ -165,9 +165,11 @@ In the configuration file, `listeners` is a list. Each item exposes one service 
 | `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, or an http:// or https:// URL |
 | `host-header` | `keep\\|rewrite\\|HOST` | `service.host-header` | `Host` header to send to this \
 service |
+| `forwarded-host`, `retry-for` | same as in `service` | `service.forwarded-host`, \
+`service.retry-for` | Forwarding options for this service only |
 | `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp` | `service.protocol` | Protocol to use with this \
 service. A `tcp://HOST:PORT` address implies `tcp`. The only other options of a TCP listener \
-are `proxy-protocol` and `access.networks` |
+are `proxy-protocol`, `retry-for` and `access.networks` |
 | `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
 this TCP service |
 | `access.methods`, `access.paths`, `access.networks`, `access.users-file` | same as in \

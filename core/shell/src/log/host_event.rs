@@ -41,5 +41,9 @@ pub fn node_event(event: &Event) {
 
 /// Writes an agent's event to the log.
 pub fn agent_event(event: &Event) {
+    if let Event::LookupFailed { host, fault, .. } = event {
+        let hint = "the agent keeps using the last known addresses, and retries the lookup";
+        warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
+    }
     log_event!(Part::Tunnel, event);
 }

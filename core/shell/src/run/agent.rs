@@ -1,7 +1,7 @@
 //! Runs an agent's workers.
 
 use super::merged_notes::merged_notes;
-use super::{Failure, passwords, token_file, users_file};
+use super::{Failure, agent_admin, passwords, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
@@ -24,6 +24,7 @@ pub struct Plan {
     post: Post<Message>,
     notes: Notes,
     seed: Seed,
+    admin: Option<agent_admin::Bound>,
 }
 
 /// The reason why an agent stopped.
@@ -37,11 +38,12 @@ pub enum Ended {
 }
 
 impl Plan {
-    /// Prepares an agent that reports its events to `notes`.
+    /// Prepares an agent that reports its events to `notes`, and binds its admin port if it has one.
     pub fn new(agent: Agent, notes: Notes) -> Result<Self, Failure> {
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
-        Ok(Self { agent, clock, post, notes, seed })
+        let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
+        Ok(Self { agent, clock, post, notes, seed, admin })
     }
 
     /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
@@ -73,7 +75,7 @@ impl Plan {
 
     /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
     pub(crate) fn run_with_hook<P: Platform>(
-        self,
+        mut self,
         signals: bool,
         on_signals_installed: impl FnOnce(),
     ) -> Result<Ended, Failure> {
@@ -84,6 +86,9 @@ impl Plan {
         let _watch = token.map(watch).transpose()?;
         let _users = users_file::watch(&self.agent.users, self.post.clone())?;
         let mut workers = self.workers()?.into_iter();
+        let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
+        let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.post, count);
+        let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
         // there are many endpoints.
         drop(self);
@@ -123,6 +128,7 @@ impl Plan {
         let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
+            options.worker = self.admin.is_some().then_some(WorkerId(me));
             options
                 .listeners
                 .extend(listeners.iter().skip(me.into()).step_by(workers.into()).cloned());

@@ -1,6 +1,7 @@
 //! Runs a node or an agent from its configuration. This is the API for embedding Pico in a program.
 
 pub mod agent;
+mod agent_admin;
 mod merged_notes;
 mod node_files;
 mod passwords;

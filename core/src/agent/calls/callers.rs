@@ -1,5 +1,6 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
+use super::held::RETRY_INTERVAL;
 use super::{Call, CallId, Calls, Request, access, heads};
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey, Listeners};
@@ -20,6 +21,7 @@ use crate::varint::{narrow, wide};
 use crate::{tcp, tunnel};
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
+use alloc::vec::Vec;
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 
@@ -73,6 +75,7 @@ impl<'a> Callers<'a> {
             request: Request::new(head, end, upgrade, client),
             tunnel,
             stream,
+            retry_until: self.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,
             continued: false,
@@ -184,6 +187,9 @@ impl<'a> Callers<'a> {
         if let Some(rewrite) = &call.rewrite {
             rewrite.response(&mut head);
         }
+        if !interim {
+            self.calls.outcomes.statuses.add(head.status.as_u16());
+        }
         rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
         self.send_headers(id, Word::Response { head, end });
         end && self.end_response(id)
@@ -258,12 +264,46 @@ impl<'a> Callers<'a> {
         self.listeners.set_reachable(listener);
     }
 
-    /// Fails a call because no connection to its service could be established.
+    /// Handles a call for which no connection to its service could be established: holds the call
+    /// if it has time left to retry, and fails it otherwise.
     pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        self.listeners.set_unreachable(self.io, call.route.listener, fault);
-        let started = call.request.is_started();
-        self.reset(id, Reason::ServiceUnreachable, started);
+        let listener = call.route.listener;
+        self.listeners.set_unreachable(self.io, listener, fault);
+        call.route.disconnect();
+        if self.may_retry(id) {
+            self.hold(listener, id);
+        }
+    }
+
+    /// Returns the held calls of a listener that must try to connect now: all of them if the service
+    /// is reachable again, and otherwise one. Fails the calls that have no time left.
+    pub(crate) fn retry_held(&mut self, listener: ListenerKey) -> Vec<CallId> {
+        let is_back = !self.listeners.get(listener).unreachable;
+        let mut released = Vec::new();
+        for id in self.calls.held.remove(listener) {
+            if is_back && self.calls.get_mut(id).is_some() {
+                released.push(id);
+            } else if self.may_retry(id) {
+                if released.is_empty() { released.push(id) } else { self.hold(listener, id) }
+            }
+        }
+        released
+    }
+
+    /// Returns `true` if a call without a connection has time left to retry, and fails it otherwise.
+    fn may_retry(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        let (has_time, started) = (self.io.now() < call.retry_until, call.request.is_started());
+        if !has_time {
+            self.reset(id, Reason::ServiceUnreachable, started);
+        }
+        has_time
+    }
+
+    fn hold(&mut self, listener: ListenerKey, id: CallId) {
+        self.calls.held.push(listener, id);
+        self.io.timers.want(Timer::Held(listener), Some(self.io.now() + RETRY_INTERVAL));
     }
 
     /// Handles a connection failure during a call. Returns `true` if the call must be retried on
@@ -314,6 +354,7 @@ impl<'a> Callers<'a> {
         let is_waiting = call.request.is_complete() && call.response < Response::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
+        self.calls.count_outcome(&call, Some(reason));
         detach(self, call.route, reason);
         self.log(call.record, call.route.listener, Some(reason));
     }
@@ -321,6 +362,7 @@ impl<'a> Callers<'a> {
     /// Removes a finished call and emits its access log event.
     pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
         if let Some(call) = self.calls.remove(id) {
+            self.calls.count_outcome(&call, reason);
             self.log(call.record, call.route.listener, reason);
         }
     }

@@ -2,7 +2,8 @@
 
 use super::host_rewrite::HostRewrite;
 use crate::agent::listeners::Listener;
-use crate::head::RequestHead;
+use crate::agent::options::ForwardedHost;
+use crate::head::{Fields, RequestHead};
 use crate::host::Wire;
 use crate::http1::rules;
 use alloc::boxed::Box;
@@ -21,13 +22,27 @@ pub(super) fn prepare(
         rules::accept_trailers(&mut head.fields);
     }
     if let Some(host) = &listener.host {
-        return HostRewrite::request(head, host, &listener.authority, listener.wire != Wire::Plain);
+        let tls = listener.wire != Wire::Plain;
+        let rewrite = HostRewrite::request(head, host, &listener.authority, tls);
+        if listener.forwarded_host == ForwardedHost::Local {
+            forward_as_local(&mut head.fields, host, tls);
+        }
+        return rewrite;
     }
     if head.fields.get("host").is_none() {
         // An HTTP/1.0 client can omit `Host`, but many services require it.
         head.fields.push_front(b"Host", listener.authority.as_bytes());
     }
     None
+}
+
+/// Makes the `X-Forwarded-*` headers name the service's own origin. Frameworks build an origin from
+/// all of them and compare it with `Origin`, so the scheme and the port must match too.
+fn forward_as_local(fields: &mut Fields, host: &str, tls: bool) {
+    let others = [&b"x-forwarded-port"[..], b"x-forwarded-scheme", b"x-forwarded-ssl"];
+    fields.retain(|name, _| !others.iter().any(|other| rules::is(name, other)));
+    fields.set(b"X-Forwarded-Host", host.as_bytes());
+    fields.set(b"X-Forwarded-Proto", if tls { b"https" } else { b"http" });
 }
 
 /// Returns the ID of the client's connection, if the request uses connection-bound authentication

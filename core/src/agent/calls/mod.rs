@@ -6,6 +6,7 @@
 mod access;
 mod callers;
 mod heads;
+mod held;
 mod host_rewrite;
 mod request;
 
@@ -15,13 +16,17 @@ pub(super) use request::Request;
 use super::listeners::ListenerKey;
 use super::options::Options;
 use super::services::Route;
+use super::status::{Outcomes, Status};
 use crate::call::{BUSY_BYTES, Record, Response};
 use crate::endpoints::passwords::Passwords;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
+use crate::reason::Reason;
+use crate::time::Instant;
 use crate::varint::wide;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use held::Held;
 use host_rewrite::HostRewrite;
 
 /// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
@@ -42,6 +47,8 @@ pub(super) struct Calls {
     busy: VecDeque<ConnId>,
     /// The calls that wait for a password hash.
     pub(super) passwords: Passwords<CallId>,
+    pub(super) held: Held,
+    outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
 }
@@ -56,6 +63,8 @@ pub(super) struct Call {
     tunnel: ConnId,
     /// The call's stream on that tunnel.
     stream: StreamId,
+    /// The time after which a failure to connect to the service is final.
+    retry_until: Instant,
     /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
     /// restarts and the call's tunnel is reported as busy with a large body.
     moved: u64,
@@ -71,13 +80,15 @@ pub(super) struct Call {
 }
 
 impl Calls {
-    pub(super) const fn new(options: &Options) -> Self {
+    pub(super) fn new(options: &Options) -> Self {
         Self {
             ids: ConnIds::new(Side::Dialed),
             all: ConnMap::new(),
             untagged: Vec::new(),
             busy: VecDeque::new(),
             passwords: Passwords::new(),
+            held: Held::default(),
+            outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
         }
@@ -86,6 +97,13 @@ impl Calls {
     /// Returns the number of calls in flight.
     pub(super) fn len(&self) -> usize {
         self.all.len()
+    }
+
+    /// Adds the calls in flight and the outcomes of finished calls to `status`.
+    pub(super) fn count(&self, status: &mut Status) {
+        status.in_flight += self.len();
+        status.held += self.held.len();
+        status.outcomes.add(&self.outcomes);
     }
 
     /// Returns `true` if a listener has calls in flight.
@@ -134,6 +152,14 @@ impl Calls {
         let call = self.all.remove(id.0)?;
         self.ids.release(id.0);
         Some(call)
+    }
+
+    /// Counts a call that has been removed.
+    fn count_outcome(&mut self, call: &Call, reason: Option<Reason>) {
+        match reason.filter(|_| call.response < Response::Ended) {
+            Some(reason) => self.outcomes.failed.add(reason, 1),
+            None => self.outcomes.answered += 1,
+        }
     }
 }
 

@@ -55,8 +55,7 @@ struct Conn {
     /// The ID of the only client connection that may use this connection, after connection-bound
     /// authentication such as NTLM.
     client: Option<u64>,
-    /// Whether the encryption keys are near their usage limit, so that the connection must not be
-    /// reused.
+    /// Whether the connection has been retired, so that it must not be reused.
     expires: bool,
     /// When the connection last became idle.
     idle_since: Instant,
@@ -108,10 +107,12 @@ impl Http1 {
         self.conns.get(conn).is_some_and(|local| local.is(client::Machine::has_sent))
     }
 
-    /// Prevents the reuse of a connection.
-    pub(super) fn retire(&mut self, conn: ConnId) {
-        if let Some(local) = self.conns.get_mut(conn) {
-            local.expires = true;
+    /// Prevents the reuse of a connection, and closes it if it is idle.
+    pub(super) fn retire(&mut self, io: &mut Io, conn: ConnId) {
+        let Some(local) = self.conns.get_mut(conn) else { return };
+        local.expires = true;
+        if local.call.is_none() && local.due.is_some() && local.is(client::Machine::is_idle) {
+            self.close(io, conn);
         }
     }
 

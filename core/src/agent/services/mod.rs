@@ -121,7 +121,7 @@ impl Services {
             (Change::Connected, true) => self.http2.on_connected(cx, conn),
             (Change::Lost(fault), false) => self.http1.on_lost(cx, conn, fault),
             (Change::Lost(fault), true) => self.http2.on_lost(cx, conn, fault),
-            (Change::Expiring, false) => self.http1.retire(conn),
+            (Change::Expiring, false) => self.http1.retire(cx.io, conn),
             (Change::Expiring, true) => self.http2.retire(cx.io, conn),
             (Change::Timeout, false) => self.http1.on_timeout(cx, conn),
             (Change::Timeout, true) => self.http2.abandon(cx, conn, Fault::TimedOut),
@@ -158,11 +158,17 @@ impl Services {
 
     /// Assigns a new call to an existing connection, or opens a new one.
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
-        match cx.calls.get_mut(id).map(|call| call.route) {
-            Some(route) if route.http2 => self.http2.connect(cx, route.listener, id),
-            Some(route) if route.tcp => self.tcp.connect(cx, id),
-            Some(_) => self.http1.connect(cx, id),
-            None => debug_assert!(false, "a new call is in flight"),
+        let Some(route) = cx.calls.get_mut(id).map(|call| call.route) else {
+            return debug_assert!(false, "a new call is in flight");
+        };
+        // A call on a pooled connection needs no addresses, but the agent must notice a change.
+        cx.io.touch(route.service);
+        if route.http2 {
+            self.http2.connect(cx, route.listener, id);
+        } else if route.tcp {
+            self.tcp.connect(cx, id);
+        } else {
+            self.http1.connect(cx, id);
         }
     }
 

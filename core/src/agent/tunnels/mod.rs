@@ -4,6 +4,7 @@ mod attempts;
 mod backoff;
 mod dials;
 mod extra_tunnel;
+mod moves;
 mod redundancy;
 mod registration;
 
@@ -13,6 +14,7 @@ use super::message::Token;
 use super::names::{NameId, Waiter};
 use super::options::Options;
 use super::settings::authority;
+use super::status::Status;
 use super::uplinks::{UplinkEvent, Uplinks};
 use crate::head::Fields;
 use crate::host::Wire;
@@ -30,6 +32,7 @@ use attempts::Failure;
 use backoff::{SPREAD, Served, jitter};
 use core::time::Duration;
 use dials::Dials;
+use moves::Moves;
 use redundancy::{Group, State};
 use registration::{Registration, Stage};
 
@@ -46,6 +49,7 @@ pub(super) struct Tunnels {
     pub(super) uplinks: Uplinks,
     groups: PerListener<Group>,
     dials: Dials,
+    moves: Moves,
     /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
     /// configured.
     server: NameId,
@@ -69,6 +73,7 @@ impl Tunnels {
             uplinks,
             groups: PerListener::new(),
             dials: Dials::new(proxy.is_some()),
+            moves: Moves::default(),
             server: match proxy {
                 Some(proxy) => io.names.add(&proxy.host, proxy.port),
                 None => io.names.add(&server.host, server.port),
@@ -95,6 +100,20 @@ impl Tunnels {
     pub(super) fn all_rejected(&self) -> bool {
         let keys = self.listeners();
         !keys.is_empty() && keys.iter().all(|key| self.groups.at(*key).state == State::Rejected)
+    }
+
+    /// Adds the number of listeners in each state, and of their tunnels, to `status`.
+    pub(super) fn count(&self, status: &mut Status) {
+        for group in self.listeners().into_iter().map(|key| self.groups.at(key)) {
+            let tunnels = group.all().map(|one| one.old.len() + usize::from(one.is_online()));
+            let tunnels: usize = tunnels.sum();
+            status.tunnels += tunnels;
+            match group.state {
+                State::Rejected => status.rejected += 1,
+                State::Active | State::Stopped if tunnels > 0 => status.online += 1,
+                State::Active | State::Stopped => status.offline += 1,
+            }
+        }
     }
 
     /// Returns the DNS cache entry of the host that tunnels dial.
@@ -245,6 +264,9 @@ impl Tunnels {
         // If the agent has been online before, `bad_request` is not permanent: this one node may
         // have switched to TLS.
         let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.told().code);
+        // The server has accepted this listener before, so the cause may pass: a node's clock can
+        // jump, and its keys or rules can be wrong for a while.
+        let lasts = lasts && !self.group(at).was_online;
         // A node without TCP support takes the end of the path for a part of the endpoint ID.
         if self.group(at).tcp && code == Reason::InvalidEndpoint.told().code {
             let left = &mut self.group_mut(at).unsupported_left;
@@ -272,10 +294,6 @@ impl Tunnels {
         if self.get(at).conn() != Some(conn) {
             return;
         }
-        if self.group(at).others(at).any(Registration::is_online) {
-            // The listener is online through another node, so this node is probably at fault.
-            return self.on_failure(io, at, Why::Status(status).into());
-        }
         self.set_stage(io, at, Stage::Ended);
         if self.group(at).others(at).all(Registration::is_inactive) {
             self.deactivate_listener(at.listener, State::Rejected);
@@ -302,6 +320,7 @@ impl Tunnels {
         let registration = self.get_mut(at);
         (registration.node, registration.extra) = (node.clone(), false);
         self.ever_online = true;
+        self.group_mut(at).was_online = true;
         io.note(if other_online {
             Note::TunnelUp { endpoint, service, node, rtt }
         } else {

@@ -33,6 +33,8 @@ pub(super) struct Group {
     /// The service's display name.
     service: String,
     pub(super) state: State,
+    /// Whether the listener has ever been online.
+    pub(super) was_online: bool,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     urls: Vec<String>,
@@ -61,6 +63,7 @@ impl Group {
             unsupported_left: Some(UNSUPPORTED_RETRIES),
             service: listener.name.clone(),
             state: State::Active,
+            was_online: false,
             registrations: (0..count).map(registration).collect(),
             urls: Vec::new(),
             urls_changed: false,

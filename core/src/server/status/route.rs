@@ -252,7 +252,7 @@ pub(in crate::server) fn target(query: &Query) -> String {
 
 /// Negotiates the metrics format from the `Accept` header (RFC 9110, section 12.5.1). The format is
 /// Prometheus text unless the client explicitly accepts `OpenMetrics`.
-fn format(head: &RequestHead) -> Format {
+pub(crate) fn format(head: &RequestHead) -> Format {
     let (mut open, mut text) = (0, 0);
     for element in head.fields.all("accept").flat_map(elements) {
         let element = core::str::from_utf8(element).unwrap_or_default();

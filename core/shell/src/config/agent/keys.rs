@@ -1,15 +1,16 @@
 //! The configuration keys of `pico agent`.
 
-use super::{Agent, HttpVersion, host_header_of, tcp};
+use super::{AdminAddress, Agent, HttpVersion, host_header_of, tcp};
 use crate::config::key::{Key, Keys};
 use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
-use crate::config::value::{count, duration, flag, positive, timeout};
+use crate::config::value::{address, count, duration, flag, positive, timeout};
 use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_tls;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
+use std::net::SocketAddr;
 
 /// All configuration keys of `pico agent`, grouped by topic.
 pub(crate) static KEYS: Keys<Agent> = Keys {
@@ -22,6 +23,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         ("Service connection", SERVICE_CONNECTIONS),
         ("Access control", ACCESS),
         ("Tunnels", TUNNEL),
+        ("Monitoring", ADMIN),
         ("Shutdown and workers", SHUTDOWN),
         ("Logging", LOGGING),
         ("Shutdown and workers", WORKERS),
@@ -40,8 +42,10 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "endpoint",
         "addr",
         "host-header",
+        "forwarded-host",
         "protocol",
         "proxy-protocol",
+        "retry-for",
         "access.methods",
         "access.paths",
         "access.networks",
@@ -134,8 +138,25 @@ const SERVICE: &[Key<Agent>] = &[
         value: "keep|rewrite|HOST",
         default: "keep",
         help: "Host header to send to services: the client's (keep), the service's own address \
-               (rewrite), or a fixed value",
+               (rewrite), or a fixed value, which is also the default for SNI",
         set: |a, text| host_header_of(text).map(|found| a.host_header = found),
+    },
+    Key {
+        name: "service.forwarded-host",
+        value: "public|local",
+        default: "public",
+        help: "Origin to send in X-Forwarded-Host and X-Forwarded-Proto: the one that the client \
+               requested (public), or the service's own (local). local also rewrites Host, and \
+               suits development servers",
+        set: |a, text| a.forwarding.set_host(text),
+    },
+    Key {
+        name: "service.retry-for",
+        value: "DURATION",
+        default: "0s",
+        help: "Maximum time to hold a request while its service accepts no connections, for \
+               example during a restart",
+        set: |a, text| a.forwarding.set_retry_for(text),
     },
 ];
 
@@ -250,6 +271,22 @@ const TUNNEL: &[Key<Agent>] = &[
         set: |a, text| count(text, 65_536).map(|found| a.limits.dials = found),
     },
 ];
+
+/// The key that enables the admin port.
+const ADMIN: &[Key<Agent>] = &[Key {
+    name: "admin.bind-addr",
+    value: "HOST:PORT",
+    default: "",
+    help: "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
+           port",
+    set: |a, text| {
+        let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
+        let name = named.map(|(host, _)| host.to_owned());
+        let address = (!text.is_empty()).then(|| address(text)).transpose()?;
+        a.admin = address.map(|address| AdminAddress { address, name });
+        Ok(())
+    },
+}];
 
 /// Keys for graceful shutdown.
 const SHUTDOWN: &[Key<Agent>] = &[Key {

@@ -84,11 +84,16 @@ impl Agent {
         let locate =
             |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
         let (mut endpoint, mut addr, mut version) = (None, None, self.tcp.proxy_protocol);
+        let mut forwarding = self.forwarding;
         for entry in &item.entries {
             match entry.name.as_str() {
                 "endpoint" => endpoint = Some(entry),
                 "addr" => addr = Some(entry),
-                "proxy-protocol" if entry.unset => {}
+                "proxy-protocol" | "retry-for" if entry.unset => {}
+                "retry-for" => {
+                    let result = forwarding.set_retry_for(&entry.text);
+                    errors.take(result.map_err(|why| locate(entry, why)));
+                }
                 "proxy-protocol" => match proxy_protocol(&entry.text) {
                     Ok(found) => version = found,
                     Err(why) => errors.add(locate(entry, why)),
@@ -108,6 +113,7 @@ impl Agent {
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
         errors.take(access.apply_listener(&item.entries).map_err(|(one, why)| locate(one, why)));
+        self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
         let added = self.serve_tcp(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.
         if self.access.http_key().is_some() {
@@ -186,8 +192,13 @@ fn without_scheme(addr: &str) -> Option<&str> {
 }
 
 /// The agent-wide keys that have no effect on TCP listeners.
-pub(super) const HTTP_KEYS: &[&str] =
-    &["service.host-header", "service.timeout.body", "service.keep-alive", "access-log.query"];
+pub(super) const HTTP_KEYS: &[&str] = &[
+    "service.host-header",
+    "service.forwarded-host",
+    "service.timeout.body",
+    "service.keep-alive",
+    "access-log.query",
+];
 
 const ONLY_HTTP: &str = "applies only to HTTP listeners, not to TCP";
 pub(super) const ONLY_TCP: &str =

@@ -1,5 +1,6 @@
 //! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
+use super::alias::WithAlias;
 use super::files::file_error;
 use super::pem::Pem;
 use super::verifier::Verifier;
@@ -66,6 +67,8 @@ impl fmt::Debug for Profile {
 /// A rustls client configuration that is reloaded when its files change.
 pub(crate) struct ReloadedConfig {
     pub(crate) tls: ClientTls,
+    /// A name that a certificate may have instead of the name that is sent as SNI.
+    pub(crate) alias: Option<ServerName<'static>>,
     config: Reloaded<Arc<ClientConfig>>,
     /// When the files were last checked for changes, in Unix milliseconds.
     last_checked: AtomicU64,
@@ -75,19 +78,33 @@ impl ReloadedConfig {
     /// Loads the TLS files, or returns all errors. Each error starts with the name of its setting
     /// without the prefix, such as `root-cas`.
     pub(crate) fn open(tls: &ClientTls) -> Result<Arc<Self>, Vec<String>> {
+        Self::open_with_alias(tls, None)
+    }
+
+    /// Like [`open`](Self::open), but also accepts certificates for `alias`.
+    pub(crate) fn open_with_alias(
+        tls: &ClientTls,
+        alias: Option<ServerName<'static>>,
+    ) -> Result<Arc<Self>, Vec<String>> {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned().collect();
-        let own = tls.clone();
-        Ok(Self::new(tls.clone(), Reloaded::open(files, move || own.open())?))
+        let (own, name) = (tls.clone(), alias.clone());
+        let config = Reloaded::open(files, move || own.open_with_alias(name.clone()))?;
+        Ok(Self::new(tls.clone(), alias, config))
     }
 
     /// Wraps a configuration that is never reloaded.
     fn fixed(config: Arc<ClientConfig>) -> Arc<Self> {
-        Self::new(ClientTls::default(), Reloaded::fixed(config))
+        Self::new(ClientTls::default(), None, Reloaded::fixed(config))
     }
 
-    fn new(tls: ClientTls, config: Reloaded<Arc<ClientConfig>>) -> Arc<Self> {
+    fn new(
+        tls: ClientTls,
+        alias: Option<ServerName<'static>>,
+        config: Reloaded<Arc<ClientConfig>>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             tls,
+            alias,
             config,
             last_checked: AtomicU64::new(Clock::milliseconds_since_1970()),
         })
@@ -115,6 +132,13 @@ impl ClientTls {
     /// Builds a rustls client configuration, or returns all errors. Each error starts with the name
     /// of its setting without the prefix, such as `root-cas`.
     pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
+        self.open_with_alias(None)
+    }
+
+    fn open_with_alias(
+        &self,
+        alias: Option<ServerName<'static>>,
+    ) -> Result<Arc<ClientConfig>, Vec<String>> {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
             let file = file.as_ref()?;
@@ -127,7 +151,7 @@ impl ClientTls {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        self.build(roots, cert, key).map_err(|why| vec![why])
+        self.build(roots, cert, key, alias).map_err(|why| vec![why])
     }
 
     /// Returns the name that the peer's certificate must contain when connecting to `host`.
@@ -143,6 +167,7 @@ impl ClientTls {
         roots: Option<Pem>,
         cert: Option<Pem>,
         key: Option<Pem>,
+        alias: Option<ServerName<'static>>,
     ) -> Result<Arc<ClientConfig>, String> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -154,6 +179,7 @@ impl ClientTls {
             let pinned = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
             Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned)?
         };
+        let verifier = WithAlias { verifier, alias };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => {

@@ -1,0 +1,50 @@
+//! Encodes an agent's metrics. `spec/metrics.md` lists them.
+
+use super::{MetricWriter, encode, to_u64};
+use pico_core::internal::agent::Status;
+use pico_core::server::status::{About, Format, Written};
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use std::fmt::Result;
+
+/// Encodes `status` in the given exposition format.
+pub(crate) fn write(about: &About, status: &Status, format: Format) -> Written {
+    encode(Scrape(*about, status.clone()), format)
+}
+
+/// A Prometheus collector that holds the values for one scrape.
+#[derive(Debug)]
+struct Scrape(About, Status);
+
+impl Collector for Scrape {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
+        let (Self(about, status), mut page) = (self, MetricWriter(encoder));
+        page.process("pico_agent_build", about)?;
+        let help = "1 if the agent is ready, otherwise 0.";
+        page.gauge("pico_agent_ready", help, status.obstacle().is_none().into())?;
+        let help = "1 if the agent is draining, otherwise 0.";
+        page.gauge("pico_agent_draining", help, status.draining.into())?;
+        let help = "1 if the agent is paused, otherwise 0.";
+        page.gauge("pico_agent_paused", help, status.paused.into())?;
+        let states =
+            [("online", status.online), ("offline", status.offline), ("rejected", status.rejected)];
+        let states = states.map(|(state, count)| (state, to_u64(count)));
+        page.gauges("pico_agent_listeners", "Listeners, by state.", "state", states)?;
+        let help = "Tunnels that are online or draining, without shortcuts.";
+        page.gauge("pico_agent_tunnels", help, to_u64(status.tunnels))?;
+        let help = "Listeners whose last attempt to connect to the service failed.";
+        page.gauge("pico_agent_services_unreachable", help, to_u64(status.unreachable))?;
+
+        let outcomes = &status.outcomes;
+        let help = "Requests that received a complete response from a service.";
+        page.counter("pico_agent_requests_answered", help, outcomes.answered)?;
+        let help = "Requests that ended without a complete service response, by code.";
+        page.by_code("pico_agent_requests_failed", help, &outcomes.failed)?;
+        let help = "Requests currently in flight.";
+        page.gauge("pico_agent_requests_in_flight", help, to_u64(status.in_flight))?;
+        let help = "Requests in flight that wait for a service to accept connections.";
+        page.gauge("pico_agent_requests_held", help, to_u64(status.held))?;
+        let help = "Final responses from services, by HTTP status code.";
+        page.by_status("pico_agent_responses", help, &outcomes.statuses)
+    }
+}

@@ -1,0 +1,33 @@
+//! Settings for how a listener forwards requests to its service.
+
+use crate::config::value::duration;
+use pico_core::internal::agent::{ForwardedHost, ListenerOptions};
+use std::time::Duration;
+
+/// The values of `service.forwarded-host` and `service.retry-for`, or a listener's own.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Forwarding {
+    host: ForwardedHost,
+    retry_for: Duration,
+}
+
+impl Forwarding {
+    pub(super) fn set_host(&mut self, text: &str) -> Result<(), String> {
+        self.host = match text.to_ascii_lowercase().as_str() {
+            "public" => ForwardedHost::Public,
+            "local" => ForwardedHost::Local,
+            _ => return Err(format!("expected public or local, not {text:?}")),
+        };
+        Ok(())
+    }
+
+    pub(super) fn set_retry_for(&mut self, text: &str) -> Result<(), String> {
+        let is_off = text.eq_ignore_ascii_case("off");
+        self.retry_for = if is_off { Duration::ZERO } else { duration(text)? };
+        Ok(())
+    }
+
+    pub(super) const fn apply(self, listener: &mut ListenerOptions) {
+        (listener.forwarded_host, listener.retry_for) = (self.host, self.retry_for);
+    }
+}

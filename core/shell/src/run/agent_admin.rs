@@ -1,0 +1,65 @@
+//! Runs an agent's admin port on its own thread.
+
+use super::server::bind;
+use crate::admin::metrics;
+use crate::config::{AdminAddress, Refusal};
+use crate::driver::Wiring;
+use crate::driver::mail::Post;
+use crate::driver::process::Threads;
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use pico_core::host::{Address, Port};
+use pico_core::internal::agent::{AdminOptions, AdminPort, Message};
+use pico_core::server::status::About;
+use std::net::TcpListener;
+use std::{io, mem};
+
+/// An admin port that is bound.
+pub(super) struct Bound {
+    listener: TcpListener,
+    hosts: Option<Vec<String>>,
+}
+
+/// An admin port that serves requests until this value is dropped.
+pub(super) struct Running {
+    post: Post<Message>,
+    threads: Threads<()>,
+}
+
+impl Bound {
+    pub(super) fn new(AdminAddress { address, name }: &AdminAddress) -> Result<Self, Refusal> {
+        let listener = bind("admin.bind-addr", *address, listen::bind).map_err(Refusal)?;
+        // Protect a loopback port against DNS rebinding, as a node does.
+        let is_loopback = address.ip().to_canonical().is_loopback();
+        Ok(Self { listener, hosts: is_loopback.then(|| name.iter().cloned().collect()) })
+    }
+
+    /// Starts serving the status of the first `workers` workers of `post`.
+    pub(super) fn run<P: Platform>(
+        self,
+        clock: Clock,
+        post: &Post<Message>,
+        workers: u16,
+    ) -> io::Result<Running> {
+        log::listening("admin", self.listener.local_addr()?, false);
+        let started_ms = Clock::milliseconds_since_1970();
+        let about = About { runtime: P::NAME, started_ms, ..About::default() };
+        let render = metrics::agent::write;
+        let options = AdminOptions { workers, hosts: self.hosts, about, render };
+        let ports = vec![(Port::Admin, self.listener)];
+        let wiring = Wiring { ports, ..Wiring::plain(clock, post, Address::Node) };
+        let mut threads = Threads::default();
+        threads.spawn::<P, _>("pico-admin".into(), wiring, || AdminPort::new(options), |_| ())?;
+        Ok(Running { post: post.clone(), threads })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.post.send(Address::Node, Message::Drain);
+        // The workers determine the agent's result, so ignore a failure of this thread.
+        let _ = mem::take(&mut self.threads).join();
+    }
+}

@@ -1,0 +1,230 @@
+//! An agent's admin port, which serves `/health`, `/ready` and `/metrics` (`spec/agent.md`).
+
+use super::message::Message;
+use super::status::Status;
+use crate::head::RequestHead;
+use crate::host::{Action, Address, App, Input, Io};
+use crate::http1::server as http1;
+use crate::id::{ConnId, WorkerId};
+use crate::limits::Limits;
+use crate::reason::Reason;
+use crate::server::admit::host;
+use crate::server::answer::{self, Reply};
+use crate::server::status::{About, Format, Written, route};
+use crate::time::Instant;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use http::Method;
+
+/// The state machine of an agent's admin port.
+///
+/// It runs at [`Address::Node`], and answers each request with a fresh [`Status`] from every worker.
+/// It finishes on [`Message::Drain`], which must follow the last worker's exit.
+#[derive(Debug)]
+pub struct AdminPort {
+    io: Io<Self>,
+    options: AdminOptions,
+    limits: Arc<Limits>,
+    workers: Vec<Worker>,
+}
+
+/// The configuration of an [`AdminPort`].
+#[derive(Clone, Debug)]
+pub struct AdminOptions {
+    /// The number of workers.
+    pub workers: u16,
+    /// If set, `/metrics` accepts only IP addresses, `localhost` and these names in `Host`.
+    pub hosts: Option<Vec<String>>,
+    /// Facts about the process, for the metrics.
+    pub about: About,
+    /// Formats the metrics.
+    pub render: fn(&About, &Status, Format) -> Written,
+}
+
+/// What the admin port knows about a worker.
+#[derive(Clone, Default, Debug)]
+struct Worker {
+    status: Status,
+    /// Whether a status request is unanswered.
+    asked: bool,
+}
+
+/// The state of a connection to the admin port.
+#[derive(Debug)]
+pub struct Client {
+    /// The time of the accept or of the last request.
+    active: Instant,
+    /// The request that waits for the workers.
+    waiting: Option<Route>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Route {
+    Health,
+    Ready,
+    Metrics(Format),
+}
+
+impl AdminPort {
+    /// Creates the state machine.
+    pub fn new(options: AdminOptions) -> Self {
+        let workers = alloc::vec![Worker::default(); options.workers.into()];
+        Self { io: Io::default(), options, limits: Arc::default(), workers }
+    }
+
+    /// Accepts a connection. At the limit, it replaces the least recently used connection, so that
+    /// idle connections cannot lock out probes.
+    fn accept(&mut self, conn: ConnId) {
+        if self.io.conns.len() >= CONNECTIONS_MAX
+            && let Some((oldest, _)) = self.io.conns.iter().min_by_key(|(_, held)| held.active)
+        {
+            self.close(oldest);
+        }
+        let now = self.io.clock.now();
+        let http = http1::Machine::new(now, Arc::clone(&self.limits));
+        self.io.accept(conn, http, Client { active: now, waiting: None });
+    }
+
+    fn on_request(&mut self, conn: ConnId, head: &RequestHead) {
+        let route = match self.route(head) {
+            Ok(route) => route,
+            Err(refusal) => return self.respond(conn, refusal),
+        };
+        let now = self.io.clock.now();
+        if let Some(client) = self.io.conns.get_mut(conn) {
+            client.own = Client { active: now, waiting: Some(route) };
+        }
+        for (id, worker) in (0..).map(WorkerId).zip(&mut self.workers) {
+            if !worker.status.finished && !core::mem::replace(&mut worker.asked, true) {
+                let (to, letter) = (Address::Worker(id), Message::StatusRequest);
+                self.io.actions.push_back(Action::Letter { to, letter });
+            }
+        }
+    }
+
+    fn route(&self, head: &RequestHead) -> Result<Route, Reply> {
+        let route = match head.target().split(|byte| *byte == b'?').next().unwrap_or_default() {
+            b"/health" => Route::Health,
+            b"/ready" => Route::Ready,
+            b"/metrics" => Route::Metrics(route::format(head)),
+            _ => return Err(answer::error_response(Reason::NotFound, "")),
+        };
+        if head.method != Method::GET && head.method != Method::HEAD {
+            let (mut head, body) = answer::error_response(Reason::MethodNotAllowed, "");
+            head.fields.set(b"allow", b"GET, HEAD");
+            return Err((head, body));
+        }
+        let allowed = self.options.hosts.as_ref().is_none_or(|names| host::is_allowed(head, names));
+        if !allowed && matches!(route, Route::Metrics(_)) {
+            return Err(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
+        }
+        Ok(route)
+    }
+
+    /// Returns a request that can be answered, because all workers have responded or it has waited
+    /// long enough.
+    fn next_due(&self) -> Option<(ConnId, Route)> {
+        let complete = self.workers.iter().all(|worker| !worker.asked);
+        self.io.conns.iter().find_map(|(conn, client)| {
+            let is_due = complete || client.active + WORKER_TIMEOUT <= self.io.clock.now();
+            Some((conn, client.waiting.filter(|_| is_due)?))
+        })
+    }
+
+    fn reply(&self, route: Route) -> Reply {
+        let mut status = Status::default();
+        for worker in &self.workers {
+            status.add(&worker.status);
+            status.silent += usize::from(worker.asked);
+        }
+        match (route, status.obstacle()) {
+            (Route::Health, _) if status.silent == 0 => answer::plain(200, "ok\n"),
+            (Route::Health, _) => answer::plain(503, "a worker is not responding\n"),
+            (Route::Ready, None) => answer::plain(200, "ready\n"),
+            (Route::Ready, Some(why)) => answer::plain(503, &format!("not ready: {why}\n")),
+            (Route::Metrics(format), _) => {
+                answer::page(&(self.options.render)(&self.options.about, &status, format))
+            }
+        }
+    }
+
+    fn respond(&mut self, conn: ConnId, (head, bytes): Reply) {
+        self.stop_waiting(conn);
+        self.io.say(conn, http1::Input::Respond { head, end: false });
+        self.io.say(conn, http1::Input::Data { bytes, end: true });
+    }
+
+    fn stop_waiting(&mut self, conn: ConnId) {
+        if let Some(client) = self.io.conns.get_mut(conn) {
+            client.waiting = None;
+        }
+    }
+}
+
+impl App for AdminPort {
+    type Machine = http1::Machine;
+    type Own = Client;
+    type Key = ();
+    type Letter = Message;
+
+    fn io(&self) -> &Io<Self> {
+        &self.io
+    }
+
+    fn io_mut(&mut self) -> &mut Io<Self> {
+        &mut self.io
+    }
+
+    fn react(&mut self, input: Input<Message>) {
+        if let Input::Accepted { conn, .. } = input {
+            self.accept(conn);
+        } else if let Input::Letter(Message::Drain) = input {
+            self.io.actions.push_back(Action::Done);
+        } else if let Input::Letter(Message::Status(id, status)) = input
+            && let Some(worker) = self.workers.get_mut(usize::from(id.0))
+        {
+            *worker = Worker { status: *status, asked: false };
+        }
+    }
+
+    fn act(&mut self, conn: ConnId, action: http1::Action) {
+        match action {
+            http1::Action::Request(request) => self.on_request(conn, &request.head),
+            http1::Action::Malformed(reason) => {
+                self.respond(conn, answer::error_response(reason, ""));
+            }
+            http1::Action::Data { bytes, .. } => {
+                self.io.say(conn, http1::Input::Credit(bytes.len()));
+            }
+            http1::Action::Canceled(_) => self.stop_waiting(conn),
+            http1::Action::Trailers(_)
+            | http1::Action::Taken(_)
+            | http1::Action::Finished
+            | http1::Action::Finish
+            | http1::Action::Closed(_) => {}
+        }
+    }
+
+    fn settle(&mut self) {
+        while let Some((conn, route)) = self.next_due() {
+            self.respond(conn, self.reply(route));
+            self.run(conn);
+        }
+        let waiting = self.io.conns.iter().filter(|(_, client)| client.waiting.is_some());
+        if let Some(since) = waiting.map(|(_, client)| client.active).min() {
+            self.io.timers.set((), since + WORKER_TIMEOUT);
+        }
+    }
+}
+
+/// The maximum number of connections to the admin port.
+const CONNECTIONS_MAX: usize = 64;
+/// How long a request waits for the status of the workers.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The error message for a request to a host name that the admin port does not accept.
+const UNKNOWN_HOST: &str =
+    "the admin port does not accept this host name: use an IP address or localhost";

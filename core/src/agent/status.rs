@@ -1,0 +1,80 @@
+//! The state and counters that an agent reports to its admin port.
+
+use crate::server::{ByReason, Statuses};
+
+/// A snapshot of one agent, or the sum for all agents of a process.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// Whether the agent has finished, so that this status is its last.
+    pub finished: bool,
+    /// Whether a graceful shutdown has begun.
+    pub draining: bool,
+    /// Whether the user has paused the agent.
+    pub paused: bool,
+    /// Workers that did not respond in time. Their previous values are used.
+    pub silent: usize,
+    /// Listeners with at least one tunnel.
+    pub online: usize,
+    /// Listeners without a tunnel.
+    pub offline: usize,
+    /// Listeners that the server has permanently rejected.
+    pub rejected: usize,
+    /// Listeners whose last attempt to connect to their service failed.
+    pub unreachable: usize,
+    /// Tunnels that are online or draining, without shortcuts.
+    pub tunnels: usize,
+    /// Calls in flight.
+    pub in_flight: usize,
+    /// Calls in flight that wait for their service to accept connections.
+    pub held: usize,
+    /// The outcomes of calls since the agent started.
+    pub outcomes: Outcomes,
+}
+
+/// Counters for the outcomes of calls.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Outcomes {
+    /// Calls that received a complete response from the service.
+    pub answered: u64,
+    /// Calls that ended without a complete response from the service, by reason.
+    pub failed: ByReason,
+    /// Final responses from services, by status code.
+    pub statuses: Statuses,
+}
+
+impl Status {
+    /// Returns why the agent is not ready, or `None` if it is ready.
+    pub fn obstacle(&self) -> Option<&'static str> {
+        let obstacles = [
+            (self.draining, "the agent is shutting down"),
+            (self.silent > 0, "a worker is not responding"),
+            (self.rejected > 0, "the server has rejected an endpoint"),
+            (self.offline > 0, "an endpoint is offline"),
+            (self.paused, "the agent is paused"),
+        ];
+        obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.draining |= other.draining;
+        self.paused |= other.paused && !other.finished;
+        self.online += other.online;
+        self.offline += other.offline;
+        self.rejected += other.rejected;
+        self.unreachable += other.unreachable;
+        self.tunnels += other.tunnels;
+        self.in_flight += other.in_flight;
+        self.held += other.held;
+        self.outcomes.add(&other.outcomes);
+    }
+}
+
+impl Outcomes {
+    pub(super) fn add(&mut self, other: &Self) {
+        self.answered += other.answered;
+        self.failed.sum(&other.failed);
+        self.statuses.sum(&other.statuses);
+    }
+}

@@ -1,0 +1,48 @@
+//! Moves tunnels away from addresses that the server's name no longer has.
+
+use super::Tunnels;
+use crate::agent::io::Io;
+use crate::time::Instant;
+use core::time::Duration;
+
+/// Limits how often DNS changes move tunnels.
+#[derive(Default, Debug)]
+pub(super) struct Moves {
+    /// Whether a tunnel may lead to an address that has been removed.
+    wanted: bool,
+    not_before: Instant,
+}
+
+impl Tunnels {
+    /// Handles the outcome of a lookup of the server's name, which may have `lost_addresses`.
+    pub(crate) fn follow_server(&mut self, io: &mut Io, lost_addresses: bool) {
+        if self.active > 0 {
+            io.touch(self.server);
+        }
+        // With a proxy, the addresses are the proxy's and do not determine the node.
+        self.moves.wanted |= lost_addresses && self.proxy.is_none();
+        if io.now() < self.moves.not_before || !core::mem::take(&mut self.moves.wanted) {
+            return;
+        }
+        for listener in self.listeners() {
+            for at in self.groups.at(listener).select(|_| true) {
+                let registration = self.get(at);
+                let Some(conn) = registration.conn() else { continue };
+                if io.peer(conn).is_none_or(|peer| io.names.has(self.server, peer)) {
+                    continue;
+                }
+                // The number of draining tunnels is limited, so another could abort their calls.
+                if registration.is_online() && registration.old.is_empty() {
+                    self.moves.not_before = io.now() + INTERVAL_MIN;
+                    self.replace(io, at, conn);
+                } else {
+                    self.moves.wanted = true;
+                }
+            }
+        }
+    }
+}
+
+/// The minimum time between two moves. Some DNS services answer each lookup with a different subset
+/// of their addresses, which would otherwise make the agent reconnect constantly.
+const INTERVAL_MIN: Duration = Duration::from_mins(10);

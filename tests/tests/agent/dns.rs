@@ -1,0 +1,166 @@
+//! How an agent follows changes in DNS, and survives DNS outages.
+
+use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
+use pico_core::event::Event;
+use pico_core::host::{Fault, Host as _, Input};
+use pico_core::id::ConnId;
+use pico_core::note::Note;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+fn address(last: u8, port: u16) -> SocketAddr {
+    ([10, 0, 0, last], port).into()
+}
+
+/// Answers the oldest lookup with the addresses `10.0.0.N`.
+pub(crate) fn resolve(rig: &mut Rig, port: u16, hosts: &[u8]) {
+    let (ask, _) = rig.asks.pop_front().expect("a lookup");
+    let result = Ok(hosts.iter().map(|last| address(*last, port)).collect());
+    rig.input(Input::Resolved { ask, result });
+}
+
+/// Completes the only dial, which must go to the service at `10.0.0.N`.
+fn connect(rig: &mut Rig, last: u8) -> ConnId {
+    assert_eq!(rig.dials.iter().map(|dial| dial.1).collect::<Vec<_>>(), [address(last, SERVICE)]);
+    let local = rig.dialed(SERVICE);
+    rig.connect(local);
+    local
+}
+
+/// Creates an agent that has resolved its service's name to `10.0.0.1`, and has an idle connection
+/// that the service keeps for a minute.
+fn named_service() -> (Rig, Node, ConnId) {
+    let mut options = settings(&["a"]);
+    options.listeners[0].service.host = "service.test".into();
+    let mut rig = Rig::new(options);
+    let mut node = rig.online();
+    node.call(&mut rig, "GET", &[], true);
+    resolve(&mut rig, SERVICE, &[1]);
+    let local = connect(&mut rig, 1);
+    rig.receive(local, b"HTTP/1.1 204 OK\r\nKeep-Alive: timeout=60\r\n\r\n");
+    node.pump(&mut rig);
+    (rig, node, local)
+}
+
+#[test]
+fn an_idle_connection_is_closed_only_when_the_name_loses_its_address() {
+    for (hosts, stays) in [(&[2, 1][..], true), (&[2], false)] {
+        let (mut rig, mut node, old) = named_service();
+        rig.pass([&mut node], 30);
+        resolve(&mut rig, SERVICE, hosts);
+        assert_eq!(rig.closed.contains(&old), !stays);
+        let call = node.call(&mut rig, "GET", &[], true);
+        let local = if stays { old } else { connect(&mut rig, 2) };
+        answered(&mut rig, &mut node, local, call);
+    }
+}
+
+#[test]
+fn connections_to_a_lost_address_finish_their_requests_and_are_not_reused() {
+    let (mut rig, mut node, busy) = named_service();
+    rig.pass([&mut node], 30);
+    let calls = [(); 2].map(|()| node.call(&mut rig, "GET", &[], true));
+    resolve(&mut rig, SERVICE, &[2]);
+    let dialing = connect(&mut rig, 1);
+    for (local, call) in [busy, dialing].into_iter().zip(calls) {
+        answered(&mut rig, &mut node, local, call);
+        assert!(rig.closed.contains(&local));
+    }
+}
+
+#[test]
+fn requests_do_not_wait_while_dns_is_down() {
+    for silent in [true, false] {
+        let (mut rig, mut node, _) = named_service();
+        for _ in 0..4 {
+            rig.pass([&mut node], 61);
+            let (ask, _) = rig.asks.pop_back().expect("the name is refreshed");
+            if !silent {
+                rig.input(Input::Resolved { ask, result: Err(Fault::NoSuchHost) });
+            }
+            let call = node.call(&mut rig, "GET", &[], true);
+            let local = connect(&mut rig, 1);
+            answered(&mut rig, &mut node, local, call);
+        }
+        let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();
+        assert!(
+            matches!(&events[..], [Event::LookupFailed { host, .. }] if host == "service.test")
+        );
+    }
+}
+
+#[test]
+fn an_unused_name_is_not_refreshed_and_its_next_lookup_delays_a_request_by_a_second_at_most() {
+    let (mut rig, mut node, _) = named_service();
+    rig.pass([&mut node], 16 * 60);
+    rig.asks.clear();
+    rig.pass([&mut node], 60);
+    assert!(rig.asks.is_empty());
+    let call = node.call(&mut rig, "GET", &[], true);
+    assert!(rig.dials.is_empty());
+    rig.pass([&mut node], 1);
+    let local = connect(&mut rig, 1);
+    answered(&mut rig, &mut node, local, call);
+    // A slow answer still counts.
+    rig.pass([&mut node], 10);
+    resolve(&mut rig, SERVICE, &[2]);
+    node.call(&mut rig, "GET", &[], true);
+    connect(&mut rig, 2);
+}
+
+/// Creates an agent with a tunnel to the server at `10.0.0.1`.
+fn named_server() -> (Rig, Node) {
+    let mut options = settings(&["a"]);
+    options.server.host = "pico.test".into();
+    let mut rig = Rig::new(options);
+    resolve(&mut rig, SERVER, &[1]);
+    let node = rig.online();
+    (rig, node)
+}
+
+#[test]
+fn a_tunnel_follows_the_name_of_the_server_but_not_constantly() {
+    let (mut rig, mut old) = named_server();
+    rig.pass([&mut old], 30);
+    resolve(&mut rig, SERVER, &[2]);
+    assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }]));
+    rig.wait(Duration::from_millis(100));
+    resolve(&mut rig, SERVER, &[2]);
+    assert_eq!(rig.dials[0].1, address(2, SERVER));
+    let mut new = rig.online();
+    assert!(!old.peer_drains);
+    rig.pass([&mut old, &mut new], 6);
+    assert!(old.closed);
+    for _ in 0..19 {
+        rig.pass([&mut new], 30);
+        resolve(&mut rig, SERVER, &[3]);
+    }
+    assert_eq!(rig.notes, []);
+    rig.pass([&mut new], 30);
+    resolve(&mut rig, SERVER, &[3]);
+    assert!(matches!(rig.notes[..], [Note::Moving { .. }]));
+}
+
+#[test]
+fn a_tunnel_stays_while_the_new_address_does_not_work() {
+    let (mut rig, mut node) = named_server();
+    for _ in 0..90 {
+        rig.pass([&mut node], 1);
+        if !rig.asks.is_empty() {
+            resolve(&mut rig, SERVER, &[2]);
+        }
+        while let Some((conn, _)) = rig.dials.pop_front() {
+            rig.refuse(conn);
+        }
+    }
+    assert!(!node.peer_drains && matches!(rig.notes[..], [Note::Moving { .. }]));
+}
+
+#[test]
+fn an_agent_reconnects_at_once_while_dns_is_down() {
+    let (mut rig, mut node) = named_server();
+    rig.pass([&mut node], 100);
+    rig.lose(node.conn);
+    rig.wait(Duration::from_millis(100));
+    assert_eq!(rig.dials[0].1, address(1, SERVER));
+}
