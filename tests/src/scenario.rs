@@ -68,6 +68,7 @@ scenarios! {
     "rolling-nodes": "all nodes restart gracefully, one after another",
     "cluster-zone-loss": "one of three zones, with three of nine nodes, loses power for a minute",
     "one-of-two-agents": "one of an endpoint's two agents stops, on a node that clients do not use",
+    "deployed-services": "two services are down in turn, and large request bodies fail over",
     "dead-nodes": "two of six nodes die while a partitioned node still gossips about them",
     "long-partition": "a partition lasts until each half of the cluster has forgotten the other",
     "bad-link": "the link between two of five nodes has 50% packet loss",

@@ -24,9 +24,10 @@ pub(crate) struct Body {
     granted: usize,
     end: End,
     end_sent: bool,
-    /// A copy of all data pushed so far, kept while a retry is possible.
+    /// A copy of all data passed to the receiver, kept while a retry is possible.
     replay: Option<BytesMut>,
-    replay_left: usize,
+    /// The maximum size of that copy, in bytes.
+    replay_max: usize,
     /// The number of times that credit ran out before the end of the body.
     stalls: u64,
 }
@@ -51,7 +52,7 @@ impl Body {
             end: if end { End::Plain } else { End::Open },
             end_sent: end,
             replay: replay.map(|_| BytesMut::new()),
-            replay_left: replay.unwrap_or_default(),
+            replay_max: replay.unwrap_or_default(),
             stalls: 0,
         }
     }
@@ -74,13 +75,6 @@ impl Body {
         if bytes.is_empty() {
             return;
         }
-        match self.replay_left.checked_sub(bytes.len()) {
-            Some(left) if self.replay.is_some() => {
-                self.replay_left = left;
-                self.replay.iter_mut().for_each(|held| held.extend_from_slice(&bytes));
-            }
-            Some(_) | None => self.discard_replay(),
-        }
         match self.queue.back_mut() {
             // Coalesce small chunks, whose overhead would otherwise exceed their contents.
             Some(last) if last.len() + bytes.len() <= JOINED_MAX => {
@@ -94,10 +88,7 @@ impl Body {
     /// the common case in which the chunk does not need to be queued.
     #[inline]
     pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<Word> {
-        if self.queue.is_empty()
-            && self.replay.is_none()
-            && (1..=self.allowed).contains(&bytes.len())
-        {
+        if self.queue.is_empty() && (1..=self.allowed).contains(&bytes.len()) {
             if end {
                 self.end = End::Plain;
             }
@@ -146,9 +137,9 @@ impl Body {
 
     /// Rewinds the body for a retry with a new receiver. Returns `true` if the body is empty.
     pub(crate) fn restart(&mut self) -> bool {
-        if let Some(held) = &self.replay {
-            self.queue.clear();
-            self.queue.extend((!held.is_empty()).then(|| held.clone()));
+        if let Some(mut sent) = self.replay.as_mut().map(core::mem::take) {
+            self.queue.drain(..).for_each(|unsent| sent.unsplit(unsent));
+            self.queue.extend((!sent.is_empty()).then_some(sent));
         }
         self.allowed = 0;
         self.requested = 0;
@@ -185,6 +176,10 @@ impl Body {
     /// Deducts `bytes` from the receiver's credit and wraps them in a data event.
     fn spend(&mut self, bytes: BytesMut) -> Word {
         self.allowed -= bytes.len();
+        self.replay.take_if(|sent| sent.len() + bytes.len() > self.replay_max);
+        if let Some(sent) = &mut self.replay {
+            sent.extend_from_slice(&bytes);
+        }
         let end = self.queue.is_empty() && matches!(self.end, End::Plain);
         self.end_sent = end;
         self.stalls += u64::from(self.allowed == 0 && !end);
@@ -207,13 +202,26 @@ mod tests {
         }
         let held = |queue: &VecDeque<BytesMut>| queue.iter().map(BytesMut::capacity).sum::<usize>();
         assert!(body.queue.len() <= 17 && held(&body.queue) <= 1 << 18);
-        assert!(body.replay.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
         body.push(BytesMut::new(), true);
         assert!(!body.restart());
         body.credit(1 << 20);
         let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
         assert_eq!(bytes.len(), 1 << 16);
         assert!(body.next().is_none() && body.is_over());
+        assert!(body.replay.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
+    }
+
+    #[test]
+    fn only_forwarded_data_counts_against_the_replay_limit() {
+        let mut body = Body::new(false, Some(4));
+        body.push(BytesMut::from(&b"abcdefgh"[..]), true);
+        for _ in 0..2 {
+            body.credit(4);
+            assert_eq!(body.next(), Some(Word::Data { bytes: b"abcd"[..].into(), end: false }));
+            assert!(body.can_replay() && !body.restart());
+        }
+        body.credit(5);
+        assert!(body.next().is_some() && !body.can_replay());
     }
 
     #[test]

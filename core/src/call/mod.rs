@@ -7,6 +7,7 @@
 //! that all calls on the connection share.
 
 mod body;
+mod credit;
 mod record;
 mod response;
 mod retry;
@@ -25,6 +26,7 @@ use crate::varint::wide;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
+use credit::RelayCredit;
 use http::StatusCode;
 use retry::{Failed, reason_for_client};
 
@@ -47,6 +49,8 @@ pub(crate) struct Call {
     refused_at: Vec<Tried>,
     /// The request body.
     upload: Body,
+    /// The credit for the request body that is owed to the caller, if the caller is another node.
+    relay_credit: Option<RelayCredit>,
     /// The response body. Used only if the caller is another node, which applies flow control to
     /// it.
     download: Body,
@@ -157,7 +161,10 @@ pub(crate) enum Response {
 
 impl Call {
     /// Creates a call for a request whose headers have just arrived. `end` is set if the request
-    /// has no body. For a client's request, up to `replay_bytes` of the body are kept for retries.
+    /// has no body.
+    ///
+    /// `replay_bytes` is how much of the body the entry node keeps for a retry. For a client's
+    /// request, that node is this one. For a forwarded call, pass the link's initial window.
     pub(crate) fn new(
         caller: Caller,
         end: bool,
@@ -175,6 +182,7 @@ impl Call {
             retried_after_loss: false,
             refused_at: Vec::new(),
             upload: Body::new(end, replay),
+            relay_credit: (caller == Caller::Node).then(|| RelayCredit::new(replay_bytes)),
             download: Body::new(false, None),
             started: false,
             moved: 0,
@@ -360,16 +368,27 @@ impl Call {
     fn send(&mut self, now: Instant, place: Place, out: &mut VecDeque<Action>) {
         let mut moved = false;
         while let Some(word) = self.upload.next() {
-            let taken = length(&word);
-            out.push_back(Action::ToCallee(place, word));
-            if taken > 0 && self.caller == Caller::Node {
-                out.push_back(Action::ToCaller(Word::Credit(taken)));
+            if let Some(credit) = &mut self.relay_credit {
+                credit.on_forwarded(length(&word));
             }
+            out.push_back(Action::ToCallee(place, word));
             moved = true;
         }
+        self.return_credit(out);
         if !self.finish_if_complete(out) && moved {
             self.await_response(now);
         }
+    }
+
+    /// Returns the credit that is due to a calling node for the forwarded request body.
+    fn return_credit(&mut self, out: &mut VecDeque<Action>) {
+        let Some(credit) = &mut self.relay_credit else { return };
+        // A response rules out a retry. After the end of the body, credit only tells the link that
+        // the data has been consumed, which an abandoned call waits for.
+        if self.response > Response::None || self.upload.has_ended() {
+            credit.release();
+        }
+        out.extend(credit.take().map(|count| Action::ToCaller(Word::Credit(count))));
     }
 
     /// Starts or restarts the response timeout, which runs from the last forwarded request byte.

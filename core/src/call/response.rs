@@ -29,12 +29,11 @@ impl Call {
         match word {
             Word::Credit(more) => {
                 let extra = self.upload.credit(more);
-                if self.caller == Caller::Node {
-                    // The callee grants flow-control credit only after starting the call, so this
-                    // node can no longer retry a forwarded call.
+                if let Some(credit) = &mut self.relay_credit {
+                    credit.on_granted(more);
+                    // A relay keeps no copy of the body, so any retry is now up to the entry node.
                     self.retry_request = None;
-                }
-                if extra > 0 && self.caller != Caller::Node {
+                } else if extra > 0 {
                     out.push_back(Action::ToCaller(Word::Credit(extra)));
                 }
                 self.send(now, place, out);
@@ -111,12 +110,14 @@ impl Call {
         self.upload.discard_replay();
         if head.status.is_informational() && !switching {
             self.response = Response::Interim;
+            self.return_credit(out);
             if should_forward_interim(head.status, &mut self.continued, full) {
                 out.push_back(Action::ToCaller(Word::Response { head, end: false }));
             }
             return;
         }
         self.response = Response::Begun;
+        self.return_credit(out);
         self.due = None;
         self.record.respond(now, head.status);
         out.push_back(Action::ToCaller(Word::Response { head, end }));

@@ -80,7 +80,7 @@ impl Checker {
             Outcome::Broken { begun, .. } => {
                 disrupted
                     || (excused
-                        && (*begun || reached_service(run, record.id) || record.behind.is_some()))
+                        && (*begun || super::reached_service(run, record.id) || record.behind.is_some()))
             }
             Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
             // A client can time out without any response: the load balancer has no timeouts of its
@@ -122,11 +122,6 @@ fn reachable(run: &Run, plan: &Plan) -> bool {
     };
     let surely = run.case.link.loss == Chance::NEVER;
     surely && front && any(Role::Node) && run.cast.alive().any(serves)
-}
-
-/// Returns whether any service received the request.
-fn reached_service(run: &Run, id: u64) -> bool {
-    super::services(run).any(|(_, service)| service.arrivals().iter().any(|a| a.id == id))
 }
 
 /// Returns whether Pico defines an error with this status and code.

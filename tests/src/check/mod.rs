@@ -17,6 +17,7 @@ mod placed;
 pub mod prefix;
 mod quiet;
 mod rest;
+mod retried;
 mod returned;
 mod told;
 pub(crate) mod truth;
@@ -140,6 +141,7 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
         Box::<told::Checker>::default(),
         Box::<handshakes::Checker>::default(),
         Box::<authorized::Checker>::default(),
+        Box::<retried::Checker>::default(),
     ]
 }
 
@@ -160,4 +162,9 @@ impl Cursor {
 fn services(run: &Run) -> impl Iterator<Item = (SeatId, &Service)> {
     let seats = run.cast.of(Role::Service).map(|life| life.seats[0]);
     seats.map(|seat| (seat, run.world.host::<Service>(seat)))
+}
+
+/// Returns whether any service received the request.
+fn reached_service(run: &Run, id: u64) -> bool {
+    services(run).any(|(_, service)| service.arrivals().iter().any(|a| a.id == id))
 }

@@ -231,7 +231,8 @@ impl InboundLink {
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let record = Record::new(now, String::new(), None);
-                let call = Call::new(Caller::Node, end, false, 0, record);
+                let window = self.settings.limits.window_bytes;
+                let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
                 self.with_call(stream, |call, call_actions| {
                     call.begin(now, endpoint, head, end, call_actions);
