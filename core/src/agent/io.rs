@@ -1,5 +1,6 @@
 //! The I/O context that the parts of an agent share: time, randomness, sockets, DNS and actions.
 
+use super::calls::CallId;
 use super::listeners::ListenerKey;
 use super::message::Message;
 use super::names::{Answer, NameId, Names, Waiter};
@@ -48,6 +49,8 @@ pub(super) enum Timer {
     Shortcuts,
     /// The timeout of the oldest password check.
     Passwords,
+    /// The longest wait of an early response for the rest of its request.
+    DeferredEnd(CallId),
     /// The grace period of a removed listener, or of the whole agent.
     Grace(Option<ListenerKey>),
 }

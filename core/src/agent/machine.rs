@@ -387,6 +387,7 @@ impl Agent {
                 let calls = self.calls.passwords.expire(io.now());
                 self.resume_calls(calls, Err(Reason::Overloaded));
             }
+            Timer::DeferredEnd(call) => self.serve(|_, cx| cx.tick_deferred_end(call)),
             Timer::Grace(listener) => {
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();

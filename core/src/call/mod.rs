@@ -9,11 +9,13 @@
 mod body;
 mod credit;
 mod record;
+mod remainder;
 mod response;
 mod retry;
 
 pub(crate) use body::Body;
 pub(crate) use record::{Outcome, Record, path, text};
+pub(crate) use remainder::Remainder;
 
 use crate::head::RequestHead;
 use crate::http1::framing;
@@ -60,6 +62,8 @@ pub(crate) struct Call {
     /// [`BUSY_BYTES`] and the call reports its target as busy with a large body.
     moved: u64,
     response: Response,
+    /// Whether the service may read the rest of a client's request body after its final response.
+    duplex: bool,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     continued: bool,
     /// Whether the request asks for a protocol upgrade.
@@ -120,8 +124,7 @@ pub(crate) enum Action {
     /// [`Call::on_local_response`].
     Refuse(Reason),
     /// A call forwarded by another node has finished. The flag is set if the response was complete.
-    /// Not used for a client's call, which finishes when its connection has written the whole
-    /// response.
+    /// Not used for a client's call, which its connection finishes.
     Over(bool),
 }
 
@@ -187,6 +190,7 @@ impl Call {
             started: false,
             moved: 0,
             response: Response::None,
+            duplex: false,
             continued: false,
             upgrade,
             upgrade_body_left: 0,
@@ -332,6 +336,17 @@ impl Call {
         self.cancel(if delivers { Reason::Closed } else { Reason::Canceled }, out);
     }
 
+    /// Takes the rest of the request body if the client has completed its part of the exchange, but
+    /// the service has yet to read that rest. The remainder takes over the call's target.
+    pub(crate) fn take_remainder(&mut self) -> Option<Remainder> {
+        let Stage::Live(place) = self.stage else { return None };
+        let is_complete = self.response == Response::Ended && self.upload.has_ended();
+        (self.duplex && is_complete).then(|| {
+            self.stage = Stage::Over;
+            Remainder::new(place, core::mem::replace(&mut self.upload, Body::new(true, None)))
+        })
+    }
+
     /// Fails a client's call if the response timeout has expired.
     ///
     /// The timeout is ignored if the call is only waiting for the client. That requires `owes`,
@@ -352,6 +367,12 @@ impl Call {
     /// Returns the targets that refused the call and would refuse it again.
     pub(crate) fn refused_at(&self) -> &[Tried] {
         &self.refused_at
+    }
+
+    /// Returns `true` if the service has accepted a client's request and waits for more of its body.
+    /// The connection must keep delivering that body, even after the end of the response.
+    pub(crate) fn is_duplex(&self) -> bool {
+        self.duplex && matches!(self.stage, Stage::Live(_)) && !self.upload.has_ended()
     }
 
     /// Returns how much of the response has been sent.

@@ -2,6 +2,7 @@
 
 use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_interim};
 use crate::head::ResponseHead;
+use crate::http1::rules;
 use crate::reason::Reason;
 use crate::rpc::Word;
 use crate::time::Instant;
@@ -118,6 +119,7 @@ impl Call {
         }
         self.response = Response::Begun;
         self.return_credit(out);
+        self.duplex = for_client && !self.upload.is_over() && rules::accepts_request_body(&head);
         self.due = None;
         self.record.respond(now, head.status);
         out.push_back(Action::ToCaller(Word::Response { head, end }));
@@ -135,11 +137,12 @@ impl Call {
         }
     }
 
-    /// Handles the end of the response. If a client is still sending its request body, cancels the
-    /// rest, which is no longer needed.
+    /// Handles the end of the response. If a client is still sending a request body that the
+    /// response has rejected, cancels the rest. Otherwise the callee decides whether it needs more.
     fn response_ended(&mut self, out: &mut VecDeque<Action>) {
         self.response = Response::Ended;
-        if !self.finish_if_complete(out) && self.caller != Caller::Node && !self.is_upgraded() {
+        let continues = self.caller == Caller::Node || self.duplex || self.is_upgraded();
+        if !self.finish_if_complete(out) && !continues {
             self.cancel(Reason::Closed, out);
         }
     }

@@ -92,7 +92,8 @@ impl Call {
             return out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
         }
         if self.caller != Caller::Node {
-            if self.response < Response::Ended {
+            // A client must notice if a body that the service has accepted cannot be delivered.
+            if self.response < Response::Ended || self.duplex && reset.reason != Reason::Closed {
                 self.fail(reason_for_client(reset.reason, self.started), out);
             } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,

@@ -79,6 +79,12 @@ pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
         && schemes.any(|scheme| is_connection_bound(scheme) && scheme.contains(&b' '))
 }
 
+/// Returns whether the sender of a final response may still read the rest of the request body (RFC
+/// 9110, section 7.5). Any other status rejects that body, and a gRPC response ends its call.
+pub(crate) fn accepts_request_body(head: &ResponseHead) -> bool {
+    head.status.is_success() && !crate::http2::is_grpc(&head.fields) || is_challenge(head)
+}
+
 fn is_connection_bound(credentials: &[u8]) -> bool {
     let scheme = credentials.split(u8::is_ascii_whitespace).next().unwrap_or_default();
     is(scheme, b"ntlm") || is(scheme, b"negotiate")
@@ -197,9 +203,13 @@ pub(crate) const CLIENT: &str = "x-pico-client";
 /// The header of a TCP call that carries the client's address and the address it connected to.
 pub(crate) const ADDRESSES: &str = "x-pico-addresses";
 
+/// The internal header by which the nodes on a call's path announce that they keep forwarding the
+/// request body after the end of the response.
+pub(crate) const DUPLEX: &str = "x-pico-duplex";
+
 /// Returns whether a field is one of the internal headers that a node sets for the agent.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, ADDRESSES].iter().any(|known| is(name, known.as_bytes()))
+    [CONNECTION, CLIENT, ADDRESSES, DUPLEX].iter().any(|known| is(name, known.as_bytes()))
 }
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).

@@ -102,8 +102,8 @@ pub enum Action {
     Trailers(StreamId, Fields),
     /// This many bytes of a request body have been written to the socket.
     Taken(StreamId, usize),
-    /// The response is complete, which completes the exchange. Any remaining request data is not
-    /// sent.
+    /// The response is complete, and the request has been sent or the server does not want the rest
+    /// of it.
     Finished(StreamId),
     /// The exchange failed.
     Failed {
@@ -305,15 +305,9 @@ impl Machine {
         head.fields.retain(|name, _| !rules::resembles_framing_header(name));
         stream.answered = true;
         (stream.read_timeout, stream.read_wait_start) = (stall, now);
-        // In gRPC, the end of the response ends the call, so the rest of the request is not needed.
-        let reads_on = head.status.is_success() && !super::is_grpc(&head.fields);
-        let held = reads_on && !stream.outgoing.is_forwarded();
-        stream.incoming.hold_end(held);
-        stream.incoming.begin(length, end && !held).map_err(|_| ParseError::Malformed)?;
-        if end && held {
-            stream.incoming.finish(None).map_err(|_| ParseError::Malformed)?;
-        }
-        self.conn.actions.push_back(Action::Response { stream: id, head, end: end && !held });
+        stream.duplex = !stream.outgoing.is_forwarded() && rules::accepts_request_body(&head);
+        stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed)?;
+        self.conn.actions.push_back(Action::Response { stream: id, head, end });
         if end {
             self.conn.on_receive_end(id);
         }

@@ -205,14 +205,6 @@ impl<A: CommonAction> Connection<A> {
         if !stream.outgoing.has_pending() {
             stream.write_wait_start = now;
         }
-        if stream.lingers.is_some()
-            && now >= stream.read_wait_start + self.limits.linger_timeout / 2
-        {
-            // The request body is still arriving well after the response ended, so it cannot be
-            // data that was already in flight. The original client is still uploading, rather than
-            // waiting for the end of the response. Allow it longer pauses.
-            stream.lingers = Some(self.limits.discard_timeout);
-        }
         if stream.outgoing.bodiless && !bytes.is_empty() {
             push_taken(&mut self.actions, id, bytes.len());
         }
@@ -282,7 +274,7 @@ impl<A: CommonAction> Connection<A> {
                 self.sender.rest(id);
                 if stream.lingers.is_some() {
                     // The stream now waits for more request data to be submitted, rather than for
-                    // the peer's window. That wait has a shorter timeout, so reschedule the timer.
+                    // the peer's window. That wait has its own timeout, so reschedule the timer.
                     self.watch(id);
                 }
                 continue;
@@ -330,11 +322,6 @@ impl<A: CommonAction> Connection<A> {
             }
             if mark.taken > 0 {
                 push_taken(&mut self.actions, mark.stream, mark.taken);
-                if self.side == Side::Client && stream.lingers.is_some() {
-                    // Restart the timeout for more request data, because the sender of the body can
-                    // only continue after this `Taken` action.
-                    stream.write_wait_start = self.clock.now();
-                }
             }
             self.check_over(mark.stream);
             if mark.last && self.side == Side::Client {

@@ -1,12 +1,12 @@
 //! Handling of *lingering* streams, whose response is complete while their request is not.
 //!
-//! As a server, Pico stops the upload with `RST_STREAM` (RFC 9113, section 8.1). Some clients lose
-//! a response that arrives together with the reset, and others read only after sending everything.
-//! The server therefore accepts and discards request data for a short time before the reset.
+//! As a server, Pico keeps delivering the request body if its consumer needs it. Otherwise it stops
+//! the upload with `RST_STREAM` (RFC 9113, section 8.1). Some clients lose a response that arrives
+//! together with the reset, and others read only after sending everything. The server therefore
+//! accepts and discards request data for a short time before the reset.
 //!
 //! As a client, Pico assumes that a server that sends a 2xx response and no reset may read the body
-//! afterwards. The rest of Pico stops forwarding a request once its response has ended. The client
-//! therefore withholds the end of the response until the request body has been sent.
+//! afterwards, and keeps sending it.
 
 use super::StreamId;
 use super::actions::CommonAction;
@@ -21,11 +21,13 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Client {
             stream.lingers = None;
-            stream.incoming.hold_end(false);
             return self.deliver(id);
         }
         if stream.upgrade == Upgrade::Granted {
             return;
+        }
+        if stream.duplex {
+            return self.flush_request(id);
         }
         stream.incoming.discard();
         if stream.incoming.is_open() && stream.is_grpc {
@@ -43,15 +45,17 @@ impl<A: CommonAction> Connection<A> {
     /// Handles the end of the incoming message.
     pub(super) fn on_receive_end(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
+        let outlived = stream.duplex && stream.outgoing.is_forwarded();
         match self.side {
-            Side::Server if stream.lingers.take().is_some() => {
+            Side::Server if stream.lingers.take().is_some() || outlived => {
                 // Send a PING, because curl 7.88 does not notice that its request is complete until
                 // another frame arrives.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
                 self.frames.earn(1);
+                self.flush_request(id);
             }
-            Side::Client if stream.incoming.holds_end() => {
-                self.linger(id, self.limits.linger_timeout);
+            Side::Client if stream.duplex && !outlived => {
+                self.linger(id, self.limits.stall_timeout);
             }
             Side::Client if !stream.outgoing.is_forwarded() => {
                 stream.outgoing.discard();
@@ -65,6 +69,26 @@ impl<A: CommonAction> Connection<A> {
         self.deliver(id);
     }
 
+    /// Sets whether a server delivers a request body after the end of the response.
+    pub(super) fn set_duplex(&mut self, id: StreamId, duplex: bool) {
+        let Some(stream) = self.streams.get_mut(&id) else { return };
+        let duplex = duplex && !stream.is_grpc;
+        let is_stopped = core::mem::replace(&mut stream.duplex, duplex) && !duplex;
+        if is_stopped && stream.outgoing.is_forwarded() {
+            self.on_send_end(id);
+            self.deliver(id);
+        }
+    }
+
+    /// Delivers the buffered rest of an answered request regardless of credit, if that request has
+    /// ended. The client considers the exchange complete and may close the connection.
+    fn flush_request(&mut self, id: StreamId) {
+        if let Some(stream) = self.streams.get_mut(&id).filter(|one| one.incoming.has_ended()) {
+            stream.incoming.credit(usize::MAX);
+            self.deliver(id);
+        }
+    }
+
     /// Abandons the rest of a request whose response has already ended. The response still counts
     /// as complete.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
@@ -75,7 +99,6 @@ impl<A: CommonAction> Connection<A> {
         if self.side == Side::Client {
             stream.outgoing.discard();
             stream.progress = Progress::Sent;
-            stream.incoming.hold_end(false);
         }
         self.deliver(id);
     }

@@ -349,8 +349,7 @@ impl<A: CommonAction> Connection<A> {
         let now = self.clock.now();
         while let Some(id) = self.stream_timers.pop(now) {
             let Some(stream) = self.streams.get_mut(&id) else { continue };
-            let lingers = self.side == Side::Client && stream.lingers.is_some();
-            if self.sender.is_ready(id) || lingers && self.sender.holds(id) {
+            if self.sender.is_ready(id) {
                 // Restart the stream's write timeout, because the stream is only waiting behind
                 // other streams or for the socket. The timeout covers waits for the stream's own
                 // window or for more body data.

@@ -2,7 +2,7 @@
 
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue, split_front, unpin};
+use crate::outbox::{COPY_MAX, enqueue, split_front};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -37,9 +37,6 @@ pub(super) struct Incoming {
     paused: bool,
     /// Whether further data is discarded.
     dropped: bool,
-    /// Whether the end of this response is withheld until its request has been sent. If the length
-    /// is declared, the last byte is withheld too.
-    holds_end: bool,
 }
 
 /// A piece of a body, or the trailers that end it.
@@ -62,7 +59,6 @@ impl Incoming {
             end,
             paused: false,
             dropped: false,
-            holds_end: false,
         }
     }
 
@@ -85,16 +81,6 @@ impl Incoming {
     /// Pauses or resumes the delivery of buffered body data.
     pub(super) fn pause(&mut self, paused: bool) {
         self.paused = paused;
-    }
-
-    /// Withholds or releases the end of a response body. The end is withheld while the request is
-    /// still being sent.
-    pub(super) fn hold_end(&mut self, held: bool) {
-        self.holds_end = held;
-    }
-
-    pub(super) fn holds_end(&self) -> bool {
-        self.holds_end
     }
 
     /// Discards buffered data and all data that arrives later.
@@ -151,17 +137,13 @@ impl Incoming {
 
     /// Returns the next piece of the body to deliver, no larger than the flow-control credit.
     pub(super) fn take(&mut self) -> Option<Piece> {
-        let last = usize::from(self.holds_end && self.remaining == Some(0));
-        let count = self.held.len().saturating_sub(last).min(self.allowed());
+        let count = self.held.len().min(self.allowed());
         if self.paused || self.dropped || count == 0 && !self.held.is_empty() {
             return None;
         }
         self.credit -= count;
         let bytes = split_front(&mut self.held, count);
-        if self.holds_end {
-            unpin(&mut self.held);
-        }
-        if !self.held.is_empty() || self.holds_end {
+        if !self.held.is_empty() {
             return (count > 0).then_some(Piece::Data(bytes, false));
         }
         match core::mem::replace(&mut self.end, End::Forwarded) {

@@ -119,11 +119,6 @@ impl Sender {
         self.ready.contains(&stream)
     }
 
-    /// Returns whether the outbox contains body data of a stream.
-    pub(super) fn holds(&self, stream: StreamId) -> bool {
-        self.marks.iter().any(|mark| mark.stream == stream && mark.taken > 0)
-    }
-
     /// Removes a stream that cannot send now from the ready set.
     pub(super) fn rest(&mut self, stream: StreamId) {
         self.ready.remove(&stream);

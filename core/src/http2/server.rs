@@ -193,6 +193,16 @@ impl Machine {
             })
     }
 
+    /// Sets whether a request's body is still delivered after the end of the response. By default,
+    /// the rest of that body is discarded.
+    ///
+    /// Once both have ended, the buffered part of the body is delivered even without credit.
+    pub(crate) fn set_duplex(&mut self, now: Instant, stream: StreamId, duplex: bool) {
+        self.conn.clock.advance(now);
+        self.conn.set_duplex(stream, duplex);
+        self.conn.settle(Activity::Neither);
+    }
+
     /// Returns whether a request is a gRPC call. Such a request needs a gRPC response even if its
     /// headers were rejected.
     pub fn is_grpc(&self, stream: StreamId) -> bool {

@@ -19,6 +19,8 @@ pub(super) struct Stream {
     pub(super) refused: bool,
     /// Whether the final response has started.
     pub(super) answered: bool,
+    /// Whether the request body continues after the end of the response.
+    pub(super) duplex: bool,
     /// The number of interim responses received so far.
     pub(super) interim: usize,
     pub(super) upgrade: Upgrade,
@@ -63,6 +65,7 @@ impl Stream {
             is_grpc: false,
             refused: false,
             answered: false,
+            duplex: false,
             interim: 0,
             upgrade: Upgrade::No,
             progress: Progress::Unsent,

@@ -11,7 +11,7 @@ use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, Revoked, RevokedName, Token};
-use crate::call::{Call, Outcome, Placement};
+use crate::call::{Call, Outcome, Placement, Remainder};
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
@@ -206,6 +206,8 @@ pub(super) enum Action {
     Ask(Place, CallId, Word),
     /// Send a stream event of a call to the caller.
     Answer(CallId, Word),
+    /// Forward the rest of this call's request body, for which the client no longer waits.
+    Detach(CallId, Box<Remainder>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
     /// target.
     Leave(Place),

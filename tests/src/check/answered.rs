@@ -80,7 +80,9 @@ impl Checker {
             Outcome::Broken { begun, .. } => {
                 disrupted
                     || (excused
-                        && (*begun || super::reached_service(run, record.id) || record.behind.is_some()))
+                        && (*begun
+                            || super::reached_service(run, record.id)
+                            || record.behind.is_some()))
             }
             Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
             // A client can time out without any response: the load balancer has no timeouts of its

@@ -6,6 +6,7 @@ mod attempts;
 mod dials;
 mod dns;
 mod drain;
+mod early_response;
 mod extra_tunnel;
 mod few_workers;
 mod flapping;

@@ -108,16 +108,17 @@ fn a_client_that_vanishes_aborts_its_call_at_the_other_node() {
 }
 
 #[test]
-fn an_answer_before_the_end_of_the_request_ends_the_call_everywhere() {
+fn a_rejection_before_the_end_of_the_request_ends_the_call_everywhere() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let head = "PUT / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 9\r\n\r\nhi";
     let client = c.ask(0, 0, head);
     let (stream, _) = c.called(agent);
-    c.respond(agent, stream, &[("Content-Length", "2")], false);
+    let head = ResponseHead::new(StatusCode::FORBIDDEN, b"", fields(&[("Content-Length", "2")]));
+    c.say(agent, stream, Word::Response { head, end: false });
     c.say(agent, stream, data(b"no", true));
     let text = c.text(client);
-    assert!(text.starts_with("HTTP/1.1 200 OK\r\n") && text.ends_with("\r\n\r\nno"), "{text}");
+    assert!(text.starts_with("HTTP/1.1 403 ") && text.ends_with("\r\n\r\nno"), "{text}");
     let words = c.heard(agent, stream);
     let enough = Word::Reset(Reset { reason: Reason::Closed, started: true });
     assert_eq!(words.last(), Some(&enough), "{words:?}");

@@ -33,3 +33,4 @@ mod stale_routes;
 mod status;
 mod tcp;
 mod tokens;
+mod uploads;

@@ -1,7 +1,7 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
 use super::held::RETRY_INTERVAL;
-use super::{Call, CallId, Calls, Request, access, heads};
+use super::{Call, CallId, Calls, DeferredEnd, Request, access, heads};
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey, Listeners};
 use crate::agent::message::Message;
@@ -64,6 +64,7 @@ impl<'a> Callers<'a> {
         let client = heads::connection(&head);
         let is_tcp = listener.tcp.is_some();
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
+        let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed =
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
         let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
@@ -79,6 +80,8 @@ impl<'a> Callers<'a> {
             moved: 0,
             response: Response::None,
             continued: false,
+            defers_end,
+            deferred_end: None,
             rewrite,
             record,
         }));
@@ -176,7 +179,7 @@ impl<'a> Callers<'a> {
     pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
         let interim =
             head.status.is_informational() && head.status != StatusCode::SWITCHING_PROTOCOLS;
-        let Some(call) = self.calls.get_mut(id) else { return true };
+        let Some(call) = self.calls.all.get_mut(id.0) else { return true };
         call.response = if interim { Response::Interim } else { Response::Begun };
         call.request.forbid_retry();
         let full =
@@ -191,6 +194,10 @@ impl<'a> Callers<'a> {
             self.calls.outcomes.statuses.add(head.status.as_u16());
         }
         rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+        call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
+        if end && call.must_defer_end() {
+            return self.defer_end(id, Word::Response { head, end });
+        }
         self.send_headers(id, Word::Response { head, end });
         end && self.end_response(id)
     }
@@ -202,14 +209,49 @@ impl<'a> Callers<'a> {
             record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
         }
         self.calls.busy.extend(call.count_body(bytes.len()));
+        if end && call.must_defer_end() {
+            self.send(id, Word::Data { bytes, end: false });
+            return self.defer_end(id, Word::Data { bytes: BytesMut::new(), end });
+        }
         self.send(id, Word::Data { bytes, end });
         end && self.end_response(id)
     }
 
     /// Forwards the response trailers. Returns `true` if that finishes the call.
     pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
+        if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
+            return self.defer_end(id, Word::Trailers(fields));
+        }
         self.send_headers(id, Word::Trailers(fields));
         self.end_response(id)
+    }
+
+    /// Ends the response, but keeps its last stream event until the request ends or pauses.
+    fn defer_end(&mut self, id: CallId, word: Word) -> bool {
+        if let Some(call) = self.calls.get_mut(id) {
+            let end = DeferredEnd::new(self.io.now(), word, &self.io.limits);
+            self.io.timers.want(Timer::DeferredEnd(id), Some(end.due));
+            call.deferred_end = Some(Box::new(end));
+        }
+        self.end_response(id)
+    }
+
+    /// Handles the timer of a response whose end is deferred.
+    pub(crate) fn tick_deferred_end(&mut self, id: CallId) {
+        let due = self.calls.get_mut(id).and_then(|call| Some(call.deferred_end.as_ref()?.due));
+        if due.is_some_and(|due| due <= self.io.now()) {
+            self.release_end(id);
+        } else {
+            self.io.timers.want(Timer::DeferredEnd(id), due);
+        }
+    }
+
+    /// Sends the end of the response if it was deferred.
+    fn release_end(&mut self, id: CallId) {
+        if let Some(end) = self.calls.get_mut(id).and_then(|call| call.deferred_end.take()) {
+            self.io.timers.forget(Timer::DeferredEnd(id));
+            self.send_headers(id, end.word);
+        }
     }
 
     fn end_response(&mut self, id: CallId) -> bool {
@@ -336,6 +378,7 @@ impl<'a> Callers<'a> {
     /// Finishes a call whose response is complete, without waiting for the rest of the request.
     pub(crate) fn stop_request(&mut self, id: CallId) {
         if self.calls.get_mut(id).is_some_and(|call| call.response == Response::Ended) {
+            self.release_end(id);
             self.send(id, STOP_SENDING);
             self.finish(id, None);
         }
@@ -350,6 +393,9 @@ impl<'a> Callers<'a> {
         detach: impl FnOnce(&mut Self, Route, Reason),
     ) {
         let Some(call) = self.calls.remove(id) else { return };
+        if call.deferred_end.is_some() {
+            self.io.timers.forget(Timer::DeferredEnd(id));
+        }
         let is_open = self.uplinks.tunnel(call.tunnel).is_some_and(tunnel::Machine::is_open);
         let is_waiting = call.request.is_complete() && call.response < Response::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
@@ -361,6 +407,7 @@ impl<'a> Callers<'a> {
 
     /// Removes a finished call and emits its access log event.
     pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
+        self.release_end(id);
         if let Some(call) = self.calls.remove(id) {
             self.calls.count_outcome(&call, reason);
             self.log(call.record, call.route.listener, reason);

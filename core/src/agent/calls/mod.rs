@@ -5,6 +5,7 @@
 
 mod access;
 mod callers;
+mod deferred_end;
 mod heads;
 mod held;
 mod host_rewrite;
@@ -13,6 +14,7 @@ mod request;
 pub(super) use callers::Callers;
 pub(super) use request::Request;
 
+use super::io::Io;
 use super::listeners::ListenerKey;
 use super::options::Options;
 use super::services::Route;
@@ -26,6 +28,7 @@ use crate::varint::wide;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use deferred_end::DeferredEnd;
 use held::Held;
 use host_rewrite::HostRewrite;
 
@@ -72,6 +75,9 @@ pub(super) struct Call {
     response: Response,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     continued: bool,
+    /// Whether the end of the response must wait for the end of the request.
+    defers_end: bool,
+    deferred_end: Option<Box<DeferredEnd>>,
     /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
     /// headers can be translated back.
     rewrite: Option<Box<HostRewrite>>,
@@ -132,9 +138,12 @@ impl Calls {
     }
 
     /// Counts request body bytes, and returns the call if it expects any.
-    pub(super) fn receive(&mut self, id: CallId, count: usize) -> Option<&mut Call> {
+    pub(super) fn receive(&mut self, io: &Io, id: CallId, count: usize) -> Option<&mut Call> {
         let call = self.all.get_mut(id.0).filter(|call| !call.request.is_complete())?;
         self.busy.extend(call.count_body(count));
+        if let Some(end) = &mut call.deferred_end {
+            end.on_received(io.now(), count, &io.limits);
+        }
         if let Some(record) = &mut call.record {
             record.bytes_in = record.bytes_in.saturating_add(wide(count));
         }
@@ -172,6 +181,11 @@ impl Call {
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_over(&self) -> bool {
         self.response == Response::Ended && self.request.is_complete()
+    }
+
+    /// Returns `true` if the end of the response cannot be sent yet.
+    fn must_defer_end(&self) -> bool {
+        self.defers_end && self.response == Response::Begun && !self.request.is_complete()
     }
 
     /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.

@@ -202,7 +202,6 @@ impl Http1 {
             cx.io.set_lost(conn, fault);
             return self.on_dial_failed(cx, conn, fault);
         };
-        http.emit_held_end();
         // Treat a TCP reset as coming from the service only on a plaintext connection. TLS does not
         // authenticate resets, so an attacker could forge one.
         if fault == Fault::Reset && cx.io.is_plain(conn) {

@@ -225,7 +225,7 @@ impl Services {
         bytes: &mut BytesMut,
         end: bool,
     ) -> bool {
-        let Some(call) = cx.calls.receive(id, bytes.len()) else { return false };
+        let Some(call) = cx.calls.receive(cx.io, id, bytes.len()) else { return false };
         let conn = call.route.conn();
         if let Some(body) = conn.and_then(|_| call.request.split_upgrade_body(bytes)) {
             self.send(cx.io, call.route, body);

@@ -21,6 +21,12 @@ impl Machine {
                 self.read();
             }
             (Reading::Done, Writing::Done) if sent => self.conn.close_by_fin(Reason::Closed),
+            // Do not reuse the connection: if the server left the body unread, it would parse the
+            // body as the next request. The exception is an NTLM or Negotiate challenge. That
+            // connection belongs to one client, which must continue its authentication on it.
+            (Reading::Done, _) if self.request_outlives_response() => {
+                self.exchange.persist = self.exchange.refused;
+            }
             (Reading::Done, _) => self.conn.close(Reason::Closed),
             (Reading::RawDone, Writing::RawDone) if sent => self.conn.close(Reason::Closed),
             _ => {}
@@ -93,7 +99,7 @@ impl Machine {
         }
     }
 
-    /// Starts, restarts or stops the write, response and body timers.
+    /// Starts, restarts or stops the timers.
     pub(super) fn set_timers(&mut self, moved: Activity) {
         let conn = &mut self.conn;
         if conn.is_closed() {
@@ -104,12 +110,13 @@ impl Machine {
         conn.time(Timer::Write, write, out, conn.limits.write_timeout);
         let response = matches!(conn.reading, Reading::Head(_)) && !write;
         conn.time(Timer::Head, response, out, conn.limits.response_timeout);
+        let rest = matches!((&conn.reading, conn.writing), (Reading::Done, Writing::Body(_)));
+        conn.time(Timer::Linger, rest && !write, out, conn.limits.stall_timeout);
         let body = conn.wants_body();
         conn.time(Timer::Body, body, moved == Activity::In, conn.limits.stall_timeout);
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {
-        self.emit_held_end();
         match self.conn.reading {
             Reading::Head(_) | Reading::Body(_) | Reading::Raw | Reading::RawDone => {
                 self.conn.actions.push_back(Action::Failed { reason, started });

@@ -2,7 +2,8 @@
 //!
 //! The state machine handles one exchange (a request and its response) at a time. The next exchange
 //! can start after [`Action::Idle`]. Inputs that are invalid in the current state are ignored. See
-//! `spec/http.md` for the state table.
+//! `spec/http.md` for the state table. A request can outlive a successful response: its body is
+//! sent until it ends or the connection closes.
 //!
 //! The *parent* is the component that owns the state machine.
 
@@ -14,7 +15,6 @@ mod writing;
 use super::connection::{Activity, Connection, Reading};
 use super::defect::Defect;
 use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::http1::framing::Body;
 use crate::limits::Limits;
 use crate::outbox::{Outbox, unpin};
 use crate::reason::Reason;
@@ -23,7 +23,6 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
-use early_response::HeldEnd;
 use http::Method;
 
 /// An input to the HTTP/1 client state machine.
@@ -122,7 +121,6 @@ pub struct Machine {
     reused: bool,
     /// The diagnosis of an invalid response.
     defect: Option<Box<Defect>>,
-    held_end: Option<Box<HeldEnd>>,
 }
 
 /// The state of the current exchange.
@@ -149,16 +147,16 @@ struct Exchange {
     /// Whether the server may have rejected the request body: the request has a body, and the
     /// response status is not 2xx.
     refused: bool,
-    /// The body framing of the response. Only set if the response's status and headers indicate
-    /// that the server will read the rest of the request.
-    accepted: Option<Body>,
+    /// Whether the response's status and headers indicate that the server will read the rest of the
+    /// request.
+    accepted: bool,
 }
 
 impl Machine {
     /// Creates the state machine for a newly opened connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let conn = Connection::new(now, limits, Reading::Idle);
-        Self { conn, exchange: Exchange::default(), reused: false, defect: None, held_end: None }
+        Self { conn, exchange: Exchange::default(), reused: false, defect: None }
     }
 
     /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
@@ -284,21 +282,15 @@ impl Machine {
     /// Parses buffered input, emits the resulting actions and updates the timers.
     fn settle(&mut self, moved: Activity) {
         self.read();
-        self.hold_end();
         unpin(&mut self.conn.input);
         self.conn.report_taken();
-        if !self.keep_holding(moved) {
-            self.end_exchange();
-        }
+        self.end_exchange();
         self.set_timers(moved);
     }
 
     fn sent(&mut self, count: usize) -> Activity {
         let moved = self.conn.sent(count);
         self.exchange.sent |= moved == Activity::Out;
-        if let Some(held) = &mut self.held_end {
-            held.taken = held.taken.saturating_add(count);
-        }
         moved
     }
 }
@@ -315,7 +307,7 @@ impl Default for Exchange {
             awaits_continue: false,
             has_body: false,
             refused: false,
-            accepted: None,
+            accepted: false,
         }
     }
 }

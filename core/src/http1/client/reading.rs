@@ -154,8 +154,8 @@ impl Machine {
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
         self.exchange.persist &= persistent && clear;
         let success = head.status.is_success();
-        let reads_on = self.exchange.persist && (success || rules::is_challenge(&head));
-        self.exchange.accepted = reads_on.then_some(body);
+        let sending = self.exchange.persist && self.conn.writing != Writing::Done;
+        self.exchange.accepted = sending && rules::accepts_request_body(&head);
         self.exchange.refused = self.exchange.has_body && !success;
         self.conn.reading = Reading::after_head(body, &head.fields, Syntax::Lenient);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });

@@ -22,7 +22,14 @@ impl Machine {
     /// Emits `Finished` if the request is complete and the response is fully sent. Returns whether
     /// the next request can start.
     pub(super) fn end_exchange(&mut self) -> bool {
-        if self.conn.writing != Writing::Done || !self.conn.outbox.is_empty() {
+        if self.conn.writing != Writing::Done || self.is_duplex() {
+            return false;
+        }
+        if matches!(self.conn.reading, Reading::Body(_)) {
+            // The request outlived its response, but the client or the parent has given it up.
+            self.end_response();
+        }
+        if !self.conn.outbox.is_empty() {
             return false;
         }
         self.conn.writing = Writing::Idle;

@@ -166,6 +166,7 @@ enum Lifecycle {
 
 /// The properties of the current request.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Exchange {
     version: Version,
     method: Method,
@@ -175,6 +176,8 @@ struct Exchange {
     expects: bool,
     /// Whether the request offers an upgrade.
     offers: bool,
+    /// Whether the parent needs the rest of the request body even after the end of the response.
+    duplex: bool,
 }
 
 impl Machine {
@@ -245,6 +248,15 @@ impl Machine {
     pub(crate) fn offer_upgrade(&mut self) {
         if matches!(self.conn.reading, Reading::Done) {
             (self.conn.reading, self.conn.credit) = (Reading::Offer, 0);
+        }
+    }
+
+    /// Sets whether the current request's body is still delivered after the end of the response. By
+    /// default, the rest of that body is discarded and the connection closes.
+    pub(crate) fn set_duplex(&mut self, now: Instant, duplex: bool) {
+        if core::mem::replace(&mut self.exchange.duplex, duplex) && !duplex {
+            self.conn.clock.advance(now);
+            self.settle(Activity::Neither);
         }
     }
 
@@ -369,6 +381,7 @@ impl Default for Exchange {
             persist: false,
             expects: false,
             offers: false,
+            duplex: false,
         }
     }
 }

@@ -99,6 +99,7 @@ impl Machine {
             persist: framing::is_persistent(&head.fields, version),
             expects: false,
             offers: false,
+            duplex: false,
         };
         let connects = self.accepts_connect && head.method == Method::CONNECT;
         let framing = if connects { framing::connect } else { framing::request };

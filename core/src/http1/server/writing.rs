@@ -38,8 +38,23 @@ impl Machine {
         }
     }
 
-    /// Handles the end of the response. Any remaining request body is discarded.
-    fn end_response(&mut self) {
+    /// Returns whether more of the request body can arrive and is needed after the response.
+    pub(super) fn is_duplex(&self) -> bool {
+        let gone = self.conn.eof && self.conn.input.is_empty();
+        self.exchange.duplex && matches!(self.conn.reading, Reading::Body(_)) && !gone
+    }
+
+    /// Handles the end of the response. Any remaining request body is discarded, unless the parent
+    /// needs it.
+    pub(super) fn end_response(&mut self) {
+        if self.is_duplex() {
+            // An HTTP/1.0 client may need the FIN to see the end of the response. It can keep
+            // sending on the half-closed connection.
+            if self.exchange.version == Version::HTTP_10 && !self.exchange.persist {
+                self.finish(Reason::Closed);
+            }
+            return;
+        }
         if matches!(self.conn.reading, Reading::Body(_)) {
             self.is_early = true;
             self.discard_input();
@@ -139,7 +154,8 @@ impl Machine {
         let early = match self.conn.reading {
             Reading::Body(_) => {
                 let fails = head.status.is_client_error() || head.status.is_server_error();
-                end || fails && (self.exchange.expects || !rules::is_challenge(head))
+                let unread = end && (self.exchange.expects || !self.exchange.duplex);
+                unread || fails && (self.exchange.expects || !rules::is_challenge(head))
             }
             Reading::Discard => true,
             Reading::Idle

@@ -238,8 +238,7 @@ fn an_early_answer_ends_the_request() {
 }
 
 #[test]
-fn an_early_success_ends_behind_its_request() {
-    let data = |text: &[u8], end| Action::Data { stream: 1, bytes: text.into(), end };
+fn a_request_outlives_an_early_success() {
     let accepted = |fields| {
         let mut rig = Rig::new();
         rig.ask("PUT", fields, false);
@@ -247,56 +246,31 @@ fn an_early_success_ends_behind_its_request() {
         rig.frames();
         rig.respond(1, &[(":status", "202"), ("content-length", "2")], false);
         rig.send(Kind::Data, END_STREAM, 1, b"ok");
-        assert_eq!(rig.actions()[1..], [data(b"o", false)]);
+        let bytes = b"ok"[..].into();
+        assert_eq!(rig.actions()[1..], [Action::Data { stream: 1, bytes, end: true }]);
         rig
     };
     let mut rig = accepted(&[("content-length", "4")]);
-    rig.now = rig.now + Limits::default().linger_timeout / 2;
-    rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-    rig.machine.tick(rig.now + Limits::default().discard_timeout / 2);
-    rig.input(Input::Data { stream: 1, bytes: b"te"[..].into(), end: true });
-    assert_eq!(rig.frames()[1].payload, b"te");
-    assert_eq!(rig.actions(), [data(b"k", true), Action::Taken(1, 4), Action::Finished(1)]);
-    // The withheld end of the response is also released if the server stops reading the request, or
-    // if the client stops sending to wait for that end.
-    let ends: [fn(&mut Rig); 6] = [
+    rig.machine.tick(rig.now + Limits::default().body_timeout);
+    rig.input(Input::Data { stream: 1, bytes: b"late"[..].into(), end: true });
+    assert!(rig.frames().iter().any(|frame| frame.payload == b"late"));
+    assert_eq!(rig.actions(), [Action::Taken(1, 4), Action::Finished(1)]);
+    // The exchange counts as complete even if the rest of the request cannot be sent.
+    let ends: [fn(&mut Rig); 4] = [
         |rig| {
             rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
-            rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-            rig.now = rig.now + Limits::default().linger_timeout;
-            rig.machine.tick(rig.now);
-            rig.send(Kind::WindowUpdate, 0, 1, &[0, 0, 0, 9]);
             rig.frames();
-            assert_eq!(rig.actions(), [Action::Taken(1, 2)]);
-            rig.machine.tick(rig.now + Limits::default().linger_timeout);
-        },
-        // Time during which the socket is blocked does not count as a pause by the client.
-        |rig| {
-            let pause = Limits::default().linger_timeout;
             rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-            rig.machine.tick(rig.now + pause);
-            rig.now = rig.now + pause * 3 / 2;
-            rig.frames();
-            rig.machine.tick(rig.now + pause / 2);
-            assert_eq!(rig.actions(), [Action::Taken(1, 2)]);
-            rig.machine.tick(rig.now + pause);
-        },
-        |rig| {
-            rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
-            rig.now = rig.now + Limits::default().linger_timeout / 2;
-            rig.input(Input::Data { stream: 1, bytes: b"la"[..].into(), end: false });
-            rig.machine.tick(rig.now + Limits::default().write_timeout / 2);
-            assert_eq!(rig.actions(), []);
             rig.machine.tick(rig.now + Limits::default().write_timeout);
         },
         |rig| rig.send(Kind::Reset, 0, 1, &[0; 4]),
         |rig| rig.input(Input::Lost),
-        |rig| rig.machine.tick(rig.now + Limits::default().linger_timeout),
+        |rig| rig.machine.tick(rig.now + Limits::default().stall_timeout),
     ];
     for end in ends {
         let mut rig = accepted(&[]);
         end(&mut rig);
-        assert_eq!(rig.actions()[..2], [data(b"k", true), Action::Finished(1)]);
+        assert_eq!(rig.actions()[0], Action::Finished(1));
     }
 }
 

@@ -197,6 +197,9 @@ impl Exchange {
             let connection = forward::new_id(!client.salt);
             head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
         }
+        if !(end || upgrade || self.grpc) {
+            head.fields.push(rules::DUPLEX.as_bytes(), b"1");
+        }
         self.open(client, end, upgrade, record);
         self.vary = vary;
         let (next, reuse) = match (client.admission.request(endpoint), counted) {
@@ -412,6 +415,11 @@ impl Exchange {
         self.call.as_ref()?.deadline()
     }
 
+    /// Returns whether the request body is needed even after the end of the response.
+    pub(super) fn is_duplex(&self) -> bool {
+        self.call.as_ref().is_some_and(|call| call.is_duplex())
+    }
+
     /// Returns whether a request is in flight.
     pub(super) const fn is_open(&self) -> bool {
         self.call.is_some()
@@ -489,6 +497,11 @@ impl Exchange {
     pub(super) fn finish(&mut self, client: &mut Client) {
         self.clear_pending();
         let Some(mut call) = self.call.take() else { return };
+        if call.record.reason.is_none()
+            && let Some(remainder) = call.take_remainder()
+        {
+            client.detach(self.serial, remainder);
+        }
         call.abandon(&mut client.call_actions);
         // Discard the remaining events for the client, which can no longer receive them.
         while self.poll(client).is_some() {}

@@ -174,6 +174,7 @@ impl Http1Connection {
 
     /// Passes the current request's response and flow-control events to the HTTP/1 state machine.
     fn answer(&mut self) {
+        self.http.set_duplex(self.client.clock.now(), self.exchange.is_duplex());
         while let Some(word) = self.exchange.poll(&mut self.client) {
             self.feed(match word {
                 Word::Response { head, end } => http1::Input::Respond { head, end },
@@ -335,6 +336,7 @@ impl Connection for Http1Connection {
 
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
+        self.client.update_detached(serial, &word);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
             self.exchange.callee_event(&mut self.client, serial, word, full);

@@ -136,7 +136,11 @@ impl Http2Connection {
         let Some(exchange) = self.streams.get_mut(&stream) else { return };
         let now = self.client.clock.now();
         let client = &mut self.client;
+        let was_duplex = exchange.is_duplex();
         act(exchange, client);
+        if exchange.is_duplex() != was_duplex {
+            self.http.set_duplex(now, stream, !was_duplex);
+        }
         while let Some(word) = exchange.poll(client) {
             let cut = matches!(word, Word::Reset(_));
             let input = match word {
@@ -347,6 +351,7 @@ impl Connection for Http2Connection {
 
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
+        self.client.update_detached(serial, &word);
         let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
         self.with(stream_of(serial), |one, client| one.callee_event(client, serial, word, full));
         self.pump();

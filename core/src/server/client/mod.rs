@@ -10,9 +10,10 @@ mod redirect;
 pub(super) mod tcp;
 mod vary;
 
-use crate::call::{self, Record};
+use crate::call::{self, Record, Remainder};
 use crate::head::RequestHead;
 use crate::id::{ConnId, WorkerId};
+use crate::rpc::Word;
 use crate::server::admit::Admission;
 use crate::server::connection::{Action, Inactivity};
 use crate::server::message::CallId;
@@ -53,6 +54,8 @@ pub(super) struct Client {
     connection_auth: bool,
     /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
     leaving: bool,
+    /// Whether a request has left a [`Remainder`], which may still be in the action queue.
+    has_detached: bool,
     /// When the last request ended, or when the connection was accepted.
     idle_since: Instant,
     /// The time of the last socket event or of the last stream event from a callee.
@@ -89,6 +92,7 @@ impl Client {
             redirect: None,
             connection_auth: false,
             leaving: false,
+            has_detached: false,
             idle_since: now,
             active: now,
             call_actions: VecDeque::new(),
@@ -131,6 +135,26 @@ impl Client {
     /// Builds the node-wide call ID from this connection's ID and the call's serial number.
     const fn call(&self, serial: u64) -> CallId {
         CallId { worker: self.me.0, conn: self.me.1, serial }
+    }
+
+    /// Passes the rest of a finished request's body to the worker.
+    fn detach(&mut self, serial: u64, remainder: Remainder) {
+        self.has_detached = true;
+        self.actions.push_back(Action::Detach(self.call(serial), Box::new(remainder)));
+    }
+
+    /// Applies a callee's stream event to a remainder that the worker has not taken over yet.
+    fn update_detached(&mut self, serial: u64, word: &Word) {
+        if !self.has_detached {
+            return;
+        }
+        for action in &mut self.actions {
+            if let Action::Detach(call, remainder) = action
+                && call.serial == serial
+            {
+                remainder.on_callee_event(word);
+            }
+        }
     }
 
     /// Converts an action requested by a call into an action for the worker, and queues it. Actions

@@ -2,7 +2,7 @@
 
 use super::Worker;
 use crate::auth::RevokedName;
-use crate::call::{Call, Placement};
+use crate::call::{Call, Placement, Remainder};
 use crate::http1::rules;
 use crate::id::ConnId;
 use crate::outbox::unpin;
@@ -186,9 +186,25 @@ impl Worker {
     /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
         let now = self.clock.now();
-        if let Some(entry) = self.conns.get_mut(call.conn) {
+        if let Some(mut remainder) = self.remainders.remove(&call) {
+            remainder.on_callee_event(&word);
+            self.forward_remainder(call, remainder);
+        } else if let Some(entry) = self.conns.get_mut(call.conn) {
             entry.with_wall_clock(now, self.wall).callee_event(now, call.serial, word);
             self.touch(call.conn);
+        }
+    }
+
+    /// Forwards as much of a finished client's request body as the callee accepts, and keeps the
+    /// rest.
+    pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<Remainder>) {
+        while let Some(word) = remainder.next() {
+            self.send_to_callee(remainder.place(), call, word);
+        }
+        if remainder.is_over() {
+            self.loads.end(remainder.place());
+        } else {
+            self.remainders.insert(call, remainder);
         }
     }
 }

@@ -232,6 +232,7 @@ impl Worker {
                 | connection::Action::Claim(..)
                 | connection::Action::Ask(..)
                 | connection::Action::Answer(..)
+                | connection::Action::Detach(..)
                 | connection::Action::Leave(_)
                 | connection::Action::Avoid(_)
                 | connection::Action::Busy(_)

@@ -160,7 +160,8 @@ impl Worker {
 
     /// Advances the shutdown when the connections that it waits for have closed.
     pub(super) fn advance_shutdown(&mut self) {
-        if self.lifecycle == Lifecycle::Draining && self.callers == 0 && !self.listening {
+        let is_idle = self.callers == 0 && self.remainders.is_empty() && !self.listening;
+        if self.lifecycle == Lifecycle::Draining && is_idle {
             self.lifecycle = Lifecycle::Quiet;
             self.send_to_node(ToNode::Idle(self.id));
         } else if matches!(self.lifecycle, Lifecycle::Leaving(_)) && self.conns.is_empty() {

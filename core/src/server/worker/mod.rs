@@ -22,13 +22,14 @@ use super::admit::{self, Admission};
 use super::answer;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use super::connection::{self, Entry, Kind, QuotaState, Role};
-use super::message::{Message, ToNode, ToWorker};
+use super::message::{CallId, Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
 use super::shortcuts::Shortcuts;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
+use crate::call::Remainder;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};
@@ -72,6 +73,8 @@ pub struct Worker {
     routes: Arc<Routes>,
     links: Links,
     loads: Loads,
+    /// The request bodies that are still being forwarded after their clients have finished.
+    remainders: BTreeMap<CallId, Box<Remainder>>,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
@@ -126,6 +129,7 @@ impl Worker {
             routes: Arc::default(),
             links: Links::new(),
             loads: Loads::new(),
+            remainders: BTreeMap::new(),
             shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
             agenda: Agenda::new(),
@@ -318,6 +322,7 @@ impl Worker {
             connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
             connection::Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
             connection::Action::Answer(call, word) => self.send_to_caller(call, word),
+            connection::Action::Detach(call, rest) => self.forward_remainder(call, rest),
             connection::Action::Leave(place) => self.loads.end(place),
             connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
             connection::Action::Busy(place) => {

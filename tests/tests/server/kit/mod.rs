@@ -6,10 +6,12 @@
 
 mod agent;
 mod cluster;
+mod uploader;
 pub mod words;
 
 pub use agent::Agent;
 pub use cluster::{Cluster, boot};
+pub use uploader::Uploader;
 
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;

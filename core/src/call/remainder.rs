@@ -1,0 +1,47 @@
+//! The rest of a request body whose client has already finished its exchange.
+
+use super::Body;
+use crate::routing::Place;
+use crate::rpc::Word;
+
+/// Request data that still waits for the callee's credit after the client has sent all of its
+/// request and received all of the response.
+///
+/// The client may close its connection at that point, so the worker holds this data instead. It is
+/// at most one HTTP/2 stream window, and it occupies a stream of the target, which limits the number
+/// of remainders. The agent's write timeout limits their lifetime.
+#[derive(Debug)]
+pub(crate) struct Remainder {
+    place: Place,
+    body: Body,
+    is_reset: bool,
+}
+
+impl Remainder {
+    pub(super) const fn new(place: Place, body: Body) -> Self {
+        Self { place, body, is_reset: false }
+    }
+
+    /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.
+    pub(crate) fn on_callee_event(&mut self, word: &Word) {
+        if let Word::Credit(more) = word {
+            self.body.credit(*more);
+        }
+        self.is_reset |= matches!(word, Word::Reset(_));
+    }
+
+    /// Returns the next stream event for the callee, as far as its credit allows.
+    pub(crate) fn next(&mut self) -> Option<Word> {
+        if self.is_reset { None } else { self.body.next() }
+    }
+
+    /// Returns the target of the call.
+    pub(crate) const fn place(&self) -> Place {
+        self.place
+    }
+
+    /// Returns `true` if the whole body has been forwarded or the callee does not want the rest.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_reset || self.body.is_over()
+    }
+}
