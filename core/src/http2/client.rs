@@ -18,6 +18,7 @@ use super::frame::{Code, MAX_31};
 use super::receiving::Event;
 use super::section::{ParseError, Section};
 use super::settings;
+use super::shared_window::claim;
 use super::silence::Silence;
 use super::stream::Timeout;
 use crate::head::{Fields, RequestHead, ResponseHead};
@@ -174,6 +175,12 @@ impl Machine {
         (!full && !self.is_leaving()).then_some(next)
     }
 
+    /// Returns whether the body of a request with this head can share the connection's send window
+    /// with the open requests, even if the server leaves some of these bodies unread.
+    pub(crate) fn has_window_for(&self, head: &RequestHead) -> bool {
+        self.conn.has_window_for(claim(&head.fields))
+    }
+
     /// Cancels a request and resets its stream.
     fn abort(&mut self, id: StreamId) {
         let Some(stream) = self.conn.forget(id) else { return };
@@ -230,6 +237,7 @@ impl Machine {
         let stream = self.conn.open(id, Incoming::expected(window));
         stream.is_head = head.method == Method::HEAD;
         stream.read_timeout = read_timeout;
+        stream.claim = (!end).then(|| claim(&head.fields));
         let length = framing::content_length(&head.fields);
         let begun = length.is_ok_and(|length| stream.outgoing.begin(length, end).is_ok());
         if !begun {

@@ -136,6 +136,7 @@ impl<A: CommonAction> Connection<A> {
             if more == 0 || self.sender.window > most {
                 return Err(if more == 0 { Code::Protocol } else { Code::FlowControl });
             }
+            self.sender.window_max = self.sender.window_max.max(self.sender.window);
             if held_up {
                 let waiting =
                     self.streams.iter().filter(|(_, stream)| stream.outgoing.has_pending());

@@ -24,6 +24,7 @@ mod section;
 mod sending;
 pub mod server;
 mod settings;
+mod shared_window;
 mod silence;
 mod stream;
 #[cfg(test)]

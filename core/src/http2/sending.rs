@@ -23,6 +23,8 @@ pub(super) struct Sender {
     block: Vec<u8>,
     /// The connection's send window: the number of bytes that the peer accepts across all streams.
     pub(super) window: i64,
+    /// The largest value that the send window has had, which estimates its full size.
+    pub(super) window_max: i64,
     /// The initial send window of a new stream.
     pub(super) stream_window: i64,
     /// The streams that may have data to send.
@@ -52,6 +54,7 @@ impl Sender {
             encoder: Encoder::new(),
             block: Vec::new(),
             window: WINDOW,
+            window_max: WINDOW,
             stream_window: WINDOW,
             ready: BTreeSet::new(),
             turn: 0,

@@ -23,6 +23,9 @@ pub(super) struct Stream {
     pub(super) duplex: bool,
     /// The number of interim responses received so far.
     pub(super) interim: usize,
+    /// On a client, the part of the server's connection window that is set aside for the request
+    /// body, if there is one.
+    pub(super) claim: Option<i64>,
     pub(super) upgrade: Upgrade,
     pub(super) progress: Progress,
     /// Maximum wait for the peer to send more on this stream.
@@ -67,6 +70,7 @@ impl Stream {
             answered: false,
             duplex: false,
             interim: 0,
+            claim: None,
             upgrade: Upgrade::No,
             progress: Progress::Unsent,
             read_timeout: Duration::MAX,

@@ -26,5 +26,6 @@ mod request_log;
 mod retry;
 mod shared;
 mod shortcuts;
+mod stalled_uploads;
 mod tcp;
 mod tokens;

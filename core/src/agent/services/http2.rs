@@ -1,15 +1,16 @@
 //! HTTP/2 connections to local services, each shared by many calls.
 //!
-//! A call uses the first connection that has a stream available. If none has, the call waits for a
-//! new connection, which is dialed on behalf of one of the waiting calls. Only one connection is
-//! dialed at a time, however many calls start at once.
+//! A call uses the first connection that has a stream available, and enough flow-control window for
+//! the request body. If none has, the call waits for a new connection, which is dialed on behalf of
+//! one of the waiting calls. Only one connection is dialed at a time, however many calls start at
+//! once.
 //!
 //! A service that stops responding may be down or just busy, and the agent cannot distinguish the
 //! two. Calls in flight therefore stay on their connection, and new calls wait until the service
 //! sends data on that connection or on a new one.
 
 use super::route::{Next, Path, Route};
-use crate::agent::calls::{CallId, Callers};
+use crate::agent::calls::{CallId, Callers, Request};
 use crate::agent::io::{Connection, Io, earliest};
 use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::host::{Action, Event, Fault};
@@ -46,6 +47,8 @@ struct Sharing {
     waiting: VecDeque<CallId>,
     /// The number of consecutive connections that closed without carrying any of the waiting calls.
     unused_closes: u8,
+    /// Whether a dial has just failed, so that the waiting calls take any available stream.
+    dial_failed: bool,
 }
 
 /// The number of consecutive HTTP/2 connections that may close without carrying a call. At this
@@ -114,32 +117,64 @@ impl Http2 {
 
     /// Assigns a call to a connection, or queues it until one is available.
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, listener: ListenerKey, id: CallId) {
-        self.sharing.at_mut(listener).waiting.push_back(id);
+        // Do not queue a call behind uploads that are waiting for connections of their own.
+        let overtakes = !self.sharing.at(listener).waiting.is_empty()
+            && cx
+                .calls
+                .get_mut(id)
+                .is_some_and(|call| self.room(listener, &call.request).is_some());
+        let waiting = &mut self.sharing.at_mut(listener).waiting;
+        if overtakes {
+            waiting.push_front(id);
+        } else {
+            waiting.push_back(id);
+        }
         self.serve_waiting(cx, listener);
+    }
+
+    /// Iterates over the established connections to a listener's service.
+    fn established(&self, listener: ListenerKey) -> impl Iterator<Item = (ConnId, &Machine)> {
+        let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
+        self.sharing.at(listener).conns.iter().filter_map(machine)
+    }
+
+    /// Returns whether the service has stopped responding on a connection. A new connection is then
+    /// used only after its HTTP/2 preface arrives, because the kernel accepts connections even if
+    /// the service is too busy to read them.
+    fn is_silent(&self, listener: ListenerKey) -> bool {
+        self.established(listener).any(|(_, http)| http.is_silent())
+    }
+
+    /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
+    fn awaits_preface(&self, listener: ListenerKey) -> bool {
+        let is_new = |http: &Machine| !http.is_silent() && !http.is_greeted() && !http.is_leaving();
+        self.is_silent(listener) && self.established(listener).any(|(_, http)| is_new(http))
+    }
+
+    /// Returns the first connection that can take a request, and the stream for it.
+    fn room(&self, listener: ListenerKey, request: &Request) -> Option<(ConnId, StreamId)> {
+        let silent = self.is_silent(listener);
+        let upload = request.head().filter(|_| request.has_body());
+        let upload = upload.filter(|_| !self.sharing.at(listener).dial_failed);
+        self.established(listener).find_map(|(conn, http)| {
+            let stream = http.next_stream()?;
+            let responds = !http.is_silent() && (!silent || http.is_greeted());
+            (responds && upload.is_none_or(|head| http.has_window_for(head)))
+                .then_some((conn, stream))
+        })
     }
 
     /// Assigns waiting calls to connections with available streams, and dials a new connection if
     /// there are none.
     fn serve_waiting(&mut self, cx: &mut Callers<'_>, listener: ListenerKey) {
-        while let sharing = self.sharing.at_mut(listener)
-            && let Some(id) = sharing.waiting.front().copied()
-        {
+        while let Some(id) = self.sharing.at(listener).waiting.front().copied() {
             let Some(call) = cx.calls.get_mut(id) else {
-                sharing.waiting.pop_front();
+                self.sharing.at_mut(listener).waiting.pop_front();
                 continue;
             };
-            let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
-            let open = || sharing.conns.iter().filter_map(machine);
-            let silent = open().any(|(_, http)| http.is_silent());
-            // If the service has stopped responding, use a new connection only after its HTTP/2
-            // preface arrives. The kernel accepts connections even if the service is too busy to
-            // read them.
-            let greets = |http: &Machine| silent && !http.is_silent() && !http.is_greeted();
-            let room = open().find_map(|(conn, http)| {
-                let stream = http.next_stream()?;
-                (!http.is_silent() && !greets(http)).then_some((conn, stream))
-            });
-            let greeting = open().any(|(_, http)| greets(http) && !http.is_leaving());
+            let room = self.room(listener, &call.request);
+            let greeting = room.is_none() && self.awaits_preface(listener);
+            let sharing = self.sharing.at_mut(listener);
             if let Some((conn, stream)) = room
                 && let Some(shared) = self.conns.get_mut(conn)
             {
@@ -187,10 +222,12 @@ impl Http2 {
             Next::Fail(fault) => {
                 // Fail only the calls for which no existing connection has a free stream. This
                 // cannot start another dial, because `dialer` still marks one as in progress.
-                self.sharing.at_mut(listener).waiting.push_front(id);
+                let sharing = self.sharing.at_mut(listener);
+                sharing.waiting.push_front(id);
+                sharing.dial_failed = true;
                 self.serve_waiting(cx, listener);
                 let sharing = self.sharing.at_mut(listener);
-                sharing.dialer = None;
+                (sharing.dialer, sharing.dial_failed) = (None, false);
                 for id in core::mem::take(&mut sharing.waiting) {
                     cx.unreachable(id, fault);
                 }

@@ -66,7 +66,7 @@ impl Uploader {
             let (now, received) = (c.nodes[0].now, c.nodes[0].bytes(self.at)[..].into());
             let room = if c.nodes[0].has_room(self.at) { 16 * 1024 } else { 0 };
             let front = |outbox: &Outbox| -> Vec<u8> {
-                outbox.pieces().flat_map(|piece| &piece[..]).take(room).copied().collect()
+                outbox.pieces().flatten().take(room).copied().collect()
             };
             let bytes = match &mut self.http {
                 Http::One(http) => {
