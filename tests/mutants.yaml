@@ -170,8 +170,8 @@
   killed-by: { tests: [http1::framing] }
 - name: an-early-error-does-not-say-close
   file: core/src/http1/server/writing.rs
-  find: end || fails && (self.exchange.expects || !rules::is_challenge(head))
-  replace: end && fails
+  find: unread || fails && (self.exchange.expects || !rules::is_challenge(head))
+  replace: unread && fails
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-connection-that-shall-close-is-kept
   file: core/src/http1/framing.rs
@@ -510,8 +510,8 @@
   killed-by: { tests: [server::consult] }
 - name: a-drain-forgets-who-is-waiting-to-be-accepted
   file: core/src/server/worker/drain.rs
-  find: self.callers == 0 && !self.listening {
-  replace: self.callers == 0 {
+  find: self.remainders.is_empty() && !self.listening;
+  replace: self.remainders.is_empty();
   killed-by: { tests: [server::drain] }
 
 # The agent
@@ -721,8 +721,8 @@
   killed-by: { tests: [server::links_lost] }
 - name: what-the-relay-took-is-not-granted-again
   file: core/src/call/mod.rs
-  find: out.push_back(Action::ToCaller(Word::Credit(taken)));
-  replace: let _ = taken;
+  find: credit.on_forwarded(length(&word));
+  replace: credit.on_forwarded(length(&word).min(0));
   killed-by: { tests: [server::links] }
 - name: the-rest-of-an-answer-is-dropped-when-its-service-has-had-enough
   file: core/src/call/retry.rs

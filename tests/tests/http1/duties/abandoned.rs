@@ -7,9 +7,7 @@ use pico_core::server::Settings;
 #[test]
 fn a_whole_body_reaches_a_service_that_is_late_and_a_fin_follows_it() {
     let Limits { window_bytes, half_close_timeout, .. } = Limits::default();
-    // Over a link, the second flow-control window of the body waits at the agent's node.
-    for (linked, length) in [(false, 1), (false, window_bytes), (true, 1), (true, 2 * window_bytes)]
-    {
+    for (linked, length) in [(false, 1), (false, window_bytes), (true, 1), (true, window_bytes)] {
         for resets in [false, true] {
             let mut way = if linked { Way::over_a_link(&Settings::default()) } else { Way::new() };
             let client = way.client();

@@ -201,13 +201,13 @@ fn a_body_that_the_service_does_not_read_does_not_keep_its_answer_back() {
         }
         let answer = format!("HTTP/1.1 {answer}\r\nContent-Length: 2\r\n\r\nno");
         way.answer(service, answer.as_bytes());
+        let heard = way.heard(client);
+        assert!(heard.ends_with("\r\n\r\nno"), "{heard}");
         if answer.contains("200") {
             // After a successful response, the agent waits in case the service keeps reading the
             // body.
-            way.pass(Limits::default().linger_timeout);
+            way.pass(Limits::default().write_timeout);
         }
-        let heard = way.heard(client);
-        assert!(heard.ends_with("\r\n\r\nno"), "{heard}");
         assert!(way.node().finished.contains(&client), "and a FIN behind it, not a reset");
         assert!(way.agent.closed.contains(&service), "the service gets no more of it");
         way.say(client, &[b'x'; 10_000]);
