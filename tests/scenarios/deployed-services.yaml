@@ -1,7 +1,7 @@
 # The two services of an endpoint are down in turn, as in a deployment, while their agents stay
-# online. Most request bodies exceed the retry buffer, and many cross a link between nodes. A request
+# online. Some request bodies exceed the retry buffer, and many cross a link between nodes. A request
 # that finds its service down must fail over to the other one.
-seed: 1
+seed: 2
 shape:
   nodes: 3
   agents: 2
@@ -9,8 +9,8 @@ shape:
   endpoints: 1
   clients: 3
 load:
-  requests: 150
-  every: 500ms
+  requests: 480
+  every: 150ms
   body-bytes: 300000
   kinds: []
 warm-up: 10s
