@@ -16,6 +16,11 @@ pub mod client_hello {
     pub use crate::client_hello::{HELLO_MAX, Parsed, parse};
 }
 
+/// The state machine of `pico forward`.
+pub mod forward {
+    pub use crate::forward::{Failure, Forwarder, Message, Options, Outcome, Report};
+}
+
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};

@@ -306,6 +306,7 @@ mod client_hello;
 mod compat;
 pub mod endpoints;
 pub mod event;
+mod forward;
 #[doc(hidden)]
 pub mod gossip;
 pub mod head;

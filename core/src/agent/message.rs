@@ -66,7 +66,7 @@ pub struct Token(pub String);
 
 impl Token {
     /// Returns `true` if the token can be sent in an HTTP header.
-    pub(super) fn is_well_formed(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         !self.0.is_empty() && valid_target(self.0.as_bytes())
     }
 }

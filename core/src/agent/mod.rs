@@ -28,6 +28,7 @@ mod tunnels;
 mod uplinks;
 
 pub use crate::compat::agent::{Agent, Letter, Listener, Settings, Token};
+pub(crate) use settings::authority;
 pub use settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, service_name,
 };

@@ -106,7 +106,7 @@ pub enum SettingsError {
 
 /// Formats `host:port` for a `Host` header. Puts an IPv6 address in brackets and omits the
 /// transport's default port.
-pub(super) fn authority(host: &str, port: u16, wire: Wire) -> String {
+pub(crate) fn authority(host: &str, port: u16, wire: Wire) -> String {
     let literal = host.parse::<Ipv6Addr>().is_ok();
     let usual = if wire == Wire::Plain { 80 } else { 443 };
     match (literal, port == usual) {

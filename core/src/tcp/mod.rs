@@ -14,6 +14,10 @@ pub const PATH: &str = "/pico/v1/tcp/";
 /// The subprotocol of a WebSocket that carries a TCP connection.
 pub const SUBPROTOCOL: &str = "pico.tcp.v1";
 
+/// The value of `x-pico-endpoint` in a client's handshake. It is not a valid ID, so a node without
+/// TCP support rejects the handshake instead of passing it to the HTTP endpoint that `Host` names.
+pub(crate) const NO_ENDPOINT: &str = "/tcp";
+
 /// The end of the path at which an agent registers a TCP endpoint.
 pub(crate) const REGISTRATION_SUFFIX: &str = "/tcp";
 

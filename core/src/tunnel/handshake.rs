@@ -1,7 +1,7 @@
 //! The client side of the opening handshake, which upgrades a connection to a tunnel.
 
 use super::Machine;
-use crate::head::{Fields, ResponseHead};
+use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::client;
 use crate::limits::Limits;
 use crate::machine::Machine as _;
@@ -9,7 +9,7 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::{Dice, Seed};
 use crate::time::Instant;
-use crate::{rpc, ws};
+use crate::{rpc, tcp, ws};
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::BytesMut;
@@ -21,6 +21,7 @@ pub struct ClientHandshake {
     http: client::Machine,
     /// The `Sec-WebSocket-Key`, from which the response's accept value must be derived.
     key: String,
+    subprotocol: &'static str,
     /// The server's rejection, while its response body is being read.
     refusal: Option<Refusal>,
     /// Returns `true` for the HTTP error statuses whose response body should be read.
@@ -90,13 +91,38 @@ impl ClientHandshake {
         more: &Fields,
         limits: Arc<Limits>,
     ) -> Self {
-        let (mut head, key) = ws::handshake::request(rng, host, target);
+        let subprotocol = ws::handshake::SUBPROTOCOL;
+        Self::start(now, ws::handshake::request(rng, host, target), subprotocol, more, limits)
+    }
+
+    /// Like [`new`](Self::new), but for a client of a TCP endpoint. The body of every error
+    /// response is read, because the user needs its error code.
+    pub(crate) fn for_tcp(
+        now: Instant,
+        rng: &mut Dice,
+        host: &str,
+        target: &str,
+        more: &Fields,
+        limits: Arc<Limits>,
+    ) -> Self {
+        let request = ws::handshake::request_with(rng, host, target, tcp::SUBPROTOCOL);
+        let handshake = Self::start(now, request, tcp::SUBPROTOCOL, more, limits);
+        Self { reads_body: |status| status >= 400, ..handshake }
+    }
+
+    fn start(
+        now: Instant,
+        (mut head, key): (RequestHead, String),
+        subprotocol: &'static str,
+        more: &Fields,
+        limits: Arc<Limits>,
+    ) -> Self {
         for (name, value) in more.iter() {
             head.fields.push(name, value);
         }
         let mut http = client::Machine::new(now, limits);
         http.handle(now, client::Input::Request { head, end: false, upgrade: true });
-        Self { http, key, refusal: None, reads_body: Refusal::lasts }
+        Self { http, key, subprotocol, refusal: None, reads_body: Refusal::lasts }
     }
 
     /// Configures the handshake for a link to another node, so that it also reads the body of a 503
@@ -162,7 +188,7 @@ impl ClientHandshake {
     ) -> Option<HandshakeEvent> {
         let status = head.status.as_u16();
         if status == 101 {
-            return Some(match ws::handshake::check(&self.key, &head) {
+            return Some(match ws::handshake::check_with(&self.key, &head, self.subprotocol) {
                 Ok(()) => HandshakeEvent::Agreed(head),
                 Err(reason) => self.give_up(reason),
             });

@@ -23,13 +23,23 @@ const NONCE: usize = 16;
 /// Builds the client's handshake request for `target` on `host`. The HTTP/1 client adds the
 /// `Connection` header. Returns the head and the key, which [`check`] needs to verify the response.
 pub fn request(rng: &mut Dice, host: &str, target: &str) -> (RequestHead, String) {
+    request_with(rng, host, target, SUBPROTOCOL)
+}
+
+/// Like [`request`], for any subprotocol.
+pub(crate) fn request_with(
+    rng: &mut Dice,
+    host: &str,
+    target: &str,
+    subprotocol: &str,
+) -> (RequestHead, String) {
     let key = key(rng);
     let mut fields = Fields::with_capacity(5, 256);
     fields.push(b"Host", host.as_bytes());
     fields.push(b"Upgrade", b"websocket");
     fields.push(b"Sec-WebSocket-Version", VERSION);
     fields.push(b"Sec-WebSocket-Key", key.as_bytes());
-    fields.push(b"Sec-WebSocket-Protocol", SUBPROTOCOL.as_bytes());
+    fields.push(b"Sec-WebSocket-Protocol", subprotocol.as_bytes());
     (RequestHead::new(Method::GET, target.as_bytes(), fields), key)
 }
 
@@ -45,6 +55,11 @@ pub(crate) fn key(rng: &mut Dice) -> String {
 /// yields [`Reason::BadResponse`], and a 101 without the subprotocol yields
 /// [`Reason::VersionMismatch`].
 pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
+    check_with(key, head, SUBPROTOCOL)
+}
+
+/// Like [`check`], for any subprotocol.
+pub(crate) fn check_with(key: &str, head: &ResponseHead, subprotocol: &str) -> Result<(), Reason> {
     if head.status != StatusCode::SWITCHING_PROTOCOLS {
         return Err(refusal(head.status));
     }
@@ -59,7 +74,7 @@ pub fn check(key: &str, head: &ResponseHead) -> Result<(), Reason> {
         return Err(Reason::BadResponse);
     }
     match single_value(fields, "sec-websocket-protocol") {
-        Some(chosen) if chosen == SUBPROTOCOL.as_bytes() => Ok(()),
+        Some(chosen) if chosen == subprotocol.as_bytes() => Ok(()),
         _ => Err(Reason::VersionMismatch),
     }
 }

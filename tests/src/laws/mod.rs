@@ -17,6 +17,7 @@
 
 pub mod agent;
 pub mod bench;
+pub mod forward;
 pub mod gossip;
 mod greet;
 mod hosted;

@@ -10,6 +10,7 @@ mod cluster_local;
 mod cluster_tls;
 mod duties;
 mod fields;
+mod forward;
 mod grpc;
 mod harness;
 mod hostile;

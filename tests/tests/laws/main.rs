@@ -9,6 +9,7 @@ mod exhaustive_gossip;
 mod exhaustive_reconnect;
 mod exhaustive_retry;
 mod exhaustive_rpc;
+mod forward;
 mod fuzz_corpus;
 mod fuzz_laws;
 mod gossip;

@@ -26,9 +26,10 @@ use std::thread;
 
 /// The prefixes of long-running commands, each with the text that the command prints when it is
 /// ready.
-const STAYING: [(&str, &str); 4] = [
+const STAYING: [(&str, &str); 5] = [
     ("pico server", r#""ready""#),
     ("pico agent", " online "),
+    ("pico forward", r#""forwarding""#),
     ("pico cluster", "quit"),
     ("python3 -m http.server", "Serving"),
 ];

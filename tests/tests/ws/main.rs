@@ -1,5 +1,6 @@
 //! Tests of the WebSocket state machine and handshake.
 
+mod forward;
 mod machine;
 mod oracle;
 mod spec;

@@ -9,6 +9,7 @@ mod cluster;
 mod completions;
 mod config;
 mod demo;
+mod forward;
 pub mod load_balancer;
 mod man;
 mod pause;
@@ -87,6 +88,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             let (agent, show) = agent_settings(matches)?;
             agent::run::<P>(agent, show)
         }
+        Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
         Some(("cert", matches)) => cert::run(matches),
         Some(("config", matches)) => config::run(matches),
@@ -164,6 +166,7 @@ fn command(runtime: &'static str) -> Command {
                 .args(settings::SERVER_KEYS.arguments()),
         )
         .subcommand(agent_command())
+        .subcommand(forward::command())
         .subcommand(status::command())
         .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
         .subcommand(config::command())

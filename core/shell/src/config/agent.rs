@@ -11,7 +11,7 @@ use forwarding::Forwarding;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
 use tcp::TcpListeners;
-pub(crate) use tcp::tcp_listener;
+pub(crate) use tcp::{tcp_endpoint, tcp_listener};
 
 use super::layers::{ListenerItem, Sources};
 use super::server::{FIELDS_MAX, HEAD_MAX};
@@ -529,7 +529,7 @@ fn unknown_key(item: &ListenerItem, entry: &Entry) -> String {
     format!("{}: {}", item.location(entry.key), unknown(&entry.name, KEYS.listener.iter().copied()))
 }
 
-fn missing_key(item: &ListenerItem, name: &str) -> String {
+pub(super) fn missing_key(item: &ListenerItem, name: &str) -> String {
     format!("{}: this listener is missing the required key {name}", item.location(item.at))
 }
 

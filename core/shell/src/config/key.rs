@@ -108,7 +108,7 @@ pub(super) fn variable(name: &str) -> String {
 
 #[cfg(all(test, feature = "cli"))]
 mod tests {
-    use super::super::{AGENT_KEYS, CLIENT_TLS_KEYS, CLUSTER_KEYS, SERVER_KEYS};
+    use super::super::{AGENT_KEYS, CLIENT_TLS_KEYS, CLUSTER_KEYS, FORWARD_KEYS, SERVER_KEYS};
     use super::*;
     use std::fmt::Debug;
 
@@ -191,6 +191,7 @@ mod tests {
     fn what_is_said_to_be_the_default_is() {
         check_defaults(&SERVER_KEYS);
         check_defaults(&AGENT_KEYS);
+        check_defaults(&FORWARD_KEYS);
         check_defaults(&CLUSTER_KEYS);
         check_defaults(&CLIENT_TLS_KEYS);
     }

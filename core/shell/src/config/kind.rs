@@ -1,6 +1,8 @@
-//! Selects the set of configuration keys by command: server, agent or cluster.
+//! Selects the set of configuration keys by command: server, agent, forward or cluster.
 
-use super::{AGENT_KEYS, Agent, Refusal, SERVER_KEYS, Server, Setting, Warning};
+use super::{
+    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Refusal, SERVER_KEYS, Server, Setting, Warning,
+};
 #[cfg(unix)]
 use super::{CLUSTER_KEYS, Cluster};
 use crate::driver::process;
@@ -15,6 +17,8 @@ pub(crate) enum Kind {
     Server,
     /// `pico agent`.
     Agent,
+    /// `pico forward`.
+    Forward,
     /// `pico cluster`.
     #[cfg(unix)]
     Cluster,
@@ -25,6 +29,7 @@ impl Kind {
     pub(crate) const ALL: &[Self] = &[
         Self::Server,
         Self::Agent,
+        Self::Forward,
         #[cfg(unix)]
         Self::Cluster,
     ];
@@ -34,16 +39,21 @@ impl Kind {
         match self {
             Self::Server => "server",
             Self::Agent => "agent",
+            Self::Forward => "forward",
             #[cfg(unix)]
             Self::Cluster => "cluster",
         }
     }
 
-    /// Guesses from the keys in a configuration file whether it is for an agent or a server.
+    /// Guesses from the keys in a configuration file which command it is for.
     pub(crate) fn of(file: &str) -> Self {
         let Ok(document) = yaml::read(Path::new(file)) else { return Self::Server };
         let mut names = document.entries.iter().map(|entry| entry.name.as_str());
+        let is_forward = |name: &str| matches!(name, "url" | "token" | "token-file");
         let agents = |name: &str| name.starts_with("connect") || name.starts_with("service");
+        if names.clone().any(is_forward) && !names.clone().any(agents) {
+            return Self::Forward;
+        }
         if document.listed.is_some() || names.any(agents) { Self::Agent } else { Self::Server }
     }
 
@@ -52,6 +62,7 @@ impl Kind {
         match self {
             Self::Server => SERVER_KEYS.arguments(),
             Self::Agent => AGENT_KEYS.arguments(),
+            Self::Forward => FORWARD_KEYS.arguments(),
             #[cfg(unix)]
             Self::Cluster => CLUSTER_KEYS.arguments(),
         }
@@ -62,6 +73,7 @@ impl Kind {
         match self {
             Self::Server => SERVER_KEYS.summary(),
             Self::Agent => AGENT_KEYS.summary(),
+            Self::Forward => FORWARD_KEYS.summary(),
             #[cfg(unix)]
             Self::Cluster => CLUSTER_KEYS.summary(),
         }
@@ -86,6 +98,11 @@ impl Kind {
             Self::Agent => {
                 let (agent, settings) = Agent::load(AGENT_KEYS.sources(matches), runnable)?;
                 agent.warnings().iter().for_each(Warning::print);
+                settings
+            }
+            Self::Forward => {
+                let (forward, settings) = Forward::load(FORWARD_KEYS.sources(matches))?;
+                forward.warnings.iter().for_each(Warning::print);
                 settings
             }
             #[cfg(unix)]

@@ -11,6 +11,8 @@ mod cluster;
 pub(crate) mod endpoints;
 #[cfg(feature = "cli")]
 mod flags;
+#[cfg(feature = "cli")]
+mod forward;
 mod key;
 #[cfg(feature = "cli")]
 mod kind;
@@ -36,6 +38,11 @@ pub(crate) use reference::reference;
 pub use server::Server;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
+#[cfg(feature = "cli")]
+pub(crate) use {
+    agent::tcp_endpoint,
+    forward::{Forward, KEYS as FORWARD_KEYS, local_address},
+};
 
 pub(crate) use agent::KEYS as AGENT_KEYS;
 #[cfg(all(unix, feature = "cli"))]

@@ -1,7 +1,7 @@
 //! Generates the configuration reference (`spec/configuration.md`) from the key tables.
 
 use super::key::{Key, Keys, variable};
-use super::{AGENT_KEYS, SERVER_KEYS};
+use super::{AGENT_KEYS, FORWARD_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
 
 /// Returns the configuration reference as Markdown.
@@ -10,6 +10,8 @@ pub(crate) fn reference() -> String {
     section(&mut page, "pico server", &SERVER_KEYS);
     section(&mut page, "pico agent", &AGENT_KEYS);
     page.push_str(LISTENERS);
+    section(&mut page, "pico forward", &FORWARD_KEYS);
+    page.push_str(LOCAL_PORTS);
     #[cfg(unix)]
     section(&mut page, "pico cluster", &super::CLUSTER_KEYS);
     page
@@ -152,6 +154,18 @@ secret in its own file to keep it out of the configuration file and the process 
 
 A `FILE` that does not exist and looks like a key, a token or `name:password` is rejected without \
 being shown. To create a file with such a name, write `./` before the name.
+";
+
+const LOCAL_PORTS: &str = "
+### Local ports
+
+In the configuration file, `listeners` is a list. Each item opens one local port. The arguments \
+`ENDPOINT PORT` or `ENDPOINT --stdio` replace the list.
+
+| key | value | description |
+| --- | --- | --- |
+| `endpoint` | `ENDPOINT` | Name of the TCP endpoint |
+| `addr` | `PORT` or `HOST:PORT` | Address to listen on. A port alone means `127.0.0.1` |
 ";
 
 const LISTENERS: &str = "

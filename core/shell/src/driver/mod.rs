@@ -117,6 +117,12 @@ impl<P: Platform, H: Host> Driver<P, H> {
         &self.host
     }
 
+    /// Returns the state machine between turns, to take output that the driver does not handle.
+    #[cfg(feature = "cli")]
+    pub(crate) fn host_mut(&mut self) -> &mut H {
+        &mut self.host
+    }
+
     fn turn(&mut self, task: &Waker) -> Poll<()> {
         self.sockets.ready.take(task, &mut self.sources);
         for token in self.sources.drain(..).map(|source| source.take()) {

@@ -9,6 +9,8 @@
 mod access;
 mod escape;
 mod event;
+#[cfg(feature = "cli")]
+pub(crate) mod forward;
 mod host_event;
 mod levels;
 pub(crate) mod outage;

@@ -9,7 +9,7 @@ mod prefaces;
 pub mod server;
 mod token_file;
 mod users_file;
-mod watch;
+pub(crate) mod watch;
 
 use crate::config::Refusal;
 use std::io;

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 /// A thread that polls files. The thread exits when all clones of this handle are dropped.
 #[derive(Clone)]
-pub(super) struct Watcher(Sender<()>);
+pub(crate) struct Watcher(Sender<()>);
 
 impl Watcher {
     /// Calls `poll` for the first time after `delay`. Each call returns the delay until the next.
-    pub(super) fn spawn(
+    pub(crate) fn spawn(
         mut delay: Duration,
         mut poll: impl FnMut() -> Duration + Send + 'static,
     ) -> io::Result<Self> {

@@ -54,11 +54,13 @@ impl Admission {
     /// Returns whether a request on the proxy port asks for a connection to a TCP endpoint.
     pub(in crate::server) fn is_tcp_request(&self, head: &RequestHead) -> bool {
         let offered = || head.fields.all("sec-websocket-protocol").flat_map(elements);
+        let is_marker = |value: &[u8]| value == tcp::NO_ENDPOINT.as_bytes();
         head.method == Method::CONNECT
             || head.target().starts_with(tcp::PATH.as_bytes())
                 && head.method == Method::GET
                 && offered().any(|protocol| protocol == tcp::SUBPROTOCOL.as_bytes())
-                && !self.options.selects_by_header(&head.fields)
+                && (!self.options.selects_by_header(&head.fields)
+                    || head.fields.all("x-pico-endpoint").all(is_marker))
     }
 
     /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.

@@ -2,6 +2,7 @@
 
 use super::caller::{Caller, GRPC};
 use super::setup::Setup;
+use super::tcp;
 use crate::http_client::exchange::Exchange;
 use crate::sys::clock::Clock;
 use http::Method;
@@ -20,7 +21,7 @@ pub(super) struct Check {
 
 /// All checks, in execution order. The first ones wait for routes to propagate between the nodes.
 /// The last ones kill a node and drain an agent.
-pub(super) const CHECKS: [Check; 12] = [
+pub(super) const CHECKS: [Check; 13] = [
     Check { name: "a request reaches the service through any node", run: hello },
     Check { name: "other nodes forward to the node with the tunnel", run: via_other_node },
     Check { name: "a 1 MiB body is echoed intact across two nodes", run: echo },
@@ -29,6 +30,7 @@ pub(super) const CHECKS: [Check; 12] = [
     Check { name: "server-sent events stream without buffering", run: events },
     Check { name: "an upgraded connection works across two nodes", run: upgrade },
     Check { name: "a gRPC call with trailers works across two nodes", run: grpc },
+    Check { name: "a TCP connection half-closes across two nodes", run: raw_tcp },
     Check { name: "an endpoint without an agent returns an error", run: no_upstream },
     Check { name: "a node is killed under load, and no request fails", run: kill },
     Check { name: "that node's agent stays online and reconnects", run: recovery },
@@ -173,6 +175,21 @@ fn grpc(caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
     let (status, why) = (reply.field("grpc-status"), reply.field("grpc-message"));
     expect(status == "0" && reply.body == message, || format!("grpc-status {status}: {why}"))?;
     Ok(format!("hello, grpc-status 0, {route}"))
+}
+
+/// Sends data through `pico forward` to a service that speaks first and replies after the FIN.
+fn raw_tcp(_caller: &mut Caller, setup: &mut Setup) -> Result<String, String> {
+    let (clock, data) = (Clock::start(), pattern(1 << 20, 11));
+    let socket = loop {
+        // Connections are reset until the node has a route to the endpoint.
+        match tcp::connect(setup.forwarder.address) {
+            Err(_) if clock.now() < Instant::ZERO + TIMEOUT => {}
+            result => break result.map_err(|why| format!("no greeting: {why}"))?,
+        }
+    };
+    let echo = tcp::exchange(socket, &data).map_err(|why| why.to_string())?;
+    expect(echo == data, || format!("the echo ({} bytes) differs from the data", echo.len()))?;
+    Ok(format!("{} bytes each way, {}", echo.len(), setup.tcp_route))
 }
 
 fn no_upstream(caller: &mut Caller, _stage: &mut Setup) -> Result<String, String> {

@@ -6,6 +6,7 @@ mod checks;
 mod grpc;
 mod service;
 mod setup;
+mod tcp;
 
 use crate::driver::process;
 use crate::log::outage::millis;

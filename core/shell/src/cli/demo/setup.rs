@@ -2,6 +2,7 @@
 
 use super::grpc::Grpc;
 use super::service::Service;
+use super::tcp::{self, Forwarder};
 use crate::cli::load_balancer::{Backend, BalancerThread};
 use crate::driver::Notes;
 use crate::driver::mail::Post;
@@ -22,12 +23,16 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// The running demo: three nodes behind a load balancer, four agents and two services.
+/// The running demo: three nodes behind a load balancer, five agents and three services.
 pub(super) struct Setup {
     /// The nodes that have not been killed.
     pub(super) nodes: Vec<Node>,
     agents: Vec<Agent>,
     pub(super) balancer: BalancerThread,
+    /// A local port for the TCP endpoint, through a node that has no tunnel for it.
+    pub(super) forwarder: Forwarder,
+    /// The nodes that a TCP connection passes.
+    pub(super) tcp_route: String,
     services: [MachineThread<()>; 2],
     threads: Vec<Thread>,
 }
@@ -71,20 +76,30 @@ impl Setup {
         let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
         let mut agents = Vec::new();
         for (name, endpoint, tunnels) in AGENTS {
-            let (server, service) =
-                (balancer.upstream, if endpoint == "grpc" { grpc } else { web });
+            let service = match endpoint {
+                "grpc" => grpc,
+                tcp::ENDPOINT => tcp::serve()?,
+                _ => web,
+            };
+            let server = balancer.upstream;
             let (mut agent, thread) = Agent::start::<P>(name, endpoint, tunnels, server, service)?;
             agent.await_tunnels(tunnels)?;
             agents.push(agent);
             threads.push(thread);
         }
-        Ok(Self { nodes, agents, balancer, services: [web_service, grpc_service], threads })
+        let owner = agents.last().map(|agent| agent.nodes.concat()).unwrap_or_default();
+        let entry = nodes.iter().find(|node| node.name != owner);
+        let entry = entry.ok_or_else(|| io::Error::other("the demo needs two nodes"))?;
+        let forwarder = Forwarder::start::<P>(entry.backend.proxy)?;
+        let tcp_route = format!("{} to {owner}", entry.name);
+        let services = [web_service, grpc_service];
+        Ok(Self { nodes, agents, balancer, forwarder, tcp_route, services, threads })
     }
 
     pub(super) fn announce(&self) {
         let Self { nodes, agents, balancer, .. } = self;
         log::print_unescaped(
-            "Running three nodes, a load balancer, four agents and two services in one process.\n",
+            "Running three nodes, a load balancer, five agents and three services in one process.\n",
         );
         for Node { name, backend: Backend { proxy, .. }, gossip, .. } in nodes {
             log::print(&format!("  {name}     proxy http://{proxy}, gossip {gossip}"));
@@ -93,7 +108,8 @@ impl Setup {
         log::print(&format!("  balancer   proxy http://{proxy}, upstream http://{upstream}"));
         for Agent { name, endpoint, service, nodes, .. } in agents {
             let nodes = nodes.join(" and ");
-            log::print(&format!("  {name}    on {nodes}: {endpoint}  ->  http://{service}"));
+            let scheme = if *endpoint == tcp::ENDPOINT { "tcp" } else { "http" };
+            log::print(&format!("  {name}    on {nodes}: {endpoint}  ->  {scheme}://{service}"));
         }
         log::print("");
     }
@@ -116,7 +132,7 @@ impl Setup {
         for node in &self.nodes {
             node.post.to_node(ToNode::Drain);
         }
-        let mut result = Ok(());
+        let mut result = self.forwarder.stop().map_err(Failure::from);
         for service in self.services {
             service.send(());
             result = result.and(service.join().map_err(Failure::from));
@@ -180,7 +196,12 @@ impl Agent {
         settings.settings.server.host = server.ip().to_string();
         settings.settings.server.port = server.port();
         settings.settings.identity.id = name.into();
-        settings.settings.listeners = vec![listener];
+        if endpoint == tcp::ENDPOINT {
+            settings
+                .set_only_tcp_listener(config::tcp_listener(endpoint, &service.to_string())?)?;
+        } else {
+            settings.settings.listeners = vec![listener];
+        }
         settings.settings.log_requests = false;
         settings.settings.tunnels = tunnels;
         let (sender, events) = channel();
@@ -259,8 +280,13 @@ const NODES: usize = 3;
 
 /// Each agent's name, endpoint and number of tunnels. The load balancer sends successive tunnels to
 /// different nodes.
-const AGENTS: [(&str, &str, usize); 4] =
-    [("agent-1", "demo", 2), ("agent-2", "demo", 2), ("agent-3", "far", 1), ("agent-4", "grpc", 1)];
+const AGENTS: [(&str, &str, usize); 5] = [
+    ("agent-1", "demo", 2),
+    ("agent-2", "demo", 2),
+    ("agent-3", "far", 1),
+    ("agent-4", "grpc", 1),
+    ("agent-5", tcp::ENDPOINT, 1),
+];
 
 /// Timeout for a node or tunnel to start, with a wide margin for busy machines.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -167,7 +167,8 @@ pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String
     }
 }
 
-fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
+/// Parses the ID of a TCP endpoint.
+pub(crate) fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
     let id = endpoint_id(text)?;
     let wrong = "the ID of a TCP endpoint has at most 123 characters and does not start with '~'";
     id.tcp_key().map(|_| id).ok_or_else(|| wrong.into())

@@ -1,0 +1,105 @@
+//! `pico forward`: connects local ports, or standard input and output, to TCP endpoints.
+
+mod ports;
+mod stdio;
+
+pub(super) use ports::Ports;
+
+use super::flag;
+use crate::config::{AGENT_KEYS, FORWARD_KEYS, Forward, Refusal, Warning};
+use crate::config::{local_address, tcp_endpoint};
+use crate::driver::mail::Post;
+use crate::driver::{Wiring, process};
+use crate::log;
+use crate::parse::address::format_host_port;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Wires;
+use clap::{Arg, ArgMatches, Command};
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use pico_core::internal::forward::Forwarder;
+use pico_core::routing::EndpointId;
+use std::io;
+use std::sync::Arc;
+
+/// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
+pub(super) fn command() -> Command {
+    let keys = FORWARD_KEYS.arguments().into_iter().map(|flag| {
+        let is_same = |name: &&str| name.strip_prefix("connect.") == Some(flag.get_id().as_str());
+        let of_agent = AGENT_KEYS.names().find(is_same);
+        flag.alias(of_agent)
+    });
+    let addr = "Local port on the loopback interface, or HOST:PORT to listen on";
+    let stdio = "Forward one connection over standard input and output";
+    Command::new("forward")
+        .about("Connect a local port to a TCP endpoint")
+        .after_help(FORWARD_KEYS.summary() + EXAMPLES)
+        .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
+        .arg(Arg::new(ENDPOINT).value_name("ENDPOINT").help("Name of the TCP endpoint"))
+        .arg(Arg::new(ADDR).value_name("PORT").help(addr))
+        .arg(flag(STDIO, stdio).requires(ENDPOINT).conflicts_with(ADDR))
+        .args(keys)
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
+    let word = |name| matches.get_one::<String>(name);
+    if let Some(endpoint) = word(ENDPOINT) {
+        let endpoint = tcp_endpoint(endpoint).map_err(|why| Refusal(format!("ENDPOINT: {why}")))?;
+        if matches.get_flag(STDIO) {
+            config.warnings.iter().for_each(Warning::print);
+            return stdio::run::<P>(&config, &endpoint);
+        }
+        let addr = word(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
+        let addr = local_address(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
+        config.listeners = vec![(endpoint, addr)];
+    }
+    if config.listeners.is_empty() {
+        return Err(Refusal(INCOMPLETE.into()).into());
+    }
+    log::start(config.logs);
+    config.warnings.iter().for_each(Warning::log);
+    process::raise_descriptors();
+    Ok(Ports::bind(config)?.run::<P>(true)?)
+}
+
+/// Creates the state machine for one endpoint.
+fn forwarder(config: &Forward, endpoint: &EndpointId) -> io::Result<Forwarder> {
+    let limits = Arc::new(config.limits.clone());
+    Ok(Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits))
+}
+
+/// Returns the driver configuration for the state machine with the mailbox `me`.
+fn wiring<L>(config: &Forward, post: &Post<L>, me: u16) -> Wiring<L> {
+    let wires = Wires::plain().dialling(config.profile.iter().cloned().collect());
+    Wiring { wires, ..Wiring::plain(Clock::start(), post, Address::Worker(WorkerId(me))) }
+}
+
+/// Returns the server's address as messages show it.
+fn server_name(config: &Forward) -> String {
+    format_host_port(&config.server.host, config.server.port)
+}
+
+const ENDPOINT: &str = "endpoint";
+const ADDR: &str = "addr";
+const STDIO: &str = "stdio";
+
+const INCOMPLETE: &str = "expected ENDPOINT PORT, ENDPOINT --stdio, or --config FILE with a list \
+    of listeners; see pico forward --help";
+
+const NOTES: &str = "\
+Each connection travels over its own WebSocket to the server's proxy port, so it passes HTTP load
+balancers and corporate proxies. An agent must serve the endpoint with pico agent tcp.
+
+Every key can be set in a YAML file, as an environment variable or as a flag. In the file,
+`listeners` lists the ports to open. Each has an `endpoint` and a local `addr`.
+
+With --stdio, the exit status is 0 only if both directions ended cleanly.";
+
+const EXAMPLES: &str = "\
+Examples:
+  pico forward db 15432 --url https://pico.example.com --token-file db.token
+  ssh -o ProxyCommand='pico forward %h --stdio --url https://pico.example.com' my-host
+  pico forward --config forward.yaml";

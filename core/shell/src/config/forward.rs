@@ -1,0 +1,303 @@
+//! The configuration of `pico forward`.
+
+use super::agent::{missing_key, tcp_endpoint};
+use super::key::{Key, Keys};
+use super::layers::{ListenerItem, Sources};
+use super::tls::{self, client_tls, file};
+use super::value::{address, duration, positive};
+use super::{ConfigErrors, Refusal, Setting, Warning};
+use crate::log::{Format, Levels, Logs, Part};
+use crate::parse::address::{format_host_port, split_tls};
+use crate::parse::secret;
+use crate::parse::suggest::unknown;
+use crate::parse::yaml::{Entry, LISTENERS};
+use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::wire::{ConnectRequest, DialProfile};
+use pico_core::Limits;
+use pico_core::agent::{Proxy, Server};
+use pico_core::head::valid_target;
+use pico_core::host::Wire;
+use pico_core::internal::agent::Token;
+use pico_core::internal::forward::Options;
+use pico_core::routing::EndpointId;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The configuration of `pico forward`.
+#[derive(Clone, Debug)]
+pub(crate) struct Forward {
+    pub(crate) logs: Logs,
+    pub(crate) limits: Limits,
+    pub(crate) server: Server,
+    pub(crate) token: Option<String>,
+    pub(crate) token_file: Option<PathBuf>,
+    /// Each endpoint with the local address to listen on.
+    pub(crate) listeners: Vec<(EndpointId, SocketAddr)>,
+    /// The transport to the server, unless it is plain TCP.
+    pub(crate) profile: Option<DialProfile>,
+    pub(crate) proxy: ProxyChoice,
+    pub(crate) warnings: Vec<Warning>,
+    secure: bool,
+    tls: ClientTls,
+    proxy_url: ProxyUrl,
+    grace: Duration,
+}
+
+impl Forward {
+    /// Loads the configuration from the defaults, the file, the environment and the flags, in
+    /// increasing precedence. Also returns the effective value of each key.
+    pub(crate) fn load(sources: Sources) -> Result<(Self, Vec<Setting>), Refusal> {
+        let (mut forward, mut errors) = (Self::default(), ConfigErrors::default());
+        let layers = KEYS.load(&mut forward, sources, &mut errors);
+        for item in &layers.listeners {
+            let Some((endpoint, addr)) = item_listener(item, &mut errors) else { continue };
+            if addr.port() != 0 && forward.listeners.iter().any(|(_, other)| *other == addr) {
+                errors.add(format!(
+                    "{}: another listener has the addr {addr}",
+                    item.location(item.at)
+                ));
+            }
+            forward.listeners.push((endpoint, addr));
+        }
+        errors.take(forward.read_token());
+        for why in forward.select_transport().err().unwrap_or_default() {
+            errors.add(format!("tls.{why}"));
+        }
+        // TLS variables may be meant for other commands, but a flag or a key in the file is not.
+        let mut settings = KEYS.settings(&layers);
+        let is_explicit = |row: &&Setting| {
+            row.key.starts_with("tls.") && row.from != "default" && !row.from.starts_with("PICO_")
+        };
+        for Setting { key, .. } in settings.iter().filter(is_explicit) {
+            let for_proxy = matches!(&forward.proxy, ProxyChoice::By(proxy, _) if proxy.tls);
+            if !(forward.secure || for_proxy && key == "tls.root-cas") {
+                errors.add(format!("{key}: url must start with https:// to use TLS options"));
+            }
+        }
+        layers.locate(&mut errors);
+        errors.finish()?;
+        forward.warnings.extend(layers.warnings().into_iter().map(Warning::Setting));
+        if let ProxyChoice::By(proxy, _) = &forward.proxy
+            && let Some(row) = settings.iter_mut().find(|row| row.key == PROXY_URL)
+        {
+            row.value = proxy.to_string();
+        }
+        Ok((forward, settings))
+    }
+
+    /// Returns the options of the state machine for one endpoint.
+    pub(crate) fn options(&self, endpoint: EndpointId) -> Options {
+        let proxy = match self.proxy.clone() {
+            ProxyChoice::By(to, _) => Some(Proxy { host: to.host, port: to.port, wire: PROFILE }),
+            ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
+        };
+        Options {
+            endpoint,
+            server: self.server.clone(),
+            wire: if self.secure { PROFILE } else { Wire::Plain },
+            proxy,
+            token: self.token.clone().map(Token),
+            grace: self.grace,
+        }
+    }
+
+    fn read_token(&mut self) -> Result<(), String> {
+        if let Some(file) = &self.token_file {
+            if self.token.is_some() {
+                return Err("token-file: conflicts with token; set only one of them".into());
+            }
+            self.token = Some(secret::token("token-file", file)?);
+        }
+        if self.token.as_ref().is_some_and(|token| !valid_target(token.as_bytes())) {
+            let key = if self.token_file.is_some() { "token-file" } else { "token" };
+            return Err(format!("{key}: expected only visible ASCII characters, without spaces"));
+        }
+        Ok(())
+    }
+
+    /// Selects the HTTP proxy and loads the TLS files.
+    fn select_transport(&mut self) -> Result<(), Vec<String>> {
+        let Server { host, port, .. } = &self.server;
+        self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::variable);
+        let tls = self.secure.then(|| profile(&self.tls, host)).transpose()?;
+        self.profile = match &self.proxy {
+            ProxyChoice::By(proxy, _) => {
+                let target = format_host_port(host, *port);
+                let mut request = ConnectRequest::new(&target, proxy.user.as_deref(), tls);
+                if proxy.tls {
+                    let root_cas = self.tls.root_cas.clone();
+                    let roots = ClientTls { root_cas, ..ClientTls::default() };
+                    request = request.by_tls(profile(&roots, &proxy.host)?);
+                }
+                Some(DialProfile::Connect(request))
+            }
+            ProxyChoice::Unusable(variable, why) => {
+                let warning = format!("{variable}: {why}; connecting without a proxy");
+                self.warnings.push(Warning::Setting(warning));
+                tls.map(DialProfile::Tls)
+            }
+            ProxyChoice::Direct => tls.map(DialProfile::Tls),
+        };
+        Ok(())
+    }
+}
+
+impl Default for Forward {
+    fn default() -> Self {
+        Self {
+            logs: Logs::default(),
+            // A node responds only after the agent has connected, which may take several attempts.
+            limits: Limits { handshake_timeout: Duration::from_secs(30), ..Limits::default() },
+            server: Server { host: "localhost".into(), port: 8001, prefix: String::new() },
+            token: None,
+            token_file: None,
+            listeners: Vec::new(),
+            profile: None,
+            proxy: ProxyChoice::default(),
+            warnings: Vec::new(),
+            secure: false,
+            tls: ClientTls::default(),
+            proxy_url: ProxyUrl::default(),
+            grace: Duration::from_secs(10),
+        }
+    }
+}
+
+/// Parses the address to listen on. A port alone means the loopback interface.
+pub(crate) fn local_address(text: &str) -> Result<SocketAddr, String> {
+    if text.contains(':') {
+        return address(text);
+    }
+    let wrong = |_| format!("expected a port or an address like 127.0.0.1:15432, not {text:?}");
+    Ok((Ipv4Addr::LOCALHOST, text.parse().map_err(wrong)?).into())
+}
+
+fn profile(tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
+    let name = tls.name(host).map_err(|why| vec![why])?;
+    Ok(Profile { config: ReloadedConfig::open(tls)?, name })
+}
+
+/// Parses one item of the `listeners` list.
+fn item_listener(
+    item: &ListenerItem,
+    errors: &mut ConfigErrors,
+) -> Option<(EndpointId, SocketAddr)> {
+    let locate = |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
+    for entry in &item.entries {
+        if !KEYS.listener.contains(&entry.name.as_str()) {
+            let why = unknown(&entry.name, KEYS.listener.iter().copied());
+            errors.add(format!("{}: {why}", item.location(entry.key)));
+        } else if entry.listed {
+            errors.add(locate(entry, format!("expected one value; add an item to {LISTENERS}")));
+        }
+    }
+    let [endpoint, addr] = ["endpoint", "addr"].map(|name| {
+        let entry = item.entries.iter().find(|entry| entry.name == name);
+        errors.take(entry.ok_or_else(|| missing_key(item, name)))
+    });
+    let (endpoint, addr) = (endpoint?, addr?);
+    let id = errors.take(tcp_endpoint(&endpoint.text).map_err(|why| locate(endpoint, why)));
+    id.zip(errors.take(local_address(&addr.text).map_err(|why| locate(addr, why))))
+}
+
+/// The transport that refers to [`Forward::profile`].
+const PROFILE: Wire = Wire::Profile(0);
+const PROXY_URL: &str = "proxy-url";
+
+/// All configuration keys of `pico forward`.
+pub(crate) static KEYS: Keys<Forward> = Keys {
+    groups: &[
+        ("Server connection", SERVER),
+        ("Server TLS", client_tls!("tls", tls)),
+        ("Shutdown and logging", PROCESS),
+    ],
+    common: &[
+        ("url", "URL of the proxy port"),
+        ("token-file", "File with the token to present to the server"),
+        ("tls.root-cas", "Additional CAs to trust for the server"),
+    ],
+    secret: &["token", PROXY_URL],
+    listener: &["endpoint", "addr"],
+    unsupported: &[],
+};
+
+const SERVER: &[Key<Forward>] = &[
+    Key {
+        name: "url",
+        value: "URL",
+        default: "http://localhost:8001",
+        help: "URL of the server's proxy port",
+        set: |f, text| {
+            let ((host, port), path, secure) = split_tls(text, &["http", "ws"])?;
+            if !valid_target(format!("{host}{path}").as_bytes()) || path.contains(['?', '#']) {
+                return Err("expected a URL without a query, spaces or non-ASCII characters".into());
+            }
+            let prefix = path.trim_end_matches('/').to_owned();
+            (f.server, f.secure) = (Server { host, port, prefix }, secure);
+            Ok(())
+        },
+    },
+    Key {
+        name: "token",
+        value: "TOKEN",
+        default: "",
+        help: "Token to present to the server",
+        set: |f, text| tls::name(&mut f.token, text),
+    },
+    Key {
+        name: "token-file",
+        value: "FILE",
+        default: "",
+        help: "File that contains the token on a single line. The file is reloaded when it changes",
+        set: |f, text| file(&mut f.token_file, text),
+    },
+    Key {
+        name: "timeout",
+        value: "DURATION",
+        default: "(5s to connect, 30s for the handshake)",
+        help: "Timeout for connecting to one server address and, separately, for the handshake",
+        set: |f, text| {
+            let found = positive(text)?;
+            (f.limits.dial_timeout, f.limits.handshake_timeout) = (found, found);
+            Ok(())
+        },
+    },
+    Key {
+        name: PROXY_URL,
+        value: "URL",
+        default: "(the https_proxy environment variable)",
+        help: "HTTP proxy through which to connect to the server, or off. Overrides the \
+               https_proxy environment variable",
+        set: |f, text| ProxyUrl::parse(text).map(|found| f.proxy_url = found),
+    },
+];
+
+const PROCESS: &[Key<Forward>] = &[
+    Key {
+        name: "grace-period",
+        value: "DURATION",
+        default: "10s",
+        help: "Maximum time for open connections to finish after a shutdown signal",
+        set: |f, text| duration(text).map(|found| f.grace = found),
+    },
+    Key {
+        name: "log.level",
+        value: "LEVEL",
+        default: "info",
+        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+               process) as in info,request=warn",
+        set: |f, text| {
+            Levels::parse(text, &[Part::Request, Part::Process]).map(|found| f.logs.levels = found)
+        },
+    },
+    Key {
+        name: "log.format",
+        value: "auto|text|json",
+        default: "auto",
+        help: "Format of the log on standard error. auto selects text on a terminal and json \
+               otherwise",
+        set: |f, text| Format::parse(text).map(|found| f.logs.format = found),
+    },
+];

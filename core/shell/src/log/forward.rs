@@ -1,0 +1,94 @@
+//! The log of `pico forward`.
+
+use super::Part;
+use super::event::PROCESS;
+use pico_core::Reason;
+use pico_core::internal::forward::{Failure, Outcome, Report};
+use pico_core::routing::EndpointId;
+use serde::Deserialize;
+use std::net::SocketAddr;
+use tracing::{info, warn};
+
+/// The JSON body of a node's error response.
+#[derive(Deserialize)]
+struct ErrorBody {
+    error: String,
+    code: String,
+}
+
+/// Logs that a local port is ready for connections to `endpoint`.
+pub(crate) fn listening(endpoint: &EndpointId, address: SocketAddr) {
+    info!(target: PROCESS, %endpoint, %address, "forwarding");
+    if !address.ip().is_loopback() {
+        let hint = "anyone who can connect to it reaches the endpoint with this process's token; \
+            listen on a loopback address unless that is intended";
+        warn!(target: PROCESS, %address, hint, "the port is open to other machines");
+    }
+}
+
+/// Logs an event of the forwarder for `endpoint`, which connects to `server`.
+pub(crate) fn report(endpoint: &EndpointId, server: &str, report: &Report) {
+    match report {
+        Report::Opened(peer) => info!(target: REQUEST, %endpoint, %peer, "connection opened"),
+        Report::Closed(Outcome { peer, sent, received, failure: None }) => {
+            info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
+        }
+        Report::Closed(Outcome { peer, sent, received, failure: Some(failure) }) => {
+            let why = describe(failure, server);
+            if *failure == Failure::Canceled {
+                info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
+            } else {
+                warn!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection failed");
+            }
+        }
+        Report::Draining(connections) => {
+            let hint = "a second signal resets them immediately";
+            info!(target: PROCESS, %endpoint, connections, hint, "waiting for open connections");
+        }
+    }
+}
+
+/// Explains a failure and, where possible, its remedy. The result may contain untrusted text.
+pub(crate) fn describe(failure: &Failure, server: &str) -> String {
+    match failure {
+        Failure::Unreachable(fault) => {
+            let why = super::outage::describe_fault(*fault, "").replace("(.tls.", "(--tls.");
+            format!("cannot connect to {server}: {why}")
+        }
+        Failure::NoResponse => {
+            format!("timed out waiting for a response from {server}")
+        }
+        Failure::Handshake(_) => format!("{server} sent no valid response; {WRONG_PORT}"),
+        Failure::Refused { status, body } => describe_refusal(*status, body, server),
+        Failure::Unsupported => {
+            format!("{server} does not support TCP endpoints; upgrade it to a newer version")
+        }
+        Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
+        Failure::Reset(reason) => {
+            format!("the connection was reset: {reason} ({})", reason.told().code)
+        }
+        Failure::Canceled => "the client reset the connection".into(),
+        Failure::Stopped => "the connection was still open at the end of grace-period".into(),
+        Failure::Overloaded => "too many connections are open on this port".into(),
+    }
+}
+
+fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
+    let Ok(ErrorBody { error, code }) = serde_json::from_slice(body) else {
+        return format!(
+            "{server} returned {status} instead of opening a WebSocket; {WRONG_PORT}, and that \
+             any load balancer passes WebSockets"
+        );
+    };
+    let hint = match status {
+        401 => "; pass a valid token for the proxy port with --token-file".into(),
+        // The upstream and admin ports do not have the path, and a TLS port rejects plain HTTP.
+        400 | 404 => format!("; {WRONG_PORT}"),
+        _ => String::new(),
+    };
+    format!("{server} returned {status} {code}: {error}{hint}")
+}
+
+const REQUEST: &str = Part::Request.name();
+const WRONG_PORT: &str =
+    "check that --url has the right scheme and points to the proxy port of a Pico server";

@@ -1,0 +1,114 @@
+//! The I/O context that a forwarder's connections share.
+
+use super::{Message, Options, Report};
+use crate::host::{self, Action, Interest};
+use crate::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::limits::Limits;
+use crate::outbox::Outbox;
+use crate::seed::{Dice, Seed};
+use crate::time::{Instant, Monotonic};
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use core::net::SocketAddr;
+
+/// Identifies a forwarded connection. It is also the ID of the connection's DNS lookup.
+pub(super) type SessionId = u64;
+
+/// The forwarder's side of its interface to the driver.
+#[derive(Debug)]
+pub(super) struct Io {
+    pub(super) options: Options,
+    pub(super) limits: Arc<Limits>,
+    pub(super) clock: Monotonic,
+    pub(super) seed: Seed,
+    pub(super) dice: Dice,
+    /// The address that accepted the latest connection, and is therefore tried first.
+    pub(super) preferred: Option<SocketAddr>,
+    pub(super) actions: VecDeque<Action<Message>>,
+    pub(super) reports: VecDeque<Report>,
+    ids: ConnIds,
+    /// The sockets that are open in the driver.
+    sockets: ConnMap<Socket>,
+}
+
+#[derive(Debug)]
+struct Socket {
+    session: SessionId,
+    dialed: bool,
+    interest: Interest,
+}
+
+impl Io {
+    pub(super) fn new(options: Options, seed: Seed, limits: Arc<Limits>) -> Self {
+        Self {
+            options,
+            limits,
+            clock: Monotonic::default(),
+            dice: seed.fork("handshakes").roll(),
+            seed,
+            preferred: None,
+            actions: VecDeque::new(),
+            reports: VecDeque::new(),
+            ids: ConnIds::new(Side::Dialed),
+            sockets: ConnMap::new(),
+        }
+    }
+
+    /// Records a socket that the driver has accepted.
+    pub(super) fn accept(&mut self, session: SessionId, conn: ConnId) {
+        self.sockets.insert(conn, Socket { session, dialed: false, interest: Interest::default() });
+    }
+
+    /// Asks the driver to connect to the server or its proxy.
+    pub(super) fn dial(&mut self, session: SessionId, to: SocketAddr) -> ConnId {
+        let conn = self.ids.issue();
+        self.sockets.insert(conn, Socket { session, dialed: true, interest: Interest::default() });
+        self.actions.push_back(Action::Dial { conn, to, wire: self.wire() });
+        conn
+    }
+
+    /// Asks the driver to write to or resume reading from `conn`, as needed.
+    pub(super) fn update(&mut self, conn: ConnId, outbox: &Outbox, room: usize) {
+        if let Some(socket) = self.sockets.get_mut(conn) {
+            socket.interest.tell(conn, Some(outbox), room, &mut self.actions);
+        }
+    }
+
+    /// Asks the driver to send a FIN, unless the socket has failed.
+    pub(super) fn finish(&mut self, conn: ConnId) {
+        if self.sockets.get(conn).is_some() {
+            self.actions.push_back(Action::Finish(conn));
+        }
+    }
+
+    /// Asks the driver to close a socket, unless the socket has failed. `cut` indicates that unsent
+    /// data is discarded.
+    pub(super) fn close(&mut self, conn: ConnId, cut: bool) {
+        if self.forget(conn) {
+            host::close(conn, cut, &mut self.actions);
+        }
+    }
+
+    /// Forgets a socket. Returns `false` if the socket was not open.
+    pub(super) fn forget(&mut self, conn: ConnId) -> bool {
+        let Some(socket) = self.sockets.remove(conn) else { return false };
+        if socket.dialed {
+            self.ids.release(conn);
+        }
+        true
+    }
+
+    pub(super) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    /// Returns the connection that an open socket belongs to.
+    pub(super) fn session(&self, conn: ConnId) -> Option<SessionId> {
+        self.sockets.get(conn).map(|socket| socket.session)
+    }
+
+    /// Returns the transport of dialed sockets.
+    pub(super) fn wire(&self) -> host::Wire {
+        self.options.proxy.as_ref().map_or(self.options.wire, |proxy| proxy.wire)
+    }
+}

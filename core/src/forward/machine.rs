@@ -1,0 +1,218 @@
+//! The forwarder's state machine, which routes inputs to its connections.
+
+use super::io::{Io, SessionId};
+use super::session::Session;
+use super::{Failure, Message, Options, Outcome, Report};
+use crate::host::{Action, Event, Host, Input, Port, Wire};
+use crate::id::{AskId, ConnId};
+use crate::limits::Limits;
+use crate::machine::{Machine, next_action};
+use crate::outbox::Outbox;
+use crate::seed::Seed;
+use crate::time::Instant;
+use crate::timers::Agenda;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+/// Forwards the connections that are accepted on [`Port::Proxy`] to one TCP endpoint.
+#[derive(Debug)]
+pub struct Forwarder {
+    io: Io,
+    sessions: BTreeMap<SessionId, Box<Session>>,
+    /// The number of connections accepted so far, which is the ID of the latest one.
+    accepted: SessionId,
+    timers: Agenda<SessionId>,
+    state: State,
+    /// Whether the driver can still report new connections.
+    listening: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    Running,
+    /// Open connections may continue until the given time.
+    Draining(Instant),
+    /// The grace period is over, and the remaining connections are being reset.
+    Stopping,
+    Done,
+}
+
+impl Forwarder {
+    /// Creates a forwarder. It does not connect to the server until a client connects.
+    pub fn new(options: Options, seed: Seed, limits: Arc<Limits>) -> Self {
+        Self {
+            io: Io::new(options, seed, limits),
+            sessions: BTreeMap::new(),
+            accepted: 0,
+            timers: Agenda::new(),
+            state: State::Running,
+            listening: true,
+        }
+    }
+
+    /// Removes and returns the oldest report. Call this after each turn of the event loop until it
+    /// returns `None`, because reports are never dropped.
+    pub fn poll_report(&mut self) -> Option<Report> {
+        next_action(&mut self.io.reports, false)
+    }
+
+    fn accept(&mut self, conn: ConnId, peer: SocketAddr) {
+        let failure = if self.state == State::Stopping {
+            Failure::Stopped
+        } else if self.sessions.len() >= self.io.limits.connections {
+            Failure::Overloaded
+        } else {
+            self.accepted += 1;
+            let session = Session::start(&mut self.io, self.accepted, conn, peer);
+            self.sessions.insert(self.accepted, Box::new(session));
+            return self.with(self.accepted, |_, _| ());
+        };
+        self.io.actions.push_back(Action::Close(conn));
+        let outcome = Outcome { peer, sent: 0, received: 0, failure: Some(failure) };
+        self.io.reports.push_back(Report::Closed(outcome));
+    }
+
+    fn connected(&mut self, conn: ConnId) {
+        let Some(id) = self.io.session(conn) else { return };
+        self.with(id, |session, io| {
+            if !session.is_client(conn)
+                && let Some(dialer) = session.dialer()
+            {
+                dialer.connected(io);
+            }
+        });
+    }
+
+    fn event(&mut self, conn: ConnId, event: Event) {
+        let Some(id) = self.io.session(conn) else { return };
+        if let Event::Lost(_) = event {
+            self.io.forget(conn);
+        }
+        self.with(id, |session, io| session.event(io, conn, event));
+    }
+
+    fn drain(&mut self) {
+        if self.state == State::Running {
+            self.state = State::Draining(self.io.now() + self.io.options.grace);
+            self.io.actions.push_back(Action::Unlisten(Port::Proxy));
+            if !self.sessions.is_empty() {
+                self.io.reports.push_back(Report::Draining(self.sessions.len()));
+            }
+        }
+    }
+
+    /// Runs `act` on a connection, and processes the resulting output.
+    fn with(&mut self, id: SessionId, act: impl FnOnce(&mut Session, &mut Io)) {
+        let Some(session) = self.sessions.get_mut(&id) else { return };
+        act(session, &mut self.io);
+        if let Some(outcome) = session.run(&mut self.io) {
+            self.sessions.remove(&id);
+            self.timers.forget(id);
+            self.io.reports.push_back(Report::Closed(outcome));
+        } else {
+            self.timers.want(id, session.deadline());
+        }
+    }
+
+    /// Ends the grace period when it is due, and finishes once no connection is left.
+    fn continue_shutdown(&mut self) {
+        if matches!(self.state, State::Draining(until) if until <= self.io.now()) {
+            self.state = State::Stopping;
+            for id in self.sessions.keys().copied().collect::<Vec<_>>() {
+                self.with(id, |session, io| session.abort(io, Failure::Stopped));
+            }
+        }
+        let is_stopping = matches!(self.state, State::Draining(_) | State::Stopping);
+        if is_stopping && !self.listening && self.sessions.is_empty() {
+            self.state = State::Done;
+            self.io.actions.push_back(Action::Done);
+        }
+    }
+
+    fn session(&self, conn: ConnId) -> Option<&Session> {
+        self.sessions.get(&self.io.session(conn)?).map(|session| &**session)
+    }
+}
+
+impl Machine for Forwarder {
+    type Input = Input<Message>;
+    type Action = Action<Message>;
+
+    fn handle(&mut self, now: Instant, input: Input<Message>) {
+        if self.state == State::Done {
+            return;
+        }
+        self.io.clock.advance(now);
+        match input {
+            Input::Accepted { conn, peer, .. } => self.accept(conn, peer),
+            Input::Resolved { ask: AskId(id), result } => self.with(id, |session, io| {
+                if let Some(dialer) = session.dialer() {
+                    dialer.resolved(io, result);
+                }
+            }),
+            Input::Connected { conn, .. } if self.io.wire() == Wire::Plain => self.connected(conn),
+            Input::Negotiated { conn, .. } => self.connected(conn),
+            Input::Received { conn, bytes } => self.event(conn, Event::Received(bytes)),
+            Input::Sent { conn, count } => self.event(conn, Event::Sent(count)),
+            Input::Eof { conn } => self.event(conn, Event::Eof),
+            Input::Truncated { conn } => self.event(conn, Event::Truncated),
+            Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
+                self.event(conn, Event::Lost(fault));
+            }
+            Input::Unlistened(_) => self.listening = false,
+            Input::Letter(Message::Drain) => self.drain(),
+            Input::Letter(Message::Token(token)) => {
+                if token.is_well_formed() {
+                    self.io.options.token = Some(token);
+                }
+            }
+            // A TCP connection cannot move to a new socket, so it stays on an expiring one.
+            Input::Expiring { .. }
+            | Input::Connected { .. }
+            | Input::Datagram { .. }
+            | Input::Wall(_) => {}
+        }
+        self.continue_shutdown();
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let now = self.io.clock.advance(now);
+        while let Some(id) = self.timers.pop(now) {
+            self.with(id, Session::tick);
+        }
+        self.continue_shutdown();
+    }
+
+    fn poll(&mut self) -> Option<Action<Message>> {
+        next_action(&mut self.io.actions, false)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match self.state {
+            State::Running | State::Stopping => self.timers.deadline(),
+            State::Draining(until) => {
+                Some(self.timers.deadline().map_or(until, |at| at.min(until)))
+            }
+            State::Done => None,
+        }
+    }
+}
+
+impl Host for Forwarder {
+    type Letter = Message;
+
+    fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
+        self.session(conn)?.socket(conn).map(|(outbox, _)| outbox)
+    }
+
+    fn room(&self, conn: ConnId) -> usize {
+        self.session(conn).and_then(|session| session.socket(conn)).map_or(0, |(_, room)| room)
+    }
+
+    fn is_raw(&self, conn: ConnId) -> bool {
+        self.session(conn).is_some_and(|session| session.is_client(conn))
+    }
+}

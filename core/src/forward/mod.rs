@@ -1,0 +1,96 @@
+//! The client of a TCP endpoint, which forwards each local connection over a WebSocket to the proxy
+//! port (`spec/tcp.md`).
+
+mod dialer;
+mod io;
+mod machine;
+mod session;
+
+pub use machine::Forwarder;
+
+use crate::agent::{Proxy, Server};
+use crate::host::{Fault, Wire};
+use crate::internal::agent::Token;
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+/// The settings of a [`Forwarder`].
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The TCP endpoint to which all connections are forwarded.
+    pub endpoint: EndpointId,
+    /// The proxy port of a node or load balancer.
+    pub server: Server,
+    /// The transport to the server.
+    pub wire: Wire,
+    /// The HTTP proxy to dial instead of the server.
+    pub proxy: Option<Proxy>,
+    /// The token to present.
+    pub token: Option<Token>,
+    /// How long open connections may continue after [`Message::Drain`].
+    pub grace: Duration,
+}
+
+/// A control message for a [`Forwarder`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Message {
+    /// Stop accepting connections, and reset those that outlast the grace period.
+    Drain,
+    /// Use this token for new connections.
+    Token(Token),
+}
+
+/// An event for the log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Report {
+    /// The service has accepted the connection of the client at this address.
+    Opened(SocketAddr),
+    /// Both sockets of a connection have closed.
+    Closed(Outcome),
+    /// A shutdown is waiting for this many connections.
+    Draining(usize),
+}
+
+/// The result of one forwarded connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outcome {
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The number of bytes from the client.
+    pub sent: u64,
+    /// The number of bytes from the service.
+    pub received: u64,
+    /// The first failure, or `None` if both directions ended cleanly.
+    pub failure: Option<Failure>,
+}
+
+/// Why a client's connection was reset.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Failure {
+    /// The DNS lookup, the connection to the server or its TLS handshake failed.
+    Unreachable(Fault),
+    /// The opening handshake timed out.
+    NoResponse,
+    /// The server closed the connection during the opening handshake, or its response was invalid.
+    Handshake(Reason),
+    /// The server sent an error response.
+    Refused {
+        /// The HTTP status code.
+        status: u16,
+        /// The start of the body, which is untrusted.
+        body: Vec<u8>,
+    },
+    /// The node does not support TCP endpoints.
+    Unsupported,
+    /// The server reset an established connection, or the connection to the server was lost.
+    Reset(Reason),
+    /// The client reset its connection.
+    Canceled,
+    /// The connection outlasted the grace period.
+    Stopped,
+    /// The forwarder has reached its connection limit.
+    Overloaded,
+}

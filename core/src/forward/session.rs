@@ -1,0 +1,190 @@
+//! One forwarded connection: the client's socket and the WebSocket that carries its bytes.
+
+use super::dialer::Dialer;
+use super::io::{Io, SessionId};
+use super::{Failure, Outcome, Report};
+use crate::host::Event;
+use crate::id::ConnId;
+use crate::outbox::Outbox;
+use crate::reason::Reason;
+use crate::tcp::{Action, Stream};
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+use bytes::BytesMut;
+use core::net::SocketAddr;
+
+/// Relays data between two streams. Each is granted credit only for bytes that the other's socket
+/// has accepted, so at most one window waits in each direction.
+#[derive(Debug)]
+pub(super) struct Session {
+    /// The client's socket, until it has closed.
+    client: Option<(ConnId, Stream)>,
+    server: Server,
+    outcome: Outcome,
+}
+
+/// The connection to the server.
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "`Open` is the usual state")]
+enum Server {
+    Dialing(Box<Dialer>),
+    Open(ConnId, Stream),
+    Closed,
+}
+
+impl Session {
+    pub(super) fn start(io: &mut Io, id: SessionId, conn: ConnId, peer: SocketAddr) -> Self {
+        io.accept(id, conn);
+        let stream = Stream::new(BytesMut::new(), Outbox::new(), Arc::clone(&io.limits));
+        Self {
+            client: Some((conn, stream)),
+            server: Server::Dialing(Box::new(Dialer::start(io, id))),
+            outcome: Outcome { peer, sent: 0, received: 0, failure: None },
+        }
+    }
+
+    /// Handles an event on either socket.
+    pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
+        match (&mut self.client, &mut self.server) {
+            (Some((own, stream)), _) if *own == conn => stream.event(io.now(), event),
+            (_, Server::Open(_, stream)) => stream.event(io.now(), event),
+            (_, Server::Dialing(dialer)) => dialer.event(io, event),
+            (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
+        }
+    }
+
+    pub(super) fn tick(&mut self, io: &mut Io) {
+        self.client.iter_mut().for_each(|(_, stream)| stream.tick(io.now()));
+        match &mut self.server {
+            Server::Dialing(dialer) => dialer.tick(io),
+            Server::Open(_, stream) => stream.tick(io.now()),
+            Server::Closed => {}
+        }
+    }
+
+    /// Resets both sockets.
+    pub(super) fn abort(&mut self, io: &mut Io, failure: Failure) {
+        self.outcome.failure.get_or_insert(failure);
+        self.client.iter_mut().for_each(|(_, stream)| stream.abort(io.now(), Reason::Canceled));
+        match &mut self.server {
+            Server::Dialing(dialer) => {
+                dialer.cancel(io);
+                self.server = Server::Closed;
+            }
+            Server::Open(_, stream) => stream.abort(io.now(), Reason::Canceled),
+            Server::Closed => {}
+        }
+    }
+
+    /// Processes all pending actions. Returns the outcome once both sockets have closed.
+    pub(super) fn run(&mut self, io: &mut Io) -> Option<Outcome> {
+        while self.poll_server(io) || self.poll_client(io) {}
+        if let Server::Open(conn, stream) = &self.server {
+            io.update(*conn, stream.outbox(), stream.room());
+        }
+        if let Some((conn, stream)) = &self.client {
+            io.update(*conn, stream.outbox(), stream.room());
+        }
+        let is_closed = self.client.is_none() && matches!(self.server, Server::Closed);
+        is_closed.then(|| self.outcome.clone())
+    }
+
+    pub(super) fn dialer(&mut self) -> Option<&mut Dialer> {
+        if let Server::Dialing(dialer) = &mut self.server { Some(dialer) } else { None }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let server = match &self.server {
+            Server::Dialing(dialer) => Some(dialer.deadline()),
+            Server::Open(_, stream) => stream.deadline(),
+            Server::Closed => None,
+        };
+        self.client.iter().filter_map(|(_, stream)| stream.deadline()).chain(server).min()
+    }
+
+    /// Returns the outbox and the read capacity of one of the two sockets.
+    pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
+        match (&self.client, &self.server) {
+            (Some((own, stream)), _) if *own == conn => Some((stream.outbox(), stream.room())),
+            (_, Server::Open(_, stream)) => Some((stream.outbox(), stream.room())),
+            (_, Server::Dialing(dialer)) => dialer.handshake().map(|it| (it.outbox(), it.room())),
+            (_, Server::Closed) => None,
+        }
+    }
+
+    pub(super) fn is_client(&self, conn: ConnId) -> bool {
+        self.client.as_ref().is_some_and(|(own, _)| *own == conn)
+    }
+
+    /// Handles one action of the connection to the server. Returns `false` if there was none.
+    fn poll_server(&mut self, io: &mut Io) -> bool {
+        let (conn, stream) = match &mut self.server {
+            Server::Open(conn, stream) => (*conn, stream),
+            Server::Dialing(dialer) => {
+                match dialer.poll(io) {
+                    Some(Ok((conn, stream))) => self.open(io, conn, stream),
+                    Some(Err(failure)) => self.abort(io, failure),
+                    None => return false,
+                }
+                return true;
+            }
+            Server::Closed => return false,
+        };
+        let Some(action) = stream.poll() else { return false };
+        if let Action::Reset(reason) = action {
+            self.abort(io, Failure::Reset(reason));
+        } else if action == Action::Closed {
+            io.close(conn, stream.was_cut());
+            self.server = Server::Closed;
+        } else {
+            let client = self.client.as_mut().map(|(_, stream)| stream);
+            self.outcome.received += relay(io, conn, action, client);
+        }
+        true
+    }
+
+    /// Handles one action of the client's socket. Returns `false` if there was none.
+    fn poll_client(&mut self, io: &mut Io) -> bool {
+        let Some((conn, stream)) = &mut self.client else { return false };
+        let Some(action) = stream.poll() else { return false };
+        if let Action::Reset(_) = action {
+            self.abort(io, Failure::Canceled);
+        } else if action == Action::Closed {
+            io.close(*conn, stream.was_cut());
+            self.client = None;
+        } else {
+            let server = if let Server::Open(_, it) = &mut self.server { Some(it) } else { None };
+            self.outcome.sent += relay(io, *conn, action, server);
+        }
+        true
+    }
+
+    fn open(&mut self, io: &mut Io, conn: ConnId, mut server: Stream) {
+        let (now, window) = (io.now(), io.limits.window_bytes);
+        server.credit(now, window);
+        self.server = Server::Open(conn, server);
+        if let Some((_, client)) = &mut self.client {
+            client.open(now);
+            client.credit(now, window);
+        }
+        io.reports.push_back(Report::Opened(self.outcome.peer));
+    }
+}
+
+/// Applies an action of the socket `conn` that does not end the connection. Returns the number of
+/// bytes passed to the `other` socket.
+fn relay(io: &mut Io, conn: ConnId, action: Action, other: Option<&mut Stream>) -> u64 {
+    match (action, other) {
+        (Action::Data { bytes, end }, Some(other)) => {
+            let count = u64::try_from(bytes.len()).unwrap_or_default();
+            other.send(io.now(), bytes, end);
+            return count;
+        }
+        (Action::Written(count), Some(other)) => other.credit(io.now(), count),
+        (Action::Finish, _) => io.finish(conn),
+        (Action::Data { .. } | Action::Written(_), None) => {}
+        (Action::Reset(_) | Action::Closed, _) => debug_assert!(false, "the caller handles these"),
+    }
+    0
+}

@@ -1,0 +1,13 @@
+//! Checks the state machine of `pico forward` against the state machine laws.
+
+use pico_sim::laws::{self, forward::Forward};
+use proptest::prelude::*;
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(500))]
+
+    #[test]
+    fn a_forwarder_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..600)) {
+        laws::hold::<Forward>(&choices);
+    }
+}
