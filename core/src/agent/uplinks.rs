@@ -322,7 +322,9 @@ impl Uplinks {
         conn: ConnId,
         fault: Fault,
     ) -> Option<UplinkEvent> {
-        io.set_lost(conn, fault);
+        // A node resets a tunnel that has stalled. Report the stall, which is the cause.
+        let stalled = self.tunnel(conn).is_some_and(|tunnel| tunnel.is_ping_overdue(io.now()));
+        io.set_lost(conn, if stalled && fault == Fault::Reset { Fault::TimedOut } else { fault });
         if self.tunnel(conn).is_none() {
             return self.abort(io, conn, Why::Fault(fault));
         }

@@ -314,6 +314,13 @@ impl Machine {
         machine
     }
 
+    /// Replaces the keys that encrypt datagrams. Encryption is never turned on or off.
+    pub(crate) fn set_keys(&mut self, keys: super::Ring) {
+        if let Some(seal) = &mut self.seal {
+            seal.set_keys(keys);
+        }
+    }
+
     /// Returns a random nonzero duration of at most `span`, for jitter.
     pub(super) fn jitter(&mut self, span: Duration) -> Duration {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);

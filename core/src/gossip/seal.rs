@@ -75,6 +75,13 @@ impl Seal {
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
     }
 
+    /// Replaces the keys, unless `ring` is empty. The nonce and the replay protection continue.
+    pub(super) fn set_keys(&mut self, ring: Ring) {
+        if !ring.is_empty() {
+            self.ring = ring;
+        }
+    }
+
     /// Encrypts the plaintext `inside` with the primary key, for the node with instance ID `to`. If
     /// `to` is `Boot(0)`, any node of the cluster can decrypt the datagram.
     pub fn seal(&mut self, to: Boot, inside: &[u8]) -> Bytes {

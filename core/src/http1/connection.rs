@@ -200,9 +200,9 @@ macro_rules! common {
     };
 }
 
-// The client treats a FIN without TLS `close_notify` as a lost connection, because it cannot verify
-// that a close-delimited response is complete.
-common!(client, Lost);
+// Many servers close without TLS `close_notify`, so the client accepts any FIN, as curl and nginx
+// do. A body with a length or chunks still reveals its truncation.
+common!(client, Eof);
 common!(server, Truncated);
 
 impl<A: CommonAction> Connection<A> {

@@ -41,6 +41,12 @@ impl<T: Copy> Machine<T> {
         self.heartbeat.min_rtt
     }
 
+    /// Returns `true` if a ping has been unanswered for a fifth of the heartbeat interval. That is
+    /// always the case when the peer's heartbeat timeout expires, if both use the same interval.
+    pub(crate) fn is_ping_overdue(&self, now: Instant) -> bool {
+        self.heartbeat.ping_sent_at.is_some_and(|at| now.since(at) >= self.limits.heartbeat / 5)
+    }
+
     /// Resets the heartbeat timeout after receiving bytes from the peer.
     pub(super) fn reset_heartbeat_timeout(&mut self) {
         self.heartbeat.expires_at = self.clock.now() + self.limits.heartbeat.saturating_mul(2);

@@ -6,6 +6,7 @@ use crate::auth::index::Update;
 use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
+use crate::gossip::Ring;
 use crate::head::RequestHead;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
@@ -124,6 +125,8 @@ pub enum ToNode {
     Enforced(WorkerId, u64),
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<RevokedName>),
+    /// New keys for gossip datagrams. A node that started without keys ignores them.
+    ClusterKeys(Ring),
     /// Restores the records of an earlier run.
     Restore(Vec<Record>),
     /// Whether the records of the last [`Message::Storage`] are now durable.

@@ -194,6 +194,11 @@ impl<T: Copy> Machine<T> {
         self.rpc.calls()
     }
 
+    /// Returns `true` if the peer should have answered the latest ping by now.
+    pub(crate) fn is_ping_overdue(&self, now: Instant) -> bool {
+        self.rpc.is_ping_overdue(now)
+    }
+
     /// Returns `true` if no call has been active since the last heartbeat.
     pub(crate) const fn is_idle(&self) -> bool {
         self.rpc.is_idle()

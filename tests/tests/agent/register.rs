@@ -458,3 +458,16 @@ fn long_waits_do_happen() {
     });
     assert!(longest.max().unwrap() > Duration::from_secs(12), "jitter reaches its bound");
 }
+
+#[test]
+fn a_reset_after_an_unanswered_ping_is_reported_as_a_timeout() {
+    for (seconds, fault) in [(1, Fault::Reset), (16, Fault::TimedOut)] {
+        let (mut rig, node) = crate::kit::up();
+        rig.wait(Duration::from_secs(seconds));
+        rig.lose(node.conn);
+        let notes = rig.take_notes();
+        let is_expected =
+            |note| matches!(note, &Note::Offline { why, .. } if why == Why::Fault(fault));
+        assert!(notes.iter().any(is_expected), "{notes:?}");
+    }
+}

@@ -1,9 +1,12 @@
 //! End-to-end tests of cluster keys: requests over encrypted links, and peers that lack the keys.
 
 use crate::cluster::wait_until_served;
+use pico_core::Seed;
+use pico_core::gossip::{Key, seal::Seal};
+use pico_core::id::Boot;
 use pico_sim::e2e::{Agent, Client, PATIENCE, Pair, Pattern, Process, Runtime, Server, Service};
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpStream, UdpSocket};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -15,6 +18,7 @@ pico_sim::once!(
     a_node_with_another_key_does_not_join_and_says_why,
     a_node_without_keys_does_not_join_one_that_has_some,
     keys_are_rotated_and_no_request_is_lost,
+    a_reloaded_keys_file_applies_to_gossip_and_links,
     who_does_not_have_the_keys_gets_no_word,
 );
 
@@ -150,6 +154,34 @@ fn keys_are_rotated_and_no_request_is_lost(on: Pair) {
     over.store(true, Ordering::Relaxed);
     load.join().expect("every request is answered");
     println!("{} requests", count.load(Ordering::Relaxed));
+}
+
+fn a_reloaded_keys_file_applies_to_gossip_and_links(on: &'static Runtime) {
+    let file = format!("{}/reloaded-{}.keys", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    let write = |text: &str| {
+        std::fs::write(format!("{file}.new"), text).expect("the directory is writable");
+        std::fs::rename(format!("{file}.new"), &file).expect("the directory is writable");
+    };
+    write(ONE);
+    let mut first = Server::start(on, &["--cluster.keys-file", &file]);
+    let service = Service::start("rotated");
+    let _agent = Agent::start(on, &first, "web", &service.target());
+    // The empty file must leave the new key in effect.
+    for (text, logged) in [(TWO, "reloaded cluster.keys"), ("", "cannot reload cluster.keys")] {
+        write(text);
+        first.process.hang_up();
+        first.process.wait_for(logged, |line| line.contains(logged).then_some(()));
+    }
+    let second = node(on, "new", &[TWO], &[&first]);
+    wait_until_served(second.proxy, "web");
+    // A datagram with the removed key is rejected.
+    let ring = Key::parse(ONE).into_iter().collect();
+    let mut seal = Seal::new(&ring, "pico", Boot(1), &Seed::from_u64(1)).expect("there is a key");
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("loopback has a free port");
+    socket.send_to(&seal.seal(Boot(0), b"ping"), first.gossip).expect("loopback is reachable");
+    distrusts(&mut first.process, "cannot decrypt the peer's datagram");
+    let mut old = start(on, "old", &[ONE], &[&first]);
+    distrusts(&mut old.process, "the peer aborted the handshake");
 }
 
 fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {

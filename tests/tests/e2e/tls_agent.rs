@@ -6,7 +6,7 @@ use pico_sim::e2e::{PATIENCE, Pair, Process, Server, Service, behind_time};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -16,6 +16,7 @@ pico_sim::on_each_pair!(an_agent_reaches_its_server_and_a_service_by_tls);
 pico_sim::once!(
     clients_and_agents_share_one_port,
     a_fixed_host_header_is_the_default_for_sni,
+    a_service_may_close_without_close_notify_unless_the_body_is_incomplete,
     whom_an_agent_cannot_trust_is_said_with_the_reason,
     a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name,
 );
@@ -37,6 +38,19 @@ fn server(on: Pair, test: &str, ca: &Authority) -> Server {
 
 /// Starts an HTTPS service with the certificate `pair`. It responds to one request per connection.
 fn https_service(pair: &kit::Pair) -> SocketAddr {
+    scripted_service(pair, |tls| {
+        let sni = tls.conn.server_name().unwrap_or("none").to_owned();
+        write!(tls, "HTTP/1.1 200 OK\r\nconnection: close\r\nsni: {sni}\r\n\r\nby TLS").unwrap();
+        tls.conn.send_close_notify();
+    })
+}
+
+/// Starts an HTTPS service that calls `respond` for the first request of each connection, and then
+/// closes the socket.
+fn scripted_service(
+    pair: &kit::Pair,
+    mut respond: impl FnMut(&mut StreamOwned<ServerConnection, TcpStream>) + Send + 'static,
+) -> SocketAddr {
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -59,10 +73,7 @@ fn https_service(pair: &kit::Pair) -> SocketAddr {
             if head.is_empty() {
                 continue;
             }
-            let sni = tls.conn.server_name().unwrap_or("none").to_owned();
-            write!(tls, "HTTP/1.1 200 OK\r\nconnection: close\r\nsni: {sni}\r\n\r\nby TLS")
-                .unwrap();
-            tls.conn.send_close_notify();
+            respond(&mut tls);
             let _ = tls.flush();
         }
     });
@@ -121,6 +132,36 @@ fn a_fixed_host_header_is_the_default_for_sni(on: Pair) {
     }
 }
 
+fn a_service_may_close_without_close_notify_unless_the_body_is_incomplete(on: Pair) {
+    // The rest of the response, the raw bytes that follow its record, and whether it is complete.
+    let cases: [(&str, &[u8], bool); 4] = [
+        ("\r\nhello", b"", true),
+        ("content-length: 6\r\n\r\nhello", b"", false),
+        ("transfer-encoding: chunked\r\n\r\n5\r\nhello\r\n", b"", false),
+        ("\r\nhello", b"\x17\x03\x03\x00\x20half", false),
+    ];
+    let ca = Authority::new("abrupt");
+    let (server, roots) = (server(on, "abrupt", &ca), file(on, "abrupt", &ca.pem));
+    let mut script = cases.into_iter();
+    let service = scripted_service(&ca.issue(&["localhost"]), move |tls| {
+        let (rest, raw, _) = script.next().unwrap();
+        tls.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes()).unwrap();
+        tls.flush().unwrap();
+        tls.sock.write_all(raw).unwrap();
+    });
+    let more = ["--connect.tls.root-cas", &roots, "--service.tls.root-cas", &roots];
+    let mut agent = agent(on, &format!("https://localhost:{}", service.port()), &server, &more);
+    wait_for(&mut agent, &["Status", "online"]);
+    for (rest, raw, is_complete) in cases {
+        let mut client = server.client();
+        client.head("POST", "/", "a", "content-length: 0\r\n");
+        let head = client.response_head();
+        let mut body = String::new();
+        let is_read = client.body(&head, "POST").read_to_string(&mut body).is_ok();
+        assert_eq!(is_read && body == "hello", is_complete, "{rest:?} {raw:?}: {body}");
+    }
+}
+
 fn clients_and_agents_share_one_port(on: Pair) {
     let ca = Authority::new("a shared port's");
     let (pair, roots) = (ca.issue(&["localhost"]), file(on, "shared-roots", &ca.pem));
@@ -167,6 +208,9 @@ fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
     let strangers = file(on, "unknown", &other.pem);
     let mut lost = agent(on, &plain.target(), &server, &["--connect.tls.root-cas", &strangers]);
     wait_for(&mut lost, &["Status", "offline", "certificate has an unknown issuer"]);
+    lost.wait_for("the remedy", |line| {
+        (line.contains("TLS handshake rejected") && line.contains("root-cas")).then_some(())
+    });
     let service = format!("https://localhost:{}", https_service(&ca.issue(&["elsewhere"])).port());
     let more = ["--connect.tls.root-cas", &roots, "--service.tls.root-cas", &roots];
     let mut found = agent(on, &service, &server, &more);

@@ -1,5 +1,6 @@
 //! Fetches JWKS documents. Each fetch runs on its own thread, so a slow issuer blocks nothing else.
 
+use super::keys::without_bom;
 use super::source::{Location, Remote, Source};
 use crate::driver::mail::Post;
 use crate::http_client::{Client, Request, Url};
@@ -53,7 +54,7 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
     }
     let issuer = &*remote.url;
     let at = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
-    let found = serde_json::from_slice(&get(&mut client, &at, remote)?);
+    let found = serde_json::from_slice(without_bom(&get(&mut client, &at, remote)?));
     let found: Value = found.map_err(|_| {
         format!("{at}: the OIDC discovery document is not valid JSON; check the rule's issuer")
     })?;
@@ -73,7 +74,9 @@ fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
 
 /// Sends a GET request to `url` and returns the response body.
 fn get(client: &mut Client, url: &str, remote: &Remote) -> Result<Vec<u8>, String> {
-    let mut request = Request::new(Method::GET, Url::parse(url)?).header("Accept", ACCEPT)?;
+    let request = Request::new(Method::GET, Url::parse(url)?).header("Accept", ACCEPT)?;
+    // Without this header, a server may compress the response (RFC 9110, section 12.5.3).
+    let mut request = request.header("Accept-Encoding", "identity")?;
     if let Some(file) = &remote.token_file {
         let token = read_secret_line("keys-token-file", file)?;
         request = request.header("Authorization", &format!("Bearer {token}"))?;
@@ -81,6 +84,10 @@ fn get(client: &mut Client, url: &str, remote: &Remote) -> Result<Vec<u8>, Strin
     let response = client.send(request).map_err(|why| format!("{url}: {why}"))?;
     match response.head.status.as_u16() {
         200 => Ok(response.body),
+        status @ (401 | 403) => Err(format!(
+            "{url}: expected status 200, received {status}; set keys-token-file to a token that may \
+             read this URL"
+        )),
         status => Err(format!("{url}: expected status 200, received {status}")),
     }
 }

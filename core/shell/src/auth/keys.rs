@@ -1,7 +1,7 @@
 //! Keys for verifying token signatures, and key selection by `kid` and `alg`.
 
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, Validation, decode};
+use super::jwk;
+use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode};
 use pico_core::gossip::Ring;
 use serde_json::{Map, Value};
 use std::collections::HashSet;
@@ -9,20 +9,25 @@ use std::collections::HashSet;
 /// The claims of a JWT.
 pub(crate) type Claims = Map<String, Value>;
 
-/// The error for a well-formed JWKS whose keys are all unusable.
+/// The start of the error for a well-formed JWKS whose keys are all unusable.
 pub(super) const NO_SIGNING_KEY: &str =
     "the JWKS has no supported signing key: expected RSA, P-256, P-384 or Ed25519";
 
 /// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
-pub(super) struct KeySet(Vec<Key>);
+pub(super) struct KeySet {
+    keys: Vec<Key>,
+    /// Why the first few unusable keys of a JWKS were skipped.
+    pub(super) skipped: Vec<String>,
+}
 
+/// A key for verifying signatures.
 #[derive(Clone)]
-struct Key {
-    id: Option<String>,
+pub(super) struct Key {
+    pub(super) id: Option<String>,
     /// The signature algorithms allowed for this key.
-    algorithms: Vec<Algorithm>,
-    decoding: DecodingKey,
+    pub(super) algorithms: Vec<Algorithm>,
+    pub(super) decoding: DecodingKey,
 }
 
 /// The reason why signature verification failed.
@@ -38,8 +43,8 @@ impl KeySet {
     /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
     /// ignored, because anyone can read them.
     pub(super) fn read(text: &[u8], public: bool) -> Result<Self, String> {
-        let text = text.trim_ascii_start();
-        if text.first() == Some(&b'{') {
+        let text = without_bom(text).trim_ascii_start();
+        if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)
         } else {
             Self::from_pem(text)
@@ -50,14 +55,28 @@ impl KeySet {
     pub(super) fn from_jwks(text: &[u8], public: bool) -> Result<Self, String> {
         let set: Value =
             serde_json::from_slice(text).map_err(|_| "the JWKS is not valid JSON".to_owned())?;
-        let listed = set.get("keys").and_then(Value::as_array);
-        let listed = listed.ok_or("not a JWKS: the `keys` array is missing")?;
-        let keys: Vec<_> = listed.iter().filter_map(|key| Key::from_jwk(key, public)).collect();
-        // An empty set is valid: it means that the issuer has withdrawn all keys.
-        if keys.is_empty() && !listed.is_empty() {
-            return Err(NO_SIGNING_KEY.into());
+        let listed = match set.get("keys").unwrap_or(&set).as_array() {
+            Some(listed) => listed.as_slice(),
+            None if set.get("kty").is_some() => std::slice::from_ref(&set),
+            None => return Err("not a JWKS: the `keys` array is missing".into()),
+        };
+        let mut found = Self::default();
+        for (number, key) in (1..).zip(listed) {
+            match jwk::parse(key, public) {
+                Ok(key) => found.keys.extend(key),
+                Err(why) if found.skipped.len() < SKIPPED_MAX => {
+                    let id = jwk::id(key).map(|id| format!(" (kid {id:.64})")).unwrap_or_default();
+                    found.skipped.push(format!("key {number}{id}: {why}"));
+                }
+                Err(_) => {}
+            }
         }
-        Ok(Self(keys))
+        // An empty set is valid: it means that the issuer has withdrawn all keys.
+        if found.keys.is_empty() && !listed.is_empty() {
+            found.skipped.insert(0, NO_SIGNING_KEY.into());
+            return Err(found.skipped.join("; "));
+        }
+        Ok(found)
     }
 
     fn from_pem(text: &[u8]) -> Result<Self, String> {
@@ -71,6 +90,41 @@ impl KeySet {
         if begins(b"-----BEGIN ") > 1 {
             return Err("found more than one PEM block: use a JWKS for multiple keys".into());
         }
+        let key = Key::from_pem(text).ok_or("expected a JWKS or one PEM public key")?;
+        Ok(Self { keys: vec![key], skipped: Vec::new() })
+    }
+
+    /// Builds a key set from the cluster's own HS256 keys.
+    pub(super) fn own(ring: &Ring) -> Self {
+        let keys = ring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
+        let keys =
+            keys.map(|decoding| Key { id: None, algorithms: vec![Algorithm::HS256], decoding });
+        Self { keys: keys.collect(), skipped: Vec::new() }
+    }
+
+    /// Verifies the token's signature and returns its claims.
+    pub(super) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
+        let named = |key: &&Key| match (&header.kid, &key.id) {
+            (Some(wanted), Some(id)) => wanted == id,
+            (Some(_) | None, _) => true,
+        };
+        let fitting = self.keys.iter().filter(|key| key.algorithms.contains(&header.alg));
+        let mut fitting = fitting.filter(named).peekable();
+        if fitting.peek().is_none() {
+            return Err(Unverified::UnknownKey);
+        }
+        // The policy checks the validity period and audience itself, using the time passed to it.
+        let mut rules = Validation::new(header.alg);
+        (rules.validate_exp, rules.validate_aud) = (false, false);
+        rules.required_spec_claims = HashSet::new();
+        let claims = fitting.find_map(|key| decode::<Claims>(token, &key.decoding, &rules).ok());
+        claims.map(|token| token.claims).ok_or(Unverified::Signature)
+    }
+}
+
+impl Key {
+    /// Parses a PEM public key.
+    pub(super) fn from_pem(text: &[u8]) -> Option<Self> {
         let all = |key: DecodingKey| key.family().algorithms().to_vec();
         let found = if let Ok(key) = DecodingKey::from_rsa_pem(text) {
             Some((all(key.clone()), key))
@@ -86,73 +140,14 @@ impl KeySet {
         } else {
             DecodingKey::from_ed_pem(text).ok().map(|key| (all(key.clone()), key))
         };
-        let (algorithms, key) = found.ok_or("expected a JWKS or one PEM public key")?;
-        Ok(Self(vec![Key { id: None, algorithms, decoding: key }]))
-    }
-
-    /// Builds a key set from the cluster's own HS256 keys.
-    pub(super) fn own(ring: &Ring) -> Self {
-        let keys = ring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
-        Self(
-            keys.map(|decoding| Key { id: None, algorithms: vec![Algorithm::HS256], decoding })
-                .collect(),
-        )
-    }
-
-    /// Verifies the token's signature and returns its claims.
-    pub(super) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
-        let named = |key: &&Key| match (&header.kid, &key.id) {
-            (Some(wanted), Some(id)) => wanted == id,
-            (Some(_) | None, _) => true,
-        };
-        let fitting = self.0.iter().filter(|key| key.algorithms.contains(&header.alg));
-        let mut fitting = fitting.filter(named).peekable();
-        if fitting.peek().is_none() {
-            return Err(Unverified::UnknownKey);
-        }
-        // The policy checks the validity period and audience itself, using the time passed to it.
-        let mut rules = Validation::new(header.alg);
-        (rules.validate_exp, rules.validate_aud) = (false, false);
-        rules.required_spec_claims = HashSet::new();
-        let claims = fitting.find_map(|key| decode::<Claims>(token, &key.decoding, &rules).ok());
-        claims.map(|token| token.claims).ok_or(Unverified::Signature)
+        found.map(|(algorithms, decoding)| Self { id: None, algorithms, decoding })
     }
 }
 
-impl Key {
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "all other key types, including future ones, are unsupported"
-    )]
-    fn from_jwk(value: &Value, public: bool) -> Option<Self> {
-        let jwk: Jwk = serde_json::from_value(value.clone()).ok()?;
-        if matches!(jwk.common.public_key_use, Some(PublicKeyUse::Encryption)) {
-            return None;
-        }
-        let mut algorithms = match &jwk.algorithm {
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-                vec![Algorithm::ES256]
-            }
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
-                vec![Algorithm::ES384]
-            }
-            AlgorithmParameters::RSA(_) => AlgorithmFamily::Rsa.algorithms().to_vec(),
-            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-                vec![Algorithm::EdDSA]
-            }
-            AlgorithmParameters::OctetKey(_) if !public => {
-                AlgorithmFamily::Hmac.algorithms().to_vec()
-            }
-            _ => return None,
-        };
-        // `alg` is optional, and many issuers omit it. If present, it restricts the key to one
-        // algorithm.
-        if let Some(only) = value.get("alg").and_then(Value::as_str) {
-            let only = only.parse::<Algorithm>().ok()?;
-            algorithms.retain(|algorithm| *algorithm == only);
-        }
-        let decoding = DecodingKey::from_jwk(&jwk).ok()?;
-        Some(Self { id: jwk.common.key_id, algorithms, decoding })
-            .filter(|key| !key.algorithms.is_empty())
-    }
+/// Removes a UTF-8 byte order mark, which Windows tools write and JSON parsers reject.
+pub(super) fn without_bom(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
+
+/// Maximum number of skipped keys that are reported for one JWKS.
+const SKIPPED_MAX: usize = 8;

@@ -4,6 +4,7 @@
 
 mod claims;
 mod fetch;
+mod jwk;
 mod keys;
 pub(crate) mod passwords;
 mod policy;

@@ -2,6 +2,7 @@
 
 use super::is_blank;
 use super::keys::{KeySet, NO_SIGNING_KEY};
+use crate::log;
 use crate::sys::reload::read;
 use crate::transport::tls::ClientTls;
 use pico_core::Instant;
@@ -173,13 +174,20 @@ impl Source {
             let public = matches!(self.at, Location::Url(_));
             // Removing the last usable key must not leave it in effect. A file is also empty while
             // it is being rewritten, so wait for a second poll.
-            let is_withdrawn = |why: &str| why == NO_SIGNING_KEY || was_invalid && is_blank(&text);
-            let keys = Some(Arc::new(match KeySet::read(&text, public) {
-                Err(why) if had_keys && is_withdrawn(&why) => KeySet::default(),
+            let is_withdrawn =
+                |why: &str| why.starts_with(NO_SIGNING_KEY) || was_invalid && is_blank(&text);
+            let keys = match KeySet::read(&text, public) {
+                Err(why) if had_keys && is_withdrawn(&why) => {
+                    log::signing_keys_ignored(&self.at.to_string(), &why);
+                    KeySet::default()
+                }
                 read => read?,
-            }));
+            };
+            if !keys.skipped.is_empty() {
+                log::signing_keys_ignored(&self.at.to_string(), &keys.skipped.join("; "));
+            }
             let mut state = self.state();
-            (state.keys, state.text, state.changed) = (keys, text, true);
+            (state.keys, state.text, state.changed) = (Some(Arc::new(keys)), text, true);
         }
         let mut state = self.state();
         state.fetch_starts[1] = state.fetch_starts[0];
@@ -193,6 +201,15 @@ impl Source {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(file) => write!(f, "{}", file.display()),
+            Self::Url(remote) => f.write_str(&remote.url),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use super::tls;
 use crate::config::Refusal;
 use crate::http_client::{Client, Error, Request, Url};
 use crate::log::escape;
+use crate::log::tls::last_outbound_rejection;
 use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::run::Failure;
@@ -89,11 +90,13 @@ impl Session {
         let request = self.build(method, target).map_err(|why| self.failure(&why))?;
         match self.client.send(request) {
             Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
-            Err(Error::Connect(fault) | Error::Transport(fault)) => Err(io::Error::other(format!(
-                "cannot connect to the admin port at {}: {fault}; check --url and that the node is \
-                 running",
-                self.host
-            ))),
+            Err(Error::Connect(fault) | Error::Transport(fault)) => {
+                let hint = last_outbound_rejection();
+                let hint = hint.as_deref().unwrap_or("check --url and that the node is running");
+                let host = &self.host;
+                let why = format!("cannot connect to the admin port at {host}: {fault}; {hint}");
+                Err(io::Error::other(why))
+            }
             Err(Error::TooLarge(_)) => {
                 Err(self
                     .failure("the response is too large; check that --url points to an admin port"))

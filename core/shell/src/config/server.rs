@@ -1,5 +1,6 @@
 //! Server (node) configuration.
 
+mod cluster_keys;
 mod keys;
 mod quotas;
 mod warnings;
@@ -13,9 +14,10 @@ use super::{ConfigErrors, Refusal, Setting};
 use crate::auth::AuthPort;
 use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
-use crate::parse::cluster_keys::{read_key_file, ring};
+use crate::parse::cluster_keys::ring;
 use crate::state::RevocationsFile;
 use crate::transport::tls::TlsPort;
+use cluster_keys::ClusterKeys;
 use pico_core::Limits;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
@@ -63,6 +65,8 @@ pub struct Server {
     pub ring: Ring,
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
+    /// The source of later keys, if `cluster.keys-file` is set.
+    pub(crate) cluster_keys: Option<Arc<ClusterKeys>>,
     tls: Tls,
     pub(crate) proxy_protocol: ProxyProtocol,
     /// Warnings about values that were accepted but are probably mistakes.
@@ -159,11 +163,13 @@ impl Server {
                  upstream.limit.streams); raise it, or lower upstream.limit.streams"
             ));
         }
+        let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
-            self.keys
-                .extend(errors.take(read_key_file("cluster.keys-file", file)).unwrap_or_default());
+            self.cluster_keys = errors.take(ClusterKeys::open(keys, file)).map(Arc::new);
+            self.ring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
+        } else {
+            self.ring = errors.take(ring(keys)).unwrap_or_default();
         }
-        self.ring = errors.take(ring(mem::take(&mut self.keys))).unwrap_or_default();
         let loopback = self.gossip.ip().to_canonical().is_loopback();
         // If an invalid cluster key was already reported, do not also report a missing key.
         if !loopback && self.ring.is_empty() && !self.insecure && !errors.mentions("cluster.keys") {
@@ -271,6 +277,7 @@ impl Default for Server {
             ring: Ring::default(),
             keys: Vec::new(),
             keys_file: None,
+            cluster_keys: None,
             tls: Tls::default(),
             proxy_protocol: ProxyProtocol::default(),
             doubtful: Vec::new(),

@@ -179,8 +179,18 @@ impl<P: Platform, L> Sockets<P, L> {
         let timed_out = why == Some(Distrust::Late);
         if let Some((it, suppressed)) = self.handshakes.rejection(self.now, channel, timed_out) {
             log::connection_rejected(it.port, channel.peer(), (it.why, it.hint), suppressed);
-        } else if let Some(note) = self.handshakes.distrust(self.now, channel, why) {
-            (self.notes)(note);
+            return;
+        }
+        let note = self.handshakes.distrust(self.now, channel, why);
+        let is_reported = note.map(&*self.notes).is_some();
+        let Some(rejection) = channel.tls_rejection() else { return };
+        let (why, hint) = (&rejection.reason, rejection.remedy);
+        match channel.origin() {
+            Origin::Dialled(peer) => log::tls::outbound_rejected(peer, why, hint),
+            Origin::Accepted(port, peer) if is_reported => {
+                log::tls::inbound_rejected(port, peer, why, hint);
+            }
+            Origin::Accepted(..) => {}
         }
     }
 

@@ -89,7 +89,8 @@ fn is_one_of(name: &[u8], names: &[&str]) -> bool {
 const RESERVED: [&str; 6] =
     ["host", "content-length", "transfer-encoding", "connection", "upgrade", "te"];
 /// The headers that follow a redirect to another origin. Any other header may hold a credential.
-const CROSS_ORIGIN: [&str; 4] = ["accept", "content-encoding", "content-type", "user-agent"];
+const CROSS_ORIGIN: [&str; 5] =
+    ["accept", "accept-encoding", "content-encoding", "content-type", "user-agent"];
 
 #[cfg(test)]
 mod tests {

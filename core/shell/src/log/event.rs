@@ -1,7 +1,7 @@
 //! Converts the state machines' events ([`Note`]) to `tracing` events.
 
 use super::Part;
-use super::outage::{describe_outage, millis, refusal};
+use super::outage::{describe_outage, millis, mtu_hint, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::note::{Gone, Note, Request, TlsError, Why};
@@ -22,7 +22,8 @@ pub(crate) fn event(note: &Note) {
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
         Note::Unregistered { endpoint, reason } => {
-            info!(target: UPSTREAM, %endpoint, code = reason.told().code, %reason, "upstream gone");
+            let (code, hint) = (reason.told().code, mtu_hint(*reason));
+            info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
         Note::Refused { port, peer, reason, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
@@ -84,9 +85,7 @@ pub(crate) fn event(note: &Note) {
         }
         Note::LinkUp { node, again: false } => info!(target: CLUSTER, %node, "link up"),
         Note::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
-        Note::LinkDown { node, why: Some(why) } => {
-            warn!(target: CLUSTER, %node, why = describe_link_failure(*why), "link lost");
-        }
+        Note::LinkDown { node, why: Some(why) } => link_lost(node, *why),
         Note::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
         Note::Joined { nodes, complete } => joined(*nodes, *complete),
         Note::Rebalancing { held, share } => {
@@ -241,6 +240,12 @@ fn request_event(request: &Request) {
         upstream = request.upstream.map(|at| place(at, request.node.as_deref())),
         "request"
     );
+}
+
+/// Logs that the link to another node failed.
+fn link_lost(node: &str, why: Why) {
+    let hint = if let Why::Reason(reason) = why { mtu_hint(reason) } else { None };
+    warn!(target: CLUSTER, %node, why = describe_link_failure(why), hint, "link lost");
 }
 
 /// Describes why a link between two nodes failed.

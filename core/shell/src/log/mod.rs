@@ -15,6 +15,7 @@ mod host_event;
 mod levels;
 pub(crate) mod outage;
 mod pending;
+pub(crate) mod tls;
 
 pub(crate) use access::AccessFile;
 use escape::{EscapedFields, EscapedJson};
@@ -201,6 +202,23 @@ pub(crate) fn tokens_unusable(port: &str, why: &str) {
     let hint = "cannot reload the port's token keys or rules, so the previous ones remain in \
         effect; fix the files, which are reloaded automatically";
     tracing::warn!(target: PROCESS, port, why, hint, "{what}");
+}
+
+/// Logs that the cluster keys were reloaded, and their number.
+pub(crate) fn cluster_keys_reloaded(keys: usize) {
+    tracing::info!(target: PROCESS, keys, "reloaded cluster.keys-file");
+}
+
+/// Logs that the cluster keys file is invalid and the previous keys remain in use.
+pub(crate) fn cluster_keys_unusable(why: &str) {
+    let hint = "the previous keys remain in use; fix the file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "cannot reload cluster.keys-file");
+}
+
+/// Logs that the JWKS in a file or at a URL has keys that cannot verify signatures.
+pub(crate) fn signing_keys_ignored(source: &str, why: &str) {
+    let hint = "tokens signed with these keys are refused; any other keys are in use";
+    tracing::warn!(target: PROCESS, source, why, hint, "ignored unusable keys in a JWKS");
 }
 
 /// Logs that the revocations file could not be written, so a restart may lose revocations.

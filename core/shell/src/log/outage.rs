@@ -11,6 +11,10 @@ use std::time::Duration;
 /// Describes why a tunnel for `endpoint` is down.
 pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
     match why {
+        // TCP connects with small packets, but a TLS handshake needs large ones.
+        Why::Fault(fault @ Fault::TimedOut) => {
+            format!("{fault} (if the port is reachable, check the MTU of the network path)")
+        }
         Why::Fault(fault) => describe_fault(fault, "connect"),
         // A connection that closes without any response usually means that the address is not an
         // upstream port.
@@ -22,7 +26,10 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
         Why::Reason(Reason::NotImplemented) => NO_TCP.into(),
-        Why::Reason(reason) => reason.to_string(),
+        Why::Reason(reason) => match mtu_hint(reason) {
+            Some(hint) => format!("{reason} ({hint})"),
+            None => reason.to_string(),
+        },
         // An upstream port never answers an agent with one of the statuses below, so the address
         // must be wrong.
         Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501 | 502)) => {
@@ -38,6 +45,15 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
         }
         Why::Status(status) => format!("the server returned {status}"),
     }
+}
+
+/// Returns a hint if a tunnel or link that closed for `reason` may have stalled on a path that
+/// silently drops large packets (an MTU black hole, RFC 2923). Heartbeats pass such a path until
+/// they queue behind a large packet.
+pub(super) fn mtu_hint(reason: Reason) -> Option<&'static str> {
+    matches!(reason, Reason::HeartbeatTimeout | Reason::WriteTimeout).then_some(
+        "if this happens only with large bodies, lower the MTU or set net.ipv4.tcp_mtu_probing=1",
+    )
 }
 
 /// Describes an I/O error. For a certificate error, appends the configuration key under `prefix`
@@ -95,3 +111,16 @@ const WRONG_PORT: &str = "check that connect.url points to the upstream port of 
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
 const NO_TCP: &str = "the server does not support TCP endpoints; upgrade it to a newer version";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_stalled_connections_point_to_the_mtu() {
+        let has_hint = |why| describe_outage(why, "web").contains("MTU");
+        assert!(has_hint(Why::Reason(Reason::HeartbeatTimeout)));
+        assert!(has_hint(Why::Fault(Fault::TimedOut)));
+        assert!(!has_hint(Why::Fault(Fault::Refused)) && !has_hint(Why::Reason(Reason::Draining)));
+    }
+}

@@ -1,4 +1,5 @@
-//! Reloads a node's certificates, token keys and rules, and endpoint rules when their files change.
+//! Reloads a node's certificates, cluster keys, token keys and rules, and endpoint rules when their
+//! files change.
 
 use super::watch::Watcher;
 use crate::auth;
@@ -8,6 +9,7 @@ use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, TlsPort, Urgency};
+use crate::transport::wire::Wires;
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::io;
@@ -18,10 +20,15 @@ use std::time::Duration;
 ///
 /// The node receives the certificates' deadlines and the number of invalid files for its metrics, at
 /// startup and whenever they change.
-pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<Watcher>> {
+pub(super) fn watch(
+    server: &Server,
+    wires: Wires,
+    post: Post<Message>,
+) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let (endpoints, workers) = (server.endpoints.clone(), server.workers);
-    if ports.is_empty() && auth_ports.is_empty() && endpoints.is_none() {
+    let cluster_keys = server.cluster_keys.clone();
+    if ports.is_empty() && auth_ports.is_empty() && endpoints.is_none() && cluster_keys.is_none() {
         return Ok(None);
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
@@ -36,6 +43,12 @@ pub(super) fn watch(server: &Server, post: Post<Message>) -> io::Result<Option<W
             }
             monitor.check(port, &post);
             unusable += u64::from(port.is_unusable());
+        }
+        if let Some(file) = &cluster_keys {
+            unusable += u64::from(file.reload_if_changed(|keys| {
+                wires.set_keys(&keys);
+                post.to_node(ToNode::ClusterKeys(keys));
+            }));
         }
         if let Some(file) = &endpoints {
             unusable += file.reload_if_changed(&post, workers);

@@ -42,6 +42,8 @@ pub struct Plan {
     /// other nodes, and a UDP socket for gossip datagrams.
     gossip: (TcpListener, UdpSocket),
     membership: Membership,
+    /// Holds the cluster keys. Each driver gets a fork.
+    wires: Wires,
     /// The state directory and the records that were found in it.
     state: Option<(StateDir, Vec<Record>)>,
 }
@@ -113,6 +115,7 @@ impl Plan {
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
+            wires: Wires::of(&server.ring, &server.cluster, seed.clone()),
             server,
             clock,
             post,
@@ -187,7 +190,7 @@ impl Plan {
         let verifier = self.verifier::<P>()?;
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
-        let watcher = node_files::watch(&self.server, self.post.clone())?;
+        let watcher = node_files::watch(&self.server, self.wires.clone(), self.post.clone())?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
             hangup::take_over(move || watcher.trigger())?;
@@ -283,7 +286,7 @@ impl Plan {
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
         let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
-        let wires = Wires::of(&self.server.ring, &self.server.cluster, seed);
+        let wires = self.wires.fork(seed);
         let wires = prefaces::install(wires.secured(tls_ports, limits.connections), &self.server);
         let notes = Arc::clone(&self.notes);
         Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, &self.post, me) })

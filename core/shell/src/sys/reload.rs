@@ -144,7 +144,17 @@ pub(crate) fn read_all(source: impl Read, max_bytes: u64) -> io::Result<Vec<u8>>
 fn hash(files: &[PathBuf]) -> u64 {
     let mut hash = DefaultHasher::new();
     for file in files {
-        read(file).hash(&mut hash);
+        let Ok(entries) = file.read_dir() else {
+            read(file).hash(&mut hash);
+            continue;
+        };
+        // A directory of CAs can have hundreds of files, so compare only their metadata.
+        let stamp = |path: PathBuf| {
+            let stamp = path.metadata().ok().map(|file| (file.len(), file.modified().ok()));
+            (path, stamp)
+        };
+        let stamps: BTreeMap<_, _> = entries.flatten().map(|entry| stamp(entry.path())).collect();
+        stamps.hash(&mut hash);
     }
     hash.finish()
 }
@@ -226,6 +236,17 @@ mod tests {
         assert!(error.to_string().ends_with("the limit is 1 KiB"), "{error}");
         #[cfg(unix)]
         assert!(read(Path::new("/dev/zero")).unwrap_err().ends_with("the limit is 64 MiB"));
+    }
+
+    #[test]
+    fn a_new_file_in_a_directory_is_a_change() {
+        let dir = std::env::temp_dir().join(format!("pico-reloaded-dir-{}", std::process::id()));
+        fs::create_dir_all(&dir).unwrap();
+        let reloaded = Reloaded::open(vec![dir.clone()], || Ok(())).unwrap();
+        assert_eq!(reloaded.reload_if_changed(), None);
+        fs::write(dir.join("ca.pem"), "new").unwrap();
+        assert_eq!(reloaded.reload_if_changed(), Some(Change::Applied));
+        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]

@@ -235,6 +235,11 @@ impl Node {
             ToNode::Unrevoke(request, of, name) => self.unrevoke(request, of, &name),
             ToNode::Enforced(worker, serial) => self.on_enforced(worker, serial),
             ToNode::TrustedIssuers(issuers) => self.revoke_requests.trusted_issuers = issuers,
+            ToNode::ClusterKeys(keys) => {
+                if let Some(cluster) = &mut self.cluster {
+                    cluster.gossip.set_keys(keys);
+                }
+            }
             ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::Usage(usage) => self.handle_usage(usage),

@@ -78,10 +78,11 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
     log::write_stdout(&report::text(&tally, &plan))?;
     match (tally.answers(), tally.successes()) {
-        (0, _) => Err(io::Error::other(
-            "no request received a response: check the URL and the failures in the report",
-        )
-        .into()),
+        (0, _) => {
+            let hint = log::tls::last_outbound_rejection();
+            let hint = hint.as_deref().unwrap_or("check the URL and the failures in the report");
+            Err(io::Error::other(format!("no request received a response: {hint}")).into())
+        }
         (_, 0) => {
             Err(io::Error::other("no request succeeded: see the failures in the report").into())
         }

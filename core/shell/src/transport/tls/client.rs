@@ -14,10 +14,10 @@ use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore};
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::{env, fmt};
 
 /// TLS settings for outgoing connections.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
@@ -86,7 +86,9 @@ impl ReloadedConfig {
         tls: &ClientTls,
         alias: Option<ServerName<'static>>,
     ) -> Result<Arc<Self>, Vec<String>> {
-        let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned().collect();
+        let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned();
+        let files =
+            files.chain(if tls.insecure { Vec::new() } else { system_ca_paths() }).collect();
         let (own, name) = (tls.clone(), alias.clone());
         let config = Reloaded::open(files, move || own.open_with_alias(name.clone()))?;
         Ok(Self::new(tls.clone(), alias, config))
@@ -151,7 +153,7 @@ impl ClientTls {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        self.build(roots, cert, key, alias).map_err(|why| vec![why])
+        self.build(roots, cert, key.as_ref(), alias).map_err(|why| vec![why])
     }
 
     /// Returns the name that the peer's certificate must contain when connecting to `host`.
@@ -166,7 +168,7 @@ impl ClientTls {
         &self,
         roots: Option<Pem>,
         cert: Option<Pem>,
-        key: Option<Pem>,
+        key: Option<&Pem>,
         alias: Option<ServerName<'static>>,
     ) -> Result<Arc<ClientConfig>, String> {
         let provider = provider();
@@ -182,9 +184,9 @@ impl ClientTls {
         let verifier = WithAlias { verifier, alias };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
-            (Some(cert), Some(file)) => {
-                Some(identity(cert, key, &provider).map_err(|why| file_error("cert", file, why))?)
-            }
+            (Some(cert), Some(file)) => Some(
+                identity(&cert, key, &provider).map_err(|why| file_error("cert", file, &why))?,
+            ),
             _ if key.is_some() => {
                 return Err("cert is missing: a key requires its certificate".into());
             }
@@ -210,8 +212,8 @@ impl ClientTls {
                 return Err(file_error(ROOT_CAS, file, pair::NO_CA));
             }
             for certificate in pem.certificates {
-                let unusable = "the file contains a certificate that cannot be used as a CA";
-                roots.add(certificate).map_err(|_| file_error(ROOT_CAS, file, unusable))?;
+                pair::trust(&mut roots, &certificate)
+                    .map_err(|why| file_error(ROOT_CAS, file, &why))?;
             }
         }
         if roots.is_empty() {
@@ -223,26 +225,34 @@ impl ClientTls {
 
 /// Pairs the client certificate with its matching private key.
 fn identity(
-    cert: Pem,
-    key: Option<Pem>,
+    cert: &Pem,
+    key: Option<&Pem>,
     provider: &CryptoProvider,
-) -> Result<CertifiedKey, &'static str> {
-    let keys = cert.keys.into_iter().chain(key.into_iter().flat_map(|pem| pem.keys));
-    let mut why = pair::NO_KEY;
-    if cert.certificates.is_empty() {
-        return Err(pair::NO_CERTIFICATE);
-    }
-    let mut fitting = None;
-    for key in keys {
-        why = pair::NO_MATCHING_KEY;
-        let pair = CertifiedKey::new(cert.certificates.clone(), pair::key(key, provider)?);
-        if pair.keys_match().is_ok() {
-            fitting = Some(pair);
-        }
-    }
-    fitting.ok_or(why)
+) -> Result<CertifiedKey, String> {
+    let keys = cert.keys.iter().chain(key.into_iter().flat_map(|pem| &pem.keys));
+    let keys = keys.map(|key| pair::key(key, provider)).collect::<Result<Vec<_>, _>>()?;
+    pair::certify(&cert.certificates, &keys)
 }
 
+/// Returns the files and directories from which the system's CAs are loaded, as far as they are
+/// known. The trust stores of macOS and Windows are not files.
+fn system_ca_paths() -> Vec<PathBuf> {
+    let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
+    let directories = env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty());
+    let named: Vec<_> = directories.chain(env::var_os("SSL_CERT_FILE").map(Into::into)).collect();
+    if !named.is_empty() {
+        return named;
+    }
+    SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists()).into_iter().collect()
+}
+
+/// The CA bundles of Debian and Alpine, Red Hat, SUSE, and the BSDs.
+const SYSTEM_BUNDLES: [&str; 4] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
 const ROOT_CAS: &str = "root-cas";
 const NO_ROOTS: &str = "root-cas is missing, and the system has no trusted CA certificates: \
     install the ca-certificates package, or set SSL_CERT_FILE to a CA bundle";

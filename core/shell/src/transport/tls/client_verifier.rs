@@ -2,6 +2,7 @@
 
 use super::crl::Crls;
 use super::provider;
+use super::rejection::blame_key;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -58,7 +59,9 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.chains.verify_client_cert(end_entity, intermediates, now)?;
+        let chain = once(end_entity).chain(intermediates);
+        let verified = self.chains.verify_client_cert(end_entity, intermediates, now);
+        let verified = verified.map_err(|error| blame_key(error, chain, Some(&self.roots)))?;
         if !self.crls.mention(end_entity) && !intermediates.iter().any(|ca| self.crls.mention(ca)) {
             return Ok(verified);
         }
@@ -91,7 +94,9 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, cert, signed)
+        self.chains
+            .verify_tls12_signature(message, cert, signed)
+            .map_err(|error| blame_key(error, [cert], None))
     }
 
     fn verify_tls13_signature(
@@ -100,7 +105,9 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, cert, signed)
+        self.chains
+            .verify_tls13_signature(message, cert, signed)
+            .map_err(|error| blame_key(error, [cert], None))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -210,6 +217,6 @@ mod tests {
         *list.last_mut().unwrap() ^= 1;
         assert!(!accepts(&[&ca], &[&list], &[&issue("client", 1, Some(&ca))]));
         list.pop();
-        assert!(Crls::default().add(&list, &[]).unwrap_err().contains("damaged"));
+        assert!(Crls::default().add(&list, &[]).unwrap_err().contains("truncated"));
     }
 }

@@ -5,6 +5,7 @@
 //! lists, and decides itself which of them apply.
 
 use super::provider;
+use super::x509::{EXPLICIT_0, SEQUENCE, contents, elements};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor};
 use std::collections::BTreeMap;
 use webpki::{
@@ -27,14 +28,10 @@ struct Crl {
 
 impl Crls {
     /// Adds a DER list, or describes why it cannot be used. `roots` are the trusted CAs.
-    pub(super) fn add(
-        &mut self,
-        der: &[u8],
-        roots: &[TrustAnchor<'_>],
-    ) -> Result<(), &'static str> {
+    pub(super) fn add(&mut self, der: &[u8], roots: &[TrustAnchor<'_>]) -> Result<(), String> {
         let entries = OwnedCertRevocationList::from_der(der).map_err(|error| describe(&error, der));
         let entries = CertRevocationList::from(entries?);
-        let signed = Signed::parse(der).ok_or(DAMAGED)?;
+        let signed = Signed::parse(der).ok_or(MALFORMED)?;
         let named = roots.iter().filter(|root| *root.subject == *entries.issuer());
         let signer = named.map(spki_for_anchor).find(|key| signed.is_signed_by(key));
         self.0.entry(entries.issuer().to_vec()).or_default().push(Crl { entries, signed, signer });
@@ -121,23 +118,14 @@ fn key_id(message: &[u8]) -> Option<Vec<u8>> {
     fields.into_iter().find(|field| field.first() == Some(&KEY_ID_TAG))
 }
 
-/// Returns the encoded elements of a DER sequence.
-#[expect(clippy::redundant_closure_for_method_calls, reason = "the lifetimes differ")]
-fn elements(der: &[u8]) -> Option<Vec<Vec<u8>>> {
-    yasna::parse_der(der, |der| der.collect_sequence_of(|element| element.read_der())).ok()
-}
-
-/// Returns a DER value without its tag and length.
-fn contents(der: &[u8]) -> Option<Vec<u8>> {
-    yasna::parse_der(der, |der| Ok(der.read_tagged_der()?.value().to_vec())).ok()
-}
-
 /// Describes why webpki rejected the list `der`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors mean a malformed list")]
-fn describe(error: &Error, der: &[u8]) -> &'static str {
-    // Version 2 begins with its version number, and version 1 with the signature algorithm.
-    let first = || elements(elements(der)?.first()?)?.first()?.first().copied();
-    match error {
+fn describe(error: &Error, der: &[u8]) -> String {
+    let Some(fields) = elements(der).and_then(|parts| elements(parts.first()?)) else {
+        return MALFORMED.into();
+    };
+    let tag = |index: usize| fields.get(index).and_then(|field| field.first().copied());
+    let text = match error {
         Error::UnsupportedDeltaCrl => "delta CRLs are not supported: use the CA's complete CRL",
         Error::UnsupportedIndirectCrl => {
             "indirect CRLs are not supported: use a CRL that the issuing CA signed itself"
@@ -146,18 +134,41 @@ fn describe(error: &Error, der: &[u8]) -> &'static str {
         | Error::UnsupportedCrlIssuingDistributionPoint => {
             "a CRL that is partitioned other than by URL is not supported: use the CA's complete CRL"
         }
-        Error::UnsupportedCriticalExtension => "a CRL has an unsupported critical extension",
-        _ if first() == Some(SEQUENCE_TAG) => {
+        Error::UnsupportedCriticalExtension => {
+            "a CRL has an unsupported critical extension: find it with openssl crl -text, and \
+             create the CRL without the critical flag"
+        }
+        Error::InvalidCrlNumber => {
+            "a CRL's number is negative or longer than 20 bytes: create the CRL with another number"
+        }
+        Error::UnsupportedRevocationReason => {
+            "a CRL has an unknown revocation reason: create it with the reason codes of RFC 5280"
+        }
+        // Version 2 begins with its version number, and version 1 with the signature algorithm.
+        _ if tag(0) == Some(SEQUENCE) || *error == Error::UnsupportedCrlVersion => {
             "version 1 CRLs are not supported: create a CRL with a number (crlnumber in openssl.cnf)"
         }
-        _ => DAMAGED,
-    }
+        _ if !matches!(tag(NEXT_UPDATE), Some(UTC_TIME | GENERALIZED_TIME)) => {
+            "a CRL has no next update time (nextUpdate): create it with one (openssl ca -crldays)"
+        }
+        _ if tag(fields.len() - 1) != Some(EXPLICIT_0) => {
+            "a CRL has no extensions: create it with a CRL number (crlnumber in openssl.cnf)"
+        }
+        other => {
+            return format!(
+                "a CRL is invalid ({other}): inspect it with openssl crl -text, and create it again"
+            );
+        }
+    };
+    text.into()
 }
 
-const DAMAGED: &str = "a CRL is damaged, or lacks a CRL number or a next update time: check it with \
-    openssl crl -text. To combine several CRLs in one file, use PEM";
+const MALFORMED: &str = "a CRL is truncated, is not valid DER, or is followed by other data: \
+    download it again. To combine several CRLs in one file, use PEM";
+/// The position of `nextUpdate` in a version 2 list.
+const NEXT_UPDATE: usize = 4;
+const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
 /// The encoded object identifier 2.5.29.35.
 const AUTHORITY_KEY_ID: &[u8] = &[6, 3, 0x55, 0x1d, 0x23];
 const KEY_ID_TAG: u8 = 0x80;
-/// The first byte of a DER certificate or CRL.
-const SEQUENCE_TAG: u8 = 0x30;

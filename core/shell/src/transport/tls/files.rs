@@ -126,33 +126,30 @@ impl Files {
         let (mut cas, mut roots, mut crls) = (Vec::new(), RootCertStore::empty(), Crls::default());
         let mut wrong = Vec::new();
         for (name, file, pem) in pems {
-            let mut take = |result: Result<(), &str>| {
+            let mut take = |result: Result<(), String>| {
                 if let Err(why) = result {
-                    wrong.push(file_error(name, file, why));
+                    wrong.push(file_error(name, file, &why));
                 }
             };
             if name == KEY && pem.keys.is_empty() {
-                take(Err(pair::NOT_A_KEY));
+                take(Err(pair::NOT_A_KEY.into()));
             }
-            for key in pem.keys {
+            for key in &pem.keys {
                 take(pair::key(key, &provider).map(|key| keys.push(key)));
             }
             match name {
                 CERT => chains.push((file, pem.certificates)),
                 CLIENT_CA if pem.certificates.is_empty() => {
-                    take(Err(pair::NO_CA));
+                    take(Err(pair::NO_CA.into()));
                 }
                 CLIENT_CA => {
                     for certificate in pem.certificates {
-                        let added = roots.add(certificate.clone());
+                        take(pair::trust(&mut roots, &certificate));
                         cas.push(certificate);
-                        take(added.map_err(
-                            |_| "the file contains a certificate that cannot be used as a CA",
-                        ));
                     }
                 }
                 CRL if pem.revoked.is_empty() => {
-                    take(Err("the file contains no X509 CRL: expected a revocation list"));
+                    take(Err("the file contains no X509 CRL: expected a revocation list".into()));
                 }
                 _ => {}
             }
@@ -173,7 +170,7 @@ impl Files {
                     expiry.push((file.clone(), pair.expiry));
                     pairs.push(pair);
                 }
-                Err(why) => wrong.push(file_error(CERT, file, why)),
+                Err(why) => wrong.push(file_error(CERT, file, &why)),
             }
         }
         if !wrong.is_empty() {
@@ -181,7 +178,7 @@ impl Files {
         }
         let verifier = self.client_ca.as_ref().map(|file| {
             ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL)
-                .ok_or_else(|| vec![file_error(CLIENT_CA, file, "all of its CAs are revoked")])
+                .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
         });
         self.config(pairs, verifier.transpose()?)
             .map(|config| Loaded { config: Arc::new(config), expiry })
@@ -221,6 +218,7 @@ pub(super) fn file_error(key: &str, file: &Path, why: &str) -> String {
     format!("{key}: {}: {why}", file.display())
 }
 
+const ALL_REVOKED: &str = "all of its CAs are revoked: add a valid CA";
 const OPTIONAL: Option<ClientAuth> = Some(ClientAuth::Optional);
 const CERT: &str = "cert";
 const KEY: &str = "key";

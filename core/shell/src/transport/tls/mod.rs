@@ -10,13 +10,18 @@ mod expiry;
 mod files;
 mod pair;
 mod pem;
+mod rejection;
+#[cfg(test)]
+mod tests;
 mod verifier;
+pub(crate) mod x509;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
 pub(crate) use expiry::{Expiry, Urgency};
 pub use files::{ClientAuth, Files};
 pub(crate) use pair::certificate_expiry;
+pub(crate) use rejection::Rejection;
 
 use crate::sys::reload::{Change, Reloaded};
 use files::Loaded;

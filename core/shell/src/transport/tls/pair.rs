@@ -1,6 +1,9 @@
 //! A certificate chain paired with its private key.
 
 use super::Expiry;
+use super::rejection::Rejection;
+use super::x509;
+use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -22,17 +25,12 @@ impl Pair {
     pub(super) fn new(
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
-    ) -> Result<Self, &'static str> {
+    ) -> Result<Self, String> {
         let first = chain.first().ok_or(NO_CERTIFICATE)?;
-        let first = EndEntityCert::try_from(first).map_err(|_| UNKNOWN)?;
+        let first = EndEntityCert::try_from(first).map_err(|error| describe(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
-        let expiry = Expiry::of(chain).ok_or(UNKNOWN)?;
-        let fits = |key: &Arc<dyn SigningKey>| {
-            let pair = CertifiedKey::new(chain.to_vec(), Arc::clone(key));
-            pair.keys_match().is_ok().then_some(pair)
-        };
-        let certified = keys.iter().find_map(fits);
-        let certified = certified.ok_or(if keys.is_empty() { NO_KEY } else { NO_MATCHING_KEY })?;
+        let expiry = Expiry::of(chain).ok_or(BAD_DATES)?;
+        let certified = certify(chain, keys)?;
         Ok(Self { certified: Arc::new(certified), names, expiry })
     }
 
@@ -58,14 +56,49 @@ pub(super) enum NameMatch {
     No,
 }
 
+/// Pairs a chain with the key of its first certificate, which may have any X.509 version.
+pub(super) fn certify(
+    chain: &[CertificateDer<'static>],
+    keys: &[Arc<dyn SigningKey>],
+) -> Result<CertifiedKey, String> {
+    let public = x509::public_key(chain.first().ok_or(NO_CERTIFICATE)?);
+    let public = public.ok_or_else(|| describe(&webpki::Error::BadDer))?;
+    if let Some(key) = keys.iter().find(|key| key.public_key().is_some_and(|own| *own == *public)) {
+        return Ok(CertifiedKey::new(chain.to_vec(), Arc::clone(key)));
+    }
+    Err(match x509::unsupported_public_key(&public) {
+        Some(key) => Rejection::of_key("the certificate", &key).to_string(),
+        None if keys.is_empty() => NO_KEY.into(),
+        None => NO_MATCHING_KEY.into(),
+    })
+}
+
 /// Loads a private key for signing.
 pub(super) fn key(
-    key: PrivateKeyDer<'static>,
+    key: &PrivateKeyDer<'static>,
     provider: &CryptoProvider,
-) -> Result<Arc<dyn SigningKey>, &'static str> {
-    let unusable =
-        "the private key is damaged or of an unsupported type: use RSA, ECDSA or Ed25519";
-    provider.key_provider.load_private_key(key).map_err(|_| unusable)
+) -> Result<Arc<dyn SigningKey>, String> {
+    provider.key_provider.load_private_key(key.clone_key()).map_err(|_| {
+        match (x509::unsupported_private_key(key.secret_der()), key) {
+            (Some(key), _) => Rejection::of_key("the file", &key).to_string(),
+            (None, PrivateKeyDer::Sec1(_)) => {
+                Rejection::of_key("the file", "a malformed EC key or one on another curve")
+                    .to_string()
+            }
+            (None, _) => "the private key is malformed: check it with openssl pkey -check".into(),
+        }
+    })
+}
+
+/// Adds a CA certificate to `roots`, or describes why it is invalid.
+pub(super) fn trust(roots: &mut RootCertStore, ca: &CertificateDer<'_>) -> Result<(), String> {
+    let anchor = webpki::anchor_from_trusted_cert(ca).map_err(|error| describe(&error))?;
+    roots.roots.push(anchor.to_owned());
+    Ok(())
+}
+
+fn describe(error: &webpki::Error) -> String {
+    Rejection::of_webpki(error).to_string()
 }
 
 /// Returns a certificate's expiry time in Unix seconds. webpki exposes it only in an error, so this
@@ -81,7 +114,7 @@ pub(crate) fn certificate_expiry(certificate: &CertificateDer<'static>) -> Optio
 }
 
 /// The error message for a `cert` file without a certificate.
-pub(super) const NO_CERTIFICATE: &str = "the file contains no certificate: set tls.cert to the \
+const NO_CERTIFICATE: &str = "the file contains no certificate: set tls.cert to the \
     PEM file with BEGIN CERTIFICATE, and check that tls.cert and tls.key are not swapped";
 /// The error message for a `key` file without a private key.
 pub(super) const NOT_A_KEY: &str = "the file contains no private key: set tls.key to the PEM file \
@@ -90,9 +123,9 @@ pub(super) const NOT_A_KEY: &str = "the file contains no private key: set tls.ke
 pub(super) const NO_CA: &str =
     "the file contains no certificate: use the CA's certificate (such as ca.pem), not its key";
 /// The error message for a certificate without any private key.
-pub(super) const NO_KEY: &str =
-    "the private key is missing: set tls.key, or add the key to this file";
+const NO_KEY: &str = "the private key is missing: set tls.key, or add the key to this file";
 /// The error message for a certificate that matches none of the given private keys.
-pub(super) const NO_MATCHING_KEY: &str = "no private key matches the first certificate in the \
+const NO_MATCHING_KEY: &str = "no private key matches the first certificate in the \
     file: check tls.key and the order of the chain";
-const UNKNOWN: &str = "the file contains a certificate that is damaged or not X.509 v3";
+const BAD_DATES: &str = "the certificate's validity period is malformed, begins before 1970, or \
+    ends before it begins: issue a new certificate";

@@ -16,7 +16,7 @@ impl Pem {
     /// Parses a PEM file, or describes what is wrong with it.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, &'static str> {
         let mut pem = Self::default();
-        let mut section = None;
+        let (mut section, mut unsupported) = (None, None);
         for line in lines(bytes)? {
             match (&mut section, mark(line)?) {
                 (None, None) => {}
@@ -24,6 +24,7 @@ impl Pem {
                 (Some((_, text)), None) => text.push(line),
                 (Some((label, text)), Some(Mark::End(end))) if *label == end => {
                     pem.add(label, text)?;
+                    unsupported = unsupported.or_else(|| unsupported_format(label));
                     section = None;
                 }
                 (None, Some(Mark::End(_))) | (Some(_), Some(_)) => return Err(UNPAIRED),
@@ -32,7 +33,8 @@ impl Pem {
         if section.is_some() {
             return Err("the file is truncated: check that it was written completely");
         }
-        Ok(pem)
+        let is_empty = pem.certificates.is_empty() && pem.keys.is_empty() && pem.revoked.is_empty();
+        unsupported.filter(|_| is_empty).map_or(Ok(pem), Err)
     }
 
     /// Parses a file of CRLs, which may also be a single list in DER.
@@ -78,12 +80,33 @@ impl Pem {
     }
 }
 
+/// Describes a section that is commonly mistaken for a certificate or a TLS key.
+fn unsupported_format(label: &[u8]) -> Option<&'static str> {
+    Some(match label {
+        b"DSA PRIVATE KEY" => "DSA keys are not supported: use RSA, ECDSA or Ed25519",
+        b"OPENSSH PRIVATE KEY" => "the file is an SSH key: use the certificate's private key",
+        b"PKCS7" => {
+            "the file is PKCS #7: convert it with openssl pkcs7 -print_certs -in OLD -out NEW"
+        }
+        b"CERTIFICATE REQUEST" | b"NEW CERTIFICATE REQUEST" => {
+            "the file is a certificate signing request (CSR): use the certificate that the CA issued"
+        }
+        _ => return None,
+    })
+}
+
 /// Checks that the file looks like PEM and returns its trimmed, non-empty lines.
 fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = &[u8]>, &'static str> {
     let text = match bytes {
         [] => return Err("the file is empty"),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err("the file is UTF-16: save it as UTF-8"),
         [0xef, 0xbb, 0xbf, rest @ ..] => rest,
+        // A PKCS #12 file begins with its version, 3.
+        [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {
+            return Err(
+                "the file is PKCS #12: convert it with openssl pkcs12 -nodes -in OLD -out NEW",
+            );
+        }
         [0x30, 0x80..=0x84, ..] => {
             return Err(
                 "the file is DER, not PEM: convert it with openssl x509 -inform der -in OLD -out \
@@ -123,7 +146,8 @@ const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
 const UNPAIRED: &str = "the BEGIN and END lines do not match: part of the file is missing";
-const DAMAGED: &str = "the file is damaged: the text between BEGIN and END is not valid base64";
+const DAMAGED: &str = "the file is damaged: the text between BEGIN and END is not valid base64; \
+    copy it again from its source";
 const JOINED: &str = "the file has lost its line breaks, which often happens in environment \
     variables and templates: put BEGIN and END on separate lines";
 
@@ -178,6 +202,8 @@ mod tests {
             (&KEY.replace("c2VjcmV0", "c2Vj?mV0"), "damaged"),
             (&KEY.replace("PRIVATE", "ENCRYPTED PRIVATE"), "encrypted"),
             (old, "encrypted"),
+            (&KEY.replace("PRIVATE", "DSA PRIVATE"), "DSA"),
+            (&CERT.replace("CERTIFICATE", "PKCS7"), "PKCS #7"),
             (&CERT.replace("CERT", "TRUSTED CERT"), "TRUSTED CERTIFICATE"),
         ];
         for (text, wanted) in cases {

@@ -1,14 +1,19 @@
 //! Server certificate verification for outgoing connections.
 
+use super::rejection::blame_key;
+use super::x509;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, PeerMisbehaved, RootCertStore, SignatureScheme,
+};
+use std::iter::once;
 use std::sync::Arc;
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 
 /// Accepts certificates issued by a trusted CA, and certificates listed directly in `root-cas`.
 ///
@@ -18,8 +23,8 @@ use webpki::{EndEntityCert, KeyUsage};
 pub(super) struct Verifier {
     provider: Arc<CryptoProvider>,
     pinned: Vec<CertificateDer<'static>>,
-    /// The verifier for CA-issued certificates, or `None` if verification is disabled.
-    issued: Option<Arc<WebPkiServerVerifier>>,
+    /// The verifier for CA-issued certificates and its CAs, or `None` if verification is disabled.
+    issued: Option<(Arc<WebPkiServerVerifier>, Arc<RootCertStore>)>,
 }
 
 impl Verifier {
@@ -29,10 +34,11 @@ impl Verifier {
         roots: RootCertStore,
         pinned: Vec<CertificateDer<'static>>,
     ) -> Result<Self, String> {
+        let roots = Arc::new(roots);
         let issued =
-            WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
+            WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let issued = issued.build().map_err(|error| error.to_string())?;
-        Ok(Self { provider, pinned, issued: Some(issued) })
+        Ok(Self { provider, pinned, issued: Some((issued, roots)) })
     }
 
     /// Creates a verifier that accepts any certificate. The peer must still prove that it has the
@@ -51,28 +57,47 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(issued) = &self.issued else { return Ok(ServerCertVerified::assertion()) };
+        let Some((issued, roots)) = &self.issued else {
+            return Ok(ServerCertVerified::assertion());
+        };
         if !self.pinned.contains(end_entity) {
-            let verified = issued.verify_server_cert(end_entity, chain, name, ocsp, now);
-            return verified
-                .map_err(|error| if is_ca_certificate(&error) { UNKNOWN } else { error });
+            return issued.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(
+                |error| {
+                    if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
+                        return CertificateError::UnknownIssuer.into();
+                    }
+                    blame_key(error, once(end_entity).chain(chain), Some(roots))
+                },
+            );
         }
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
-        if is_valid(end_entity, now) {
-            Ok(ServerCertVerified::assertion())
-        } else {
-            Err(Error::InvalidCertificate(CertificateError::Expired))
-        }
+        check_dates(end_entity, now)?;
+        Ok(ServerCertVerified::assertion())
     }
 
+    // Both methods use only the certificate's key. The functions in rustls parse the whole
+    // certificate, and would reject version 1 and unknown extensions even without verification.
     fn verify_tls12_signature(
         &self,
         message: &[u8],
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls12_signature(message, cert, signed, algorithms)
+        let mut schemes = self.provider.signature_verification_algorithms.mapping.iter();
+        let (_, algorithms) = schemes
+            .find(|(scheme, _)| *scheme == signed.scheme)
+            .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
+        let key = x509::public_key(cert).ok_or(CertificateError::BadEncoding)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        // In TLS 1.2, an ECDSA scheme does not determine the curve.
+        if algorithms
+            .iter()
+            .any(|it| key.verify_signature(*it, message, signed.signature()).is_ok())
+        {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(blame_key(CertificateError::BadSignature.into(), [cert], None))
+        }
     }
 
     fn verify_tls13_signature(
@@ -82,7 +107,9 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        verify_tls13_signature(message, cert, signed, algorithms)
+        let key = x509::public_key(cert).ok_or(CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
+            .map_err(|error| blame_key(error, [cert], None))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -91,22 +118,26 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Returns whether verification failed because the peer presented a CA certificate. That is common
-/// for self-signed certificates, so the caller reports it as an unknown issuer.
+/// for self-signed certificates, whose real problem is that they are not trusted.
 fn is_ca_certificate(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
 }
 
-const UNKNOWN: Error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-
-/// Returns whether `now` is within the certificate's validity period.
+/// Checks that `now` is within the certificate's validity period.
 ///
 /// This runs webpki's verification without any CAs and inspects the error. webpki checks the dates
 /// before the issuer, so any error other than "expired" or "not valid yet" means that the dates are
 /// valid.
-fn is_valid(certificate: &CertificateDer<'_>, now: UnixTime) -> bool {
-    let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
-    let usage = KeyUsage::server_auth();
-    let found = certificate.verify_for_usage(&[], &[], &[], now, usage, None, None);
-    !matches!(found, Err(webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }))
+fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let parsed = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    match parsed.verify_for_usage(&[], &[], &[], now, KeyUsage::server_auth(), None, None) {
+        Err(webpki::Error::CertExpired { time, not_after }) => {
+            Err(CertificateError::ExpiredContext { time, not_after })
+        }
+        Err(webpki::Error::CertNotValidYet { time, not_before }) => {
+            Err(CertificateError::NotValidYetContext { time, not_before })
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
 }

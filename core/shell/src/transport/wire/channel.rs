@@ -4,6 +4,7 @@
 use super::preface::{Preface, Rejection, Stage};
 use super::under_tls::ProxyTls;
 use super::{Event, Wire};
+use crate::transport::tls;
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
@@ -363,6 +364,12 @@ impl Channel {
         }
     }
 
+    /// Explains why TLS with the peer or with an HTTPS proxy failed.
+    pub(crate) fn tls_rejection(&self) -> Option<&tls::Rejection> {
+        let own = if let Wire::Tls(tls) = &self.wire { tls.rejection.as_deref() } else { None };
+        own.or_else(|| self.proxy.as_ref()?.rejection())
+    }
+
     /// Returns whether the transport session has received any bytes.
     pub const fn has_read(&self) -> bool {
         self.has_read
@@ -473,7 +480,13 @@ impl Channel {
             return Err(Stop::Broken(fault));
         }
         // Many HTTP implementations close TLS connections without `close_notify`.
-        if self.is_tls() && self.is_open() {
+        if let Wire::Tls(tls) = &self.wire
+            && self.is_open()
+        {
+            // A response that is delimited by the FIN is certainly incomplete if a record is.
+            if matches!(self.origin, Origin::Dialled(_)) && tls.has_partial_record() {
+                return Err(Stop::Broken(Fault::Reset));
+            }
             self.reading = Reading::Ended;
             return Ok(Event::Truncated);
         }

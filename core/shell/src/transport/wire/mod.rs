@@ -30,7 +30,7 @@ use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 /// The transport of one connection, which determines how its data is encrypted.
 #[derive(Debug)]
@@ -119,7 +119,8 @@ pub enum Event {
 #[derive(Clone, Debug)]
 #[doc(alias = "TransportFactory")]
 pub struct Wires {
-    cluster: Option<Cluster>,
+    /// Shared by all drivers of a node, so that they switch to new keys together.
+    cluster: Option<Arc<RwLock<Cluster>>>,
     seed: Seed,
     made: u64,
     tls: Vec<Arc<TlsPort>>,
@@ -159,7 +160,20 @@ impl Wires {
     pub fn of(keys: &Ring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
         let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
-        Self { cluster, seed, ..Self::plain() }
+        Self { cluster: cluster.map(RwLock::new).map(Arc::new), seed, ..Self::plain() }
+    }
+
+    /// Creates a factory for another driver, which shares only the cluster keys with this one.
+    pub(crate) fn fork(&self, seed: Seed) -> Self {
+        Self { cluster: self.cluster.clone(), seed, ..Self::plain() }
+    }
+
+    /// Replaces the cluster keys for new connections of this factory and its forks. Encryption is
+    /// never turned on or off.
+    pub(crate) fn set_keys(&self, keys: &Ring) {
+        if let Some(cluster) = self.cluster.as_ref().filter(|_| !keys.is_empty()) {
+            cluster.write().unwrap_or_else(PoisonError::into_inner).keys = keys.clone();
+        }
     }
 
     /// Enables TLS on the given ports. `connections` is the driver's connection limit.
@@ -251,7 +265,8 @@ impl Wires {
     fn noise(&mut self, make: fn(&Cluster, Seed) -> Noise) -> Wire {
         let Some(cluster) = &self.cluster else { return Wire::Plain };
         self.made += 1;
-        Wire::Noise(Box::new(make(cluster, self.seed.fork_at("wire", self.made))))
+        let cluster = cluster.read().unwrap_or_else(PoisonError::into_inner).clone();
+        Wire::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.made))))
     }
 }
 

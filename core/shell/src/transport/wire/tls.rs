@@ -4,6 +4,7 @@
 use super::inbox::Inbox;
 use super::{Event, PlainHttp, Session};
 use crate::log;
+use crate::transport::tls::Rejection;
 use bytes::{Buf as _, Bytes, BytesMut};
 use pico_core::Outbox;
 use pico_core::note::{Distrust, TlsError};
@@ -36,6 +37,8 @@ pub struct Tls {
     outbox: Outbox,
     /// Events that `poll` has not returned yet.
     events: VecDeque<Event>,
+    /// The explanation of the failure, if a certificate or a setting caused it.
+    pub(crate) rejection: Option<Box<Rejection>>,
 }
 
 enum Side {
@@ -104,7 +107,13 @@ impl Tls {
             inbox: Inbox::default(),
             outbox: Outbox::new(),
             events: VecDeque::new(),
+            rejection: None,
         }
+    }
+
+    /// Returns whether the input so far ends in the middle of a record.
+    pub(super) fn has_partial_record(&self) -> bool {
+        !self.inbox.bytes.is_empty()
     }
 }
 
@@ -218,6 +227,8 @@ impl Tls {
                     while send_alert && self.wants_write() {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }
+                    let is_client = matches!(self.side, Side::Client(_));
+                    self.rejection = Rejection::of_session(&error, is_client).map(Box::new);
                     self.fail(reason(&error));
                     break Sealed::default();
                 }

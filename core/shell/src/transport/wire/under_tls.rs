@@ -3,6 +3,7 @@
 
 use super::channel::{Finish, Socket, Stop};
 use super::{Event, Session as _, Tls};
+use crate::transport::tls::Rejection;
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
@@ -37,6 +38,10 @@ impl ProxyTls {
         // A write error is reported by a later read.
         let _ = under.flush();
         under
+    }
+
+    pub(super) fn rejection(&self) -> Option<&Rejection> {
+        self.tls.rejection.as_deref()
     }
 
     /// Returns whether all encrypted records have been written to the socket.
