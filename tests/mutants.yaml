@@ -202,7 +202,7 @@
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: a-body-time-out-is-not-set-again
   file: core/src/http1/server/ending.rs
-  find: conn.time(Timer::Body, conn.wants_body(), moved == Activity::In, read_timeout);
+  find: conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
   replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
   killed-by: { tests: [http1::server, http1::server_end] }
 - name: an-idle-connection-is-kept-for-ever

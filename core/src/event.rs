@@ -38,6 +38,18 @@ pub enum Event {
         /// Why the lookup failed.
         fault: Fault,
     },
+    /// A node has reset an HTTP/2 request because it is malformed.
+    #[non_exhaustive]
+    MalformedRequest {
+        /// The address of the client, or of a proxy in front of the node.
+        peer: core::net::SocketAddr,
+        /// The rule that the request broke. The wording can change between versions.
+        cause: &'static str,
+        /// The name of the offending header, if it is known.
+        header: Option<String>,
+        /// The number of such events that were suppressed since the previous one.
+        suppressed: u64,
+    },
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {

@@ -57,7 +57,7 @@ pub struct Limits {
     pub head_timeout: Duration,
     /// Maximum time to wait for the response head after forwarding the last request byte.
     pub response_timeout: Duration,
-    /// Maximum time to wait for more of a request body.
+    /// Maximum time to wait for more of a request body, while no response data is sent either.
     pub body_timeout: Duration,
     /// Maximum time to wait for more of a response body. The default is longer than `body_timeout`,
     /// because event streams can be idle for minutes and the client can disconnect at any time.
@@ -131,7 +131,7 @@ impl Default for Limits {
             frame_bytes: 64 * 1024,
             message_bytes: 128 * 1024,
             streams: 1024,
-            client_streams: 128,
+            client_streams: 1024,
             window_bytes: 64 * 1024,
             window_bytes_max: 16 * 1024 * 1024,
             tunnel_bytes: 256 * 1024 * 1024,

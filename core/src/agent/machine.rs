@@ -89,7 +89,7 @@ impl Agent {
             tunnels: Tunnels::new(&mut io, &options, Uplinks::new(&options, seed)),
             shortcuts: Shortcuts::default(),
             calls: Calls::new(&options),
-            services: Services::new(&io.limits),
+            services: Services::new(&io.limits, options.unresponsive_timeout),
             io,
             phase: Phase::Fresh,
             removed: Vec::new(),

@@ -49,6 +49,8 @@ pub struct Options {
     /// How long a graceful shutdown, or the removal of a listener, waits for calls in flight before
     /// aborting them.
     pub grace: Duration,
+    /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
+    pub unresponsive_timeout: Duration,
     /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
     pub log_requests: bool,
     /// Whether logged paths include the query string, which can contain secrets.
@@ -73,6 +75,7 @@ impl Options {
             keep_running: false,
             tunnels: 2,
             grace: Duration::from_mins(1),
+            unresponsive_timeout: crate::http2::UNRESPONSIVE_TIMEOUT,
             log_requests: false,
             log_queries: false,
             worker: None,

@@ -128,6 +128,18 @@ impl Fields {
         }
     }
 
+    /// Changes lowercase names to their conventional spelling in HTTP/1, such as `Content-Type`.
+    pub(crate) fn capitalize_names(&mut self) {
+        let Shared { text, lines, .. } = self.own();
+        for line in lines {
+            if let Some(known) = line.known.capitalized() {
+                line.known = known;
+            } else if let Some(name) = text.get_mut(line.name.range()) {
+                capitalize(name);
+            }
+        }
+    }
+
     /// Appends a field whose name and value are already in the buffer.
     pub(crate) fn add(&mut self, line: Line) {
         self.filter |= line.bit();
@@ -297,6 +309,16 @@ impl core::fmt::Debug for Fields {
             .entries(self.iter().map(|(n, v)| (escape_for_debug(n), escape_for_debug(v))))
             .finish()
     }
+}
+
+/// Capitalizes each word of a name that is not in the static table.
+fn capitalize(name: &mut [u8]) {
+    const IRREGULAR: [&[u8]; 2] = [b"Content-MD5", b"SOAPAction"];
+    if let Some(usual) = IRREGULAR.iter().find(|usual| same_name(usual, name)) {
+        return name.copy_from_slice(usual);
+    }
+    let initials = name.split_mut(|byte| *byte == b'-').filter_map(|word| word.first_mut());
+    initials.for_each(u8::make_ascii_uppercase);
 }
 
 /// Formats bytes for `Debug`, escaping quotes, backslashes and non-printable bytes.

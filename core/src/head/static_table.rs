@@ -56,6 +56,11 @@ impl KnownName {
         spelling(self.code)
     }
 
+    /// Returns the conventionally capitalized spelling of this name, if it is in the table.
+    pub(super) fn capitalized(self) -> Option<Self> {
+        (self.index != 0).then_some(Self { code: self.index | CAPITALIZED, ..self })
+    }
+
     /// Returns the table index, which ignores case, or 0 for a name that is not in the table.
     pub(super) const fn index(self) -> u8 {
         self.index

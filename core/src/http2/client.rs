@@ -16,7 +16,7 @@ use super::ending::Lifecycle;
 use super::flow::Incoming;
 use super::frame::{Code, MAX_31};
 use super::receiving::Event;
-use super::section::{ParseError, Section};
+use super::section::{ParseError, SHORT_BODY, Section};
 use super::settings;
 use super::shared_window::claim;
 use super::silence::Silence;
@@ -30,7 +30,8 @@ use crate::reason::Reason;
 use crate::time::Instant;
 use alloc::sync::Arc;
 use bytes::BytesMut;
-use http::Method;
+use core::time::Duration;
+use http::{Method, Version};
 
 /// An input to the HTTP/2 client state machine.
 #[derive(Debug)]
@@ -139,7 +140,7 @@ impl Machine {
         conn.set(&[
             (settings::ENABLE_PUSH, 0),
             (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
-            (settings::MAX_HEADER_LIST_SIZE, conn.limits.head_bytes),
+            (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
         ]);
         conn.replenish_window();
         Self { conn, scheme: "http" }
@@ -149,6 +150,14 @@ impl Machine {
     #[must_use]
     pub fn with_scheme(self, scheme: &'static str) -> Self {
         Self { scheme, ..self }
+    }
+
+    /// Sets how long the server may ignore a liveness probe before its gRPC streams fail with
+    /// [`Reason::HeartbeatTimeout`].
+    #[must_use]
+    pub(crate) fn with_unresponsive_timeout(mut self, timeout: Duration) -> Self {
+        self.conn.unresponsive_timeout = timeout;
+        self
     }
 
     /// Returns the data that is waiting to be written to the socket.
@@ -236,6 +245,7 @@ impl Machine {
         let window = self.conn.stream_window();
         let stream = self.conn.open(id, Incoming::expected(window));
         stream.is_head = head.method == Method::HEAD;
+        stream.is_grpc = super::is_grpc(&head.fields);
         stream.read_timeout = read_timeout;
         stream.claim = (!end).then(|| claim(&head.fields));
         let length = framing::content_length(&head.fields);
@@ -279,7 +289,7 @@ impl Machine {
                     self.conn.watch(stream);
                     continue;
                 }
-                Err(ParseError::Malformed) => Code::Protocol,
+                Err(ParseError::Malformed(_)) => Code::Protocol,
                 Err(ParseError::Late) => Code::StreamClosed,
                 // The headers exceed the limits, so later hops would not accept them either.
                 Err(ParseError::Refused(_)) => Code::Cancel,
@@ -299,22 +309,23 @@ impl Machine {
         if head.status.is_informational() {
             stream.interim += 1;
             if end || stream.interim > INTERIM_MAX {
-                return Err(ParseError::Malformed);
+                return Err(ParseError::Malformed("interim responses end the stream or never end"));
             }
             self.conn.actions.push_back(Action::Response { stream: id, head, end });
             return Ok(());
         }
         let method = if stream.is_head { Method::HEAD } else { Method::GET };
-        let length = if framing::is_bodiless(head.status, &method) {
-            Some(0)
-        } else {
-            framing::content_length(&head.fields).map_err(|_| ParseError::Malformed)?
+        let length = match framing::response(&mut head, Version::HTTP_2, &method) {
+            Ok(framing::Body::None) => Some(0),
+            Ok(framing::Body::Length(length)) => Some(length),
+            Ok(framing::Body::Chunked | framing::Body::UntilClose) => None,
+            Err(_) => return Err(ParseError::Malformed("content-length is invalid")),
         };
         head.fields.retain(|name, _| !rules::resembles_framing_header(name));
         stream.answered = true;
         (stream.read_timeout, stream.read_wait_start) = (stall, now);
         stream.duplex = !stream.outgoing.is_forwarded() && rules::accepts_request_body(&head);
-        stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed)?;
+        stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed(SHORT_BODY))?;
         self.conn.actions.push_back(Action::Response { stream: id, head, end });
         if end {
             self.conn.on_receive_end(id);

@@ -13,11 +13,12 @@ use super::frame::{self, Code, Kind};
 use super::hpack::Decoder;
 use super::pending_resets::PendingResets;
 use super::receiving::{Block, Reading};
-use super::section::{ParseError, Section};
+use super::section::{ParseError, SHORT_BODY, Section};
 use super::sending::Sender;
 use super::settings;
-use super::silence::Silence;
+use super::silence::{Silence, UNRESPONSIVE_TIMEOUT};
 use super::stream::{Progress, Stream, Upgrade};
+use super::violation::Violation;
 use crate::head::Fields;
 use crate::http1::rules;
 use crate::limits::Limits;
@@ -27,7 +28,9 @@ use crate::time::{Instant, Monotonic};
 use crate::timers::{Agenda, Timers};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::BytesMut;
+use core::time::Duration;
 
 /// One end of an HTTP/2 connection. `A` is the action type of its state machine.
 #[derive(Debug)]
@@ -43,6 +46,8 @@ pub(super) struct Connection<A> {
     /// Whether the peer has sent a valid HTTP/2 frame.
     pub(super) greeted: bool,
     pub(super) silence: Silence,
+    /// Maximum time for a server to acknowledge a liveness probe before its gRPC streams fail.
+    pub(super) unresponsive_timeout: Duration,
     /// The incomplete header block that is waiting for CONTINUATION frames.
     pub(super) block: Option<Block>,
     pub(super) decoder: Decoder,
@@ -56,6 +61,10 @@ pub(super) struct Connection<A> {
     pub(super) progress: bool,
     pub(super) sender: Sender,
     pub(super) streams: BTreeMap<StreamId, Stream>,
+    /// The total size of the request heads of a server's open streams.
+    pub(super) head_bytes: usize,
+    /// The requests in the latest received bytes that were reset as malformed.
+    pub(super) violations: Vec<Violation>,
     /// Streams that were reported as canceled but not yet released with an `Abort` input. They
     /// still count toward the stream limit.
     pub(super) canceled: BTreeSet<StreamId>,
@@ -113,6 +122,7 @@ impl<A: CommonAction> Connection<A> {
             reading,
             greeted: false,
             silence: Silence::None,
+            unresponsive_timeout: UNRESPONSIVE_TIMEOUT,
             block: None,
             decoder: Decoder::new(),
             size_hint: (0, 0),
@@ -121,6 +131,8 @@ impl<A: CommonAction> Connection<A> {
             progress: false,
             sender: Sender::new(),
             streams: BTreeMap::new(),
+            head_bytes: 0,
+            violations: Vec::new(),
             canceled: BTreeSet::new(),
             ignored: VecDeque::new(),
             last: 0,
@@ -302,10 +314,12 @@ impl<A: CommonAction> Connection<A> {
         }
         let fields = section.into_trailers(side)?;
         if !end || stream.upgrade != Upgrade::No {
-            return Err(ParseError::Malformed);
+            return Err(ParseError::Malformed(
+                "trailers do not end the stream, or end a WebSocket",
+            ));
         }
         let ended = stream.incoming.finish(Some(fields).filter(|fields| !fields.is_empty()));
-        ended.map_err(|_| ParseError::Malformed)?;
+        ended.map_err(|_| ParseError::Malformed(SHORT_BODY))?;
         self.on_receive_end(id);
         Ok(())
     }
@@ -321,6 +335,10 @@ impl<A: CommonAction> Connection<A> {
                 (stream.progress, stream.read_wait_start) = (Progress::Sent, self.clock.now());
             }
             if mark.taken > 0 {
+                if stream.lingers.is_none() {
+                    // A peer that accepts data is not idle, even if it has nothing to send.
+                    stream.read_wait_start = self.clock.now();
+                }
                 push_taken(&mut self.actions, mark.stream, mark.taken);
             }
             self.check_over(mark.stream);
@@ -345,6 +363,7 @@ impl<A: CommonAction> Connection<A> {
     /// Removes a stream's state without sending a frame or emitting an action.
     pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
+        self.head_bytes -= stream.head_bytes;
         self.stream_timers.forget(id);
         self.sender.rest(id);
         Some(stream)

@@ -7,6 +7,7 @@ use super::connection::{Connection, SMALL_WINDOW, Side};
 use super::ending::{Lifecycle, SHUTDOWN_PING};
 use super::frame::{self, ACK, Code, Head, Kind, MAX_31};
 use super::settings;
+use core::time::Duration;
 
 impl<A: CommonAction> Connection<A> {
     /// Handles a frame that carries neither headers nor data.
@@ -107,9 +108,11 @@ impl<A: CommonAction> Connection<A> {
         if more == 0 {
             return Ok(());
         }
-        // Charge a flood-protection token for each window size change. One SETTINGS frame can
+        // Charge flood-protection tokens for each window size change. One SETTINGS frame can
         // contain thousands of changes, and each change touches every stream.
-        self.spend_frame()?;
+        for _ in 0..=self.streams.len() / STREAMS_PER_TOKEN {
+            self.spend_frame()?;
+        }
         for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_closed()) {
             stream.outgoing.window += more;
             if stream.outgoing.window > i64::from(MAX_31) {
@@ -169,11 +172,21 @@ impl<A: CommonAction> Connection<A> {
         self.pending_resets.forget(id);
         let refused = payload == Code::RefusedStream.number().to_be_bytes();
         // Resets of our own requests are not rate-limited: a server cannot reset more streams than
-        // we open.
-        let is_ours = self.side == Side::Client && self.streams.contains_key(&id);
+        // we open. Neither is a client that waited before it canceled. Like a client whose request
+        // completes, it is limited by the number of concurrent streams.
+        let now = self.clock.now();
+        let is_free = self.streams.get(&id).is_some_and(|stream| {
+            let waited = stream.answered || now >= stream.opened + RAPID_RESET;
+            self.side == Side::Client || waited && !stream.is_closed()
+        });
         self.stop_lingering(id);
         self.fail(id, self.abandoned_reason(), !refused);
-        if is_ours { Ok(()) } else { self.spend_reset() }
+        if !is_free {
+            return self.spend_reset();
+        }
+        // Some clients send a PING with each reset.
+        self.frames.earn(1);
+        Ok(())
     }
 
     /// Handles a stream error that the peer caused: resets the stream and emits an action that
@@ -200,3 +213,9 @@ impl<A: CommonAction> Connection<A> {
         if may { Ok(()) } else { Err(Code::EnhanceYourCalm) }
     }
 }
+
+/// A reset counts as rapid (CVE-2023-44487) if it cancels an unanswered request within this time.
+const RAPID_RESET: Duration = Duration::from_secs(1);
+
+/// A change of the initial window size costs one more flood-protection token per this many streams.
+const STREAMS_PER_TOKEN: usize = 128;

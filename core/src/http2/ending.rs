@@ -50,7 +50,7 @@ pub(super) enum Timer {
     HalfClose,
     /// Limits the wait for the peer's FIN after ours.
     Linger,
-    /// Limits the wait for any data from the server after a request.
+    /// Limits the wait for any data from the server after a request, or while streams are open.
     Silence,
 }
 

@@ -1,5 +1,6 @@
 //! Buffering and flow control for the incoming and outgoing bodies of an HTTP/2 stream.
 
+use super::connection::WINDOW;
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::head::Fields;
 use crate::outbox::{COPY_MAX, enqueue, split_front};
@@ -44,6 +45,17 @@ pub(super) struct Incoming {
 pub(super) enum Piece {
     Data(BytesMut, bool),
     Trailers(Fields),
+}
+
+/// How much of an incoming body is buffered before its consumer has granted any credit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Buffered {
+    /// The whole body, which has this length and no trailers.
+    Whole(usize),
+    /// A part, and the rest may follow without credit.
+    Partial,
+    /// A part that fills the window, or a body with trailers.
+    Streamed,
 }
 
 impl Incoming {
@@ -185,6 +197,15 @@ impl Incoming {
         let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
         self.window += usize::try_from(more).unwrap_or_default();
         more
+    }
+
+    /// Returns how much of the body is buffered. Only meaningful before any credit is granted.
+    pub(super) fn buffered(&self) -> Buffered {
+        match self.end {
+            End::Plain => Buffered::Whole(self.held.len()),
+            End::Open if self.held.len() < WINDOW => Buffered::Partial,
+            End::Before | End::Open | End::Trailers(_) | End::Forwarded => Buffered::Streamed,
+        }
     }
 
     /// Returns whether the message head has yet to arrive.

@@ -29,6 +29,11 @@ mod silence;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod violation;
+
+pub(crate) use flow::Buffered;
+pub(crate) use silence::UNRESPONSIVE_TIMEOUT;
+pub(crate) use violation::Violation;
 
 use crate::head::Fields;
 

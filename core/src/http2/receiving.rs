@@ -8,7 +8,7 @@ use super::frame::{
     self, ACK, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind, MAX_31, PADDED, PAYLOAD_MAX,
     PRIORITY,
 };
-use super::section::Section;
+use super::section::{SHORT_BODY, Section};
 use crate::outbox::{cut_off, unpin};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
@@ -210,7 +210,12 @@ impl<A: CommonAction> Connection<A> {
         };
         match stream.incoming.begin_frame(head.len, padding) {
             Ok(()) => Ok(Some(id)),
-            Err(code) => self.stream_error(id, code).map(|()| None),
+            Err(code) => {
+                if code == Code::Protocol {
+                    self.report_malformed(id, "the body is longer than content-length");
+                }
+                self.stream_error(id, code).map(|()| None)
+            }
         }
     }
 
@@ -257,6 +262,10 @@ impl<A: CommonAction> Connection<A> {
             let stream = data.stream.and_then(|id| self.streams.get_mut(&id));
             if let Some(stream) = stream.filter(|stream| stream.incoming.is_open()) {
                 stream.read_wait_start = self.clock.now();
+                if stream.is_grpc {
+                    // A peer that is still sending may postpone reading for as long as it needs.
+                    stream.write_wait_start = self.clock.now();
+                }
                 stream.continue_timeout = Duration::ZERO;
                 stream.incoming.arrive(bytes);
             }
@@ -283,6 +292,7 @@ impl<A: CommonAction> Connection<A> {
             && stream.incoming.is_open()
             && let Err(code) = stream.incoming.finish(None)
         {
+            self.report_malformed(id, SHORT_BODY);
             return self.stream_error(id, code);
         }
         if data.end {
@@ -352,7 +362,7 @@ impl<A: CommonAction> Connection<A> {
         let (count, bytes) = self.size_hint;
         let mut section = Section::with_capacity(count + SPARE_FIELDS, bytes + SPARE_BYTES);
         if self_dependent {
-            section.mark_malformed();
+            section.mark_malformed("the priority of a stream depends on the stream itself");
         }
         let limits = &self.limits;
         let read = self.decoder.decode(block, |name, value| section.add(name, value, limits));
@@ -373,7 +383,7 @@ impl<A: CommonAction> Connection<A> {
                 self.ignore(stream);
                 return Ok(Step::More);
             }
-            let (count, bytes) = section.size_hint();
+            let (count, bytes) = section.size();
             self.size_hint = (count.min(SIZE_HINT_MAX.0), bytes.min(SIZE_HINT_MAX.1));
             self.last = stream;
             self.timers.clear(Timer::Idle);

@@ -2,6 +2,7 @@
 //! section 8).
 
 use super::connection::Side;
+use crate::call::text;
 use crate::head::{
     Fields, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
     valid_target,
@@ -9,6 +10,7 @@ use crate::head::{
 use crate::http1::{escape, framing, rules};
 use crate::limits::Limits;
 use crate::reason::Reason;
+use ParseError::Malformed;
 use alloc::string::String;
 use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
@@ -19,19 +21,20 @@ pub(super) struct Section {
     fields: Fields,
     /// The value of each pseudo-header, in the order of [`PSEUDO`].
     pseudo: [Option<Span>; PSEUDO.len()],
-    /// The section's size so far, as defined in RFC 9113, section 6.5.2.
+    /// The section's size so far, as it would be in HTTP/1.
     size: usize,
+    /// The values of the `cookie` fields after the first, each preceded by `; `.
+    cookies: Vec<u8>,
     flaw: Option<ParseError>,
-    /// Whether leading or trailing whitespace was removed from a field value. Such whitespace makes
-    /// a request malformed, unless it is a gRPC request.
-    trimmed: bool,
+    /// The name of the field that caused `flaw`, if that name is safe to log.
+    culprit: Option<String>,
 }
 
 /// The reason why a field section was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ParseError {
-    /// The section is malformed, so the stream is reset.
-    Malformed,
+    /// The section is malformed, so the stream is reset. The text describes the cause, for logs.
+    Malformed(&'static str),
     /// The section arrived after the peer had ended the stream.
     Late,
     /// The message is well-formed but unacceptable. A server can send an error response.
@@ -48,58 +51,84 @@ pub(super) struct ParsedRequest {
     pub(super) upgrade: bool,
 }
 
+/// The method and target of a request that is not malformed.
+#[derive(Debug)]
+pub(super) struct RequestLine(Method, Span);
+
 impl Section {
     /// Creates an empty section with capacity for `count` fields and `bytes` bytes.
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
         let fields = Fields::with_capacity(count, bytes);
-        Self { fields, pseudo: [None; PSEUDO.len()], size: 0, flaw: None, trimmed: false }
+        let pseudo = [None; PSEUDO.len()];
+        Self { fields, pseudo, size: 0, cookies: Vec::new(), flaw: None, culprit: None }
     }
 
     /// Marks the section as malformed, regardless of its fields.
-    pub(super) const fn mark_malformed(&mut self) {
-        self.flaw = Some(ParseError::Malformed);
+    pub(super) const fn mark_malformed(&mut self, cause: &'static str) {
+        self.flaw = Some(Malformed(cause));
     }
 
     /// Adds a decoded field. After the first error, further fields are ignored.
+    ///
+    /// The limits apply to the section's HTTP/1 form, so that both versions accept the same
+    /// requests. That form has no names of pseudo-headers, and only one `cookie` field.
     pub(super) fn add(&mut self, name: &[u8], value: &[u8], limits: &Limits) {
         if self.flaw.is_some() {
             return;
         }
-        self.size = self.size.saturating_add(name.len() + value.len() + FIELD_BYTES);
-        if self.size > limits.head_bytes || self.fields.len() >= limits.head_fields {
+        let joins = name == b"cookie" && self.fields.get("cookie").is_some();
+        let unnamed = joins || name.starts_with(b":");
+        let overhead = if unnamed { SEPARATOR.len() } else { name.len() + FIELD_BYTES };
+        self.size = self.size.saturating_add(overhead + value.len());
+        if self.size > limits.head_bytes || !joins && self.fields.len() >= limits.head_fields {
             let target = name == b":path" && value.len() > limits.head_bytes / 2;
             let reason = if target { Reason::TargetTooLong } else { Reason::HeadTooLarge };
             self.flaw = Some(ParseError::Refused(reason));
-        } else if !self.keep(name, value) {
-            self.flaw = Some(ParseError::Malformed);
+        } else if let Err(cause) = self.keep(name, value, joins) {
+            self.flaw = Some(Malformed(cause));
+            // A name that is not a token may be a whole header line, with a secret.
+            let is_token = valid_name(name.strip_prefix(b":").unwrap_or(name));
+            self.culprit = is_token.then(|| excerpt(name));
         }
     }
 
-    /// Validates and stores a field. Returns `false` if it is malformed (RFC 9113, sections 8.2 and
-    /// 8.3).
-    fn keep(&mut self, name: &[u8], value: &[u8]) -> bool {
+    /// Validates and stores a field, or returns why it is malformed (RFC 9113, sections 8.2 and
+    /// 8.3). `joins` is set for each `cookie` field after the first.
+    ///
+    /// Whitespace around a value is removed as in HTTP/1, although RFC 9113 makes it an error.
+    /// Common clients send it, and browsers and other proxies accept it.
+    fn keep(&mut self, name: &[u8], value: &[u8], joins: bool) -> Result<(), &'static str> {
         if !valid_phrase(value) {
-            return false;
+            return Err("a header value contains a control character");
         }
-        let padded = value.trim_ascii().len() < value.len();
+        let trimmed = value.trim_ascii();
         if name.starts_with(b":") {
             let known = PSEUDO.iter().position(|pseudo| *pseudo == name);
-            let Some(slot) = known.and_then(|at| self.pseudo.get_mut(at)) else { return false };
-            if padded || slot.is_some() || !self.fields.is_empty() {
-                return false;
+            let slot = known.and_then(|at| self.pseudo.get_mut(at));
+            let slot = slot.ok_or("a pseudo-header is unknown")?;
+            if slot.is_some() || !self.fields.is_empty() {
+                return Err("a pseudo-header is repeated or follows a regular header");
             }
-            *slot = Some(self.fields.append(value));
-            return true;
+            // Of all pseudo-headers, only `:authority` is a header in HTTP/1.
+            if trimmed.len() < value.len() && name != b":authority" {
+                return Err("a pseudo-header has leading or trailing whitespace");
+            }
+            *slot = Some(self.fields.append(trimmed));
+        } else if !valid_name(name) {
+            return Err("a header name is empty or contains an invalid character");
+        } else if name.iter().any(u8::is_ascii_uppercase) {
+            return Err("a header name contains uppercase letters");
+        } else if is_connection_specific(name) {
+            return Err("HTTP/2 forbids connection-specific headers");
+        } else if name == b"te" && !trimmed.eq_ignore_ascii_case(b"trailers") {
+            return Err("HTTP/2 allows only the value trailers in te");
+        } else if !joins {
+            self.fields.push(name, trimmed);
+        } else if !trimmed.is_empty() {
+            self.cookies.extend_from_slice(SEPARATOR);
+            self.cookies.extend_from_slice(trimmed);
         }
-        let lower = !name.iter().any(u8::is_ascii_uppercase);
-        let trailers = name == b"te" && value.eq_ignore_ascii_case(b"trailers");
-        let hop = name == b"te" || is_connection_specific(name);
-        if !lower || !valid_name(name) || hop && !trailers {
-            return false;
-        }
-        self.trimmed |= padded;
-        self.fields.push(name, value.trim_ascii());
-        true
+        Ok(())
     }
 
     /// Returns whether the section is a HEAD request, whose response has no body.
@@ -113,78 +142,102 @@ impl Section {
         super::is_grpc(&self.fields)
     }
 
-    /// Returns the section's field count and byte size, for preallocating the next section.
-    pub(super) fn size_hint(&self) -> (usize, usize) {
-        (self.fields.len(), self.size.saturating_sub(self.fields.len() * FIELD_BYTES))
+    /// Returns the section's field count and byte size.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.fields.len(), self.size)
     }
 
-    /// Converts the section to a request head in HTTP/1 form (RFC 9113, section 8.3.1). `key`
-    /// generates the `Sec-WebSocket-Key` for a WebSocket request.
-    pub(super) fn into_request(
-        mut self,
-        end: bool,
-        key: impl FnOnce() -> String,
-    ) -> Result<ParsedRequest, ParseError> {
-        if self.trimmed && !self.is_grpc() {
-            return Err(ParseError::Malformed);
-        }
-        self.check()?;
+    /// Returns the name of the field that made the section malformed, if there is one to log.
+    pub(super) fn culprit(&self) -> Option<String> {
+        self.culprit.clone()
+    }
+
+    /// Returns the method and the path without its query, as far as they are known, for logging.
+    pub(super) fn describe_request(&self) -> (Option<Method>, String) {
+        let [method, _, _, path, ..] = self.pseudo;
+        let method = self.pseudo_value(method).filter(|method| method.len() <= EXCERPT_BYTES);
+        let path = self.pseudo_value(path).and_then(|path| path.split(|b| *b == b'?').next());
+        let method = method.and_then(|method| Method::from_bytes(method).ok());
+        (method, path.map(excerpt).unwrap_or_default())
+    }
+
+    /// Checks the section against the rules for a request head (RFC 9113, section 8.3.1). `end` is
+    /// set if the request has no body.
+    pub(super) fn check_request(&mut self, end: bool) -> Result<RequestLine, ParseError> {
+        self.finish()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
-        let method = self.pseudo_value(method).ok_or(ParseError::Malformed)?;
-        let mut method = Method::from_bytes(method).map_err(|_| ParseError::Malformed)?;
+        let method = self.pseudo_value(method).and_then(|method| Method::from_bytes(method).ok());
+        let method = method.ok_or(Malformed(":method is missing or invalid"))?;
         if status.is_some() || protocol.is_some() && method != Method::CONNECT {
-            return Err(ParseError::Malformed);
+            return Err(Malformed("a request has :status, or :protocol without CONNECT"));
         }
         if method == Method::CONNECT && protocol.is_none() {
             let whole = scheme.is_none() && path.is_none() && authority.is_some();
-            return Err(if whole { NOT_IMPLEMENTED } else { ParseError::Malformed });
+            let malformed = Malformed("CONNECT needs :authority, and neither :scheme nor :path");
+            return Err(if whole { NOT_IMPLEMENTED } else { malformed });
         }
-        let scheme = self.pseudo_value(scheme).ok_or(ParseError::Malformed)?;
-        if ![&b"http"[..], b"https"].iter().any(|known| known.eq_ignore_ascii_case(scheme)) {
-            return Err(ParseError::Refused(Reason::BadRequest));
+        let scheme = self.pseudo_value(scheme).ok_or(Malformed(":scheme is missing"))?;
+        let default_port: &[u8] = match scheme {
+            _ if scheme.eq_ignore_ascii_case(b"http") => b":80",
+            _ if scheme.eq_ignore_ascii_case(b"https") => b":443",
+            _ => return Err(ParseError::Refused(Reason::BadRequest)),
+        };
+        let target = self.target(path.ok_or(Malformed(":path is missing"))?)?;
+        self.take_host(authority, default_port)?;
+        if self.pseudo_value(protocol).is_some_and(|name| !name.eq_ignore_ascii_case(b"websocket"))
+        {
+            return Err(NOT_IMPLEMENTED);
         }
-        let target = self.target(path.ok_or(ParseError::Malformed)?)?;
-        self.take_host(authority)?;
-        self.join_cookies();
+        let has_length = framing::content_length(&self.fields).is_ok_and(|length| length > Some(0));
+        if protocol.is_some() && (end || has_length) {
+            return Err(Malformed("a WebSocket request ends its stream or has a content-length"));
+        }
+        if end && has_length {
+            return Err(Malformed(SHORT_BODY));
+        }
+        Ok(RequestLine(method, target))
+    }
+
+    /// Converts a [checked](Self::check_request) section to a request head in HTTP/1 form. `key`
+    /// generates the `Sec-WebSocket-Key` for a WebSocket request.
+    pub(super) fn into_request(
+        mut self,
+        RequestLine(mut method, target): RequestLine,
+        key: impl FnOnce() -> String,
+    ) -> Result<ParsedRequest, ParseError> {
         if self.fields.get("te").is_some() {
             self.fields.push(b"connection", b"te");
         }
-        let upgrade = protocol.is_some();
-        if let Some(protocol) = protocol {
-            if !self.fields.at(protocol).eq_ignore_ascii_case(b"websocket") {
-                return Err(NOT_IMPLEMENTED);
-            }
+        let upgrade = method == Method::CONNECT;
+        if upgrade {
             method = Method::GET;
             self.fields.retain(|name, _| name != b"sec-websocket-key");
-            self.fields.push(b"connection", b"upgrade");
+            self.fields.push(b"connection", b"Upgrade");
             self.fields.push(b"upgrade", b"websocket");
             self.fields.push(b"sec-websocket-key", key().as_bytes());
         }
         let head = RequestHead::from_text(method, target, self.fields);
-        let body = framing::request(&head, Version::HTTP_2).map_err(ParseError::Refused)?;
-        let length = match body {
+        let length = match framing::request(&head, Version::HTTP_2).map_err(ParseError::Refused)? {
+            // The stream carries the WebSocket's data, not a body.
+            _ if upgrade => None,
             framing::Body::Length(length) => Some(length),
+            // TRACE must not have a body, but may end with an empty DATA frame.
+            _ if head.method == Method::TRACE => Some(0),
             framing::Body::None | framing::Body::Chunked | framing::Body::UntilClose => None,
         };
-        if upgrade && (end || length.is_some()) || end && length.is_some_and(|length| length > 0) {
-            return Err(ParseError::Malformed);
-        }
-        if !end && head.method == Method::TRACE {
-            return Err(ParseError::Refused(Reason::BadRequest));
-        }
         Ok(ParsedRequest { head, length, upgrade })
     }
 
     /// Converts the section to a response head (RFC 9113, section 8.3.2).
-    pub(super) fn into_response(self) -> Result<ResponseHead, ParseError> {
-        self.check()?;
+    pub(super) fn into_response(mut self) -> Result<ResponseHead, ParseError> {
+        self.finish()?;
         let [method, scheme, authority, path, protocol, status] = self.pseudo;
         let asks = [method, scheme, authority, path, protocol].iter().any(Option::is_some);
         let status = self.pseudo_value(status).filter(|status| status.len() == 3 && !asks);
         let status = status.and_then(|status| StatusCode::from_bytes(status).ok());
         // HTTP/2 does not support 101 Switching Protocols (RFC 9113, section 8.6).
         let status = status.filter(|status| *status != StatusCode::SWITCHING_PROTOCOLS);
-        let status = status.ok_or(ParseError::Malformed)?;
+        let status = status.ok_or(Malformed(":status is missing or invalid"))?;
         let phrase = status.canonical_reason().unwrap_or_default();
         Ok(ResponseHead::new(status, phrase.as_bytes(), self.fields))
     }
@@ -192,20 +245,29 @@ impl Section {
     /// Converts the section to trailers (RFC 9113, section 8.1), and removes fields that are only
     /// valid in a head.
     pub(super) fn into_trailers(mut self, reader: Side) -> Result<Fields, ParseError> {
-        self.check()?;
+        self.finish()?;
         if self.pseudo.iter().any(Option::is_some) {
-            return Err(ParseError::Malformed);
+            return Err(Malformed("trailers contain a pseudo-header"));
         }
         match reader {
             Side::Client => rules::strip_response_trailers(&mut self.fields),
-            Side::Server if self.trimmed => return Err(ParseError::Malformed),
             Side::Server => rules::strip_trailers(&mut self.fields),
         }
         Ok(self.fields)
     }
 
-    fn check(&self) -> Result<(), ParseError> {
-        self.flaw.map_or(Ok(()), Err)
+    /// Returns the first error, if any. Otherwise combines all `cookie` fields into one, because
+    /// HTTP/2 allows sending them separately (RFC 9113, section 8.2.3).
+    fn finish(&mut self) -> Result<(), ParseError> {
+        self.flaw.map_or(Ok(()), Err)?;
+        if let Some(others) = self.cookies.strip_prefix(SEPARATOR) {
+            let joined = match self.fields.get("cookie") {
+                Some([]) | None => others.to_vec(),
+                Some(first) => [first, &self.cookies].concat(),
+            };
+            self.fields.set(b"cookie", &joined);
+        }
+        Ok(())
     }
 
     fn pseudo_value(&self, pseudo: Option<Span>) -> Option<&[u8]> {
@@ -217,7 +279,7 @@ impl Section {
     fn target(&mut self, path: Span) -> Result<Span, ParseError> {
         let text = self.fields.at(path);
         if !matches!(text, [b'/', ..] | b"*") {
-            return Err(ParseError::Malformed);
+            return Err(Malformed(":path does not start with a slash"));
         }
         if valid_target(text) {
             return Ok(path);
@@ -229,33 +291,37 @@ impl Section {
         Ok(self.fields.append(&escaped))
     }
 
-    /// Inserts `:authority` as the first header, `host`. If the request has both, they must match,
-    /// or different recipients could route it to different hosts.
-    fn take_host(&mut self, authority: Option<Span>) -> Result<(), ParseError> {
+    /// Inserts `:authority` as the first header, `host`. If the request has both, they must match
+    /// apart from case and the scheme's `default_port`, or different recipients could route the
+    /// request to different hosts.
+    fn take_host(
+        &mut self,
+        authority: Option<Span>,
+        default_port: &[u8],
+    ) -> Result<(), ParseError> {
         let Some(authority) = authority else { return Ok(()) };
         let named = self.fields.at(authority);
-        let differs = |host: &[u8]| !host.eq_ignore_ascii_case(named);
+        if !valid_authority(named) {
+            return Err(Malformed(":authority is not a host with an optional port"));
+        }
+        let named = named.strip_suffix(default_port).unwrap_or(named);
+        let differs = |host: &[u8]| {
+            !host.strip_suffix(default_port).unwrap_or(host).eq_ignore_ascii_case(named)
+        };
         let twice = self.fields.all("host").nth(1).is_some();
-        if !valid_authority(named) || twice || self.fields.get("host").is_some_and(differs) {
-            return Err(ParseError::Malformed);
+        if twice || self.fields.get("host").is_some_and(differs) {
+            return Err(Malformed("host is repeated or differs from :authority"));
         }
         self.fields.retain(|name, _| name != b"host");
         self.fields.push_at(b"host", authority);
         self.fields.last_to_front();
         Ok(())
     }
+}
 
-    /// Combines all `cookie` fields into one, because HTTP/2 allows sending them separately (RFC
-    /// 9113, section 8.2.3).
-    fn join_cookies(&mut self) {
-        if self.fields.all("cookie").nth(1).is_some() {
-            // Skip empty cookies, which could leave invalid trailing whitespace in the value.
-            let cookies = self.fields.all("cookie").filter(|cookie| !cookie.is_empty());
-            let cookies: Vec<&[u8]> = cookies.collect();
-            let joined = cookies.join(&b"; "[..]);
-            self.fields.set(b"cookie", &joined);
-        }
-    }
+/// Converts the start of a peer's text to a string for logging.
+fn excerpt(bytes: &[u8]) -> String {
+    text(bytes.get(..EXCERPT_BYTES).unwrap_or(bytes))
 }
 
 /// Returns whether a field is connection-specific, which HTTP/2 forbids (RFC 9113, section 8.2.2).
@@ -271,5 +337,14 @@ const NOT_IMPLEMENTED: ParseError = ParseError::Refused(Reason::NotImplemented);
 const PSEUDO: [&[u8]; 6] =
     [b":method", b":scheme", b":authority", b":path", b":protocol", b":status"];
 
-/// The overhead in bytes that each field adds to the size of a section.
-const FIELD_BYTES: usize = 32;
+/// The bytes that HTTP/1 adds to each field: a colon, a space and CRLF.
+const FIELD_BYTES: usize = 4;
+
+/// The separator between the values of `cookie` fields.
+const SEPARATOR: &[u8] = b"; ";
+
+/// The maximum length of a name or path that is logged for a malformed request.
+const EXCERPT_BYTES: usize = 256;
+
+/// The cause that is logged for a body that ends before its declared length.
+pub(super) const SHORT_BODY: &str = "the body is shorter than content-length";

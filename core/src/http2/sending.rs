@@ -67,8 +67,10 @@ impl Sender {
         self.encoder.begin(&mut self.block);
     }
 
-    /// Adds a field to the header block. Converts the name to lowercase, as HTTP/2 requires.
+    /// Adds a field to the header block. Converts the name to lowercase and removes whitespace
+    /// around the value, as HTTP/2 requires.
     pub(super) fn field(&mut self, name: &[u8], value: &[u8]) {
+        let value = value.trim_ascii();
         if name.iter().any(u8::is_ascii_uppercase) {
             self.encoder.field(&name.to_ascii_lowercase(), value, &mut self.block);
         } else {

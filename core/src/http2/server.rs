@@ -24,12 +24,13 @@
 
 use super::StreamId;
 use super::connection::{Activity, Connection, Side};
-use super::flow::Incoming;
+use super::flow::{Buffered, Incoming};
 use super::frame::Code;
 use super::receiving::Event;
 use super::section::{ParseError, ParsedRequest, Section};
 use super::settings;
 use super::stream::{Timeout, Upgrade};
+use super::violation::Violation;
 use crate::head::{Fields, ResponseHead};
 use crate::http1::rules::{self, ConnectionOptions};
 use crate::http1::{framing, server::Request};
@@ -42,6 +43,7 @@ use crate::wall::Wall;
 use crate::ws::handshake;
 use alloc::format;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::{Method, StatusCode, Version};
@@ -150,7 +152,7 @@ impl Machine {
         conn.set(&[
             (settings::MAX_CONCURRENT_STREAMS, streams_max(&conn.limits)),
             (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
-            (settings::MAX_HEADER_LIST_SIZE, conn.limits.head_bytes),
+            (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
         conn.replenish_window();
@@ -203,6 +205,16 @@ impl Machine {
         self.conn.settle(Activity::Neither);
     }
 
+    /// Returns how much of a request's body is buffered, before any credit is granted for it.
+    pub(crate) fn buffered(&self, stream: StreamId) -> Buffered {
+        self.conn.streams.get(&stream).map_or(Buffered::Streamed, |one| one.incoming.buffered())
+    }
+
+    /// Takes the requests that were reset as malformed during the latest [`Input::Received`].
+    pub(crate) fn take_violations(&mut self) -> Vec<Violation> {
+        core::mem::take(&mut self.conn.violations)
+    }
+
     /// Returns whether a request is a gRPC call. Such a request needs a gRPC response even if its
     /// headers were rejected.
     pub fn is_grpc(&self, stream: StreamId) -> bool {
@@ -228,7 +240,12 @@ impl Machine {
             };
             let code = match taken {
                 Ok(()) => continue,
-                Err(ParseError::Malformed) => Code::Protocol,
+                Err(ParseError::Malformed(cause)) => {
+                    if known {
+                        self.conn.report_malformed(stream, cause);
+                    }
+                    Code::Protocol
+                }
                 Err(ParseError::Late) => Code::StreamClosed,
                 Err(ParseError::Refused(Reason::StreamLimit)) => Code::RefusedStream,
                 Err(ParseError::Refused(reason)) => {
@@ -254,18 +271,35 @@ impl Machine {
     }
 
     /// Validates a request head and opens its stream.
-    fn begin(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), ParseError> {
+    fn begin(&mut self, id: StreamId, mut section: Section, end: bool) -> Result<(), ParseError> {
         let conn = &mut self.conn;
         let limits = Arc::clone(&conn.limits);
-        if conn.streams.len() + conn.canceled.len() >= streams_max(&limits) {
+        // HPACK can expand a few bytes to a whole head, so limit the heads' total size too.
+        if conn.streams.len() + conn.canceled.len() >= streams_max(&limits)
+            || conn.head_bytes >= limits.head_bytes.saturating_mul(LARGE_HEADS_MAX)
+        {
             return Err(ParseError::Refused(Reason::StreamLimit));
         }
-        let parsed = section.into_request(end, || handshake::key(&mut self.keys))?;
+        let line = section.check_request(end).inspect_err(|error| {
+            if let ParseError::Malformed(cause) = *error {
+                let (header, request) = (section.culprit(), Some(section.describe_request()));
+                conn.violations.push(Violation { stream: id, cause, header, request });
+            }
+        })?;
+        let (_, head_bytes) = section.size();
+        let parsed = section.into_request(line, || handshake::key(&mut self.keys))?;
+        conn.head_bytes += head_bytes;
         let ParsedRequest { head, length, upgrade } = parsed;
         let stream = conn.open(id, Incoming::new(conn.stream_window(), length, end));
         stream.is_head = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
+        stream.head_bytes = head_bytes;
         stream.read_timeout = limits.body_timeout;
+        if stream.is_grpc {
+            // The client may be waiting for the first message of a stream, and most servers send
+            // the response headers only with that message.
+            stream.read_timeout = limits.body_timeout.max(limits.stall_timeout);
+        }
         if !end && head.fields.has_token("expect", "100-continue") {
             stream.continue_timeout = limits.response_timeout.min(limits.idle_timeout);
         }
@@ -319,8 +353,10 @@ impl Machine {
             return self.conn.deliver(id);
         }
         // A long-lived bidirectional call gets its response before the request ends, so allow
-        // longer pauses in the request body from now on.
-        stream.read_timeout = stream.read_timeout.max(self.conn.limits.stall_timeout);
+        // longer pauses in the request body from now on. A gRPC client owes nothing more, so only
+        // the agent's timeout for the response limits an idle call.
+        let pause = if stream.is_grpc { Duration::MAX } else { self.conn.limits.stall_timeout };
+        stream.read_timeout = stream.read_timeout.max(pause);
         let method = if stream.is_head { Method::HEAD } else { Method::GET };
         stream.outgoing.bodiless = framing::is_bodiless(head.status, &method);
         let length = framing::content_length(&head.fields).ok().flatten();
@@ -382,6 +418,7 @@ impl crate::Machine for Machine {
         let mut named = None;
         let moved = match input {
             Input::Received(bytes) => {
+                self.conn.violations.clear();
                 self.conn.receive(bytes);
                 self.read();
                 Activity::In
@@ -466,3 +503,6 @@ impl crate::Machine for Machine {
 fn streams_max(limits: &Limits) -> usize {
     limits.streams.min(limits.client_streams)
 }
+
+/// The request heads of a connection's open streams may total this many times `head_bytes`.
+const LARGE_HEADS_MAX: usize = 128;

@@ -2,6 +2,7 @@
 
 use super::frame::{self, Kind};
 use super::hpack;
+use crate::limits::Limits;
 use crate::outbox::Outbox;
 use alloc::vec::Vec;
 
@@ -13,6 +14,12 @@ pub(super) const MAX_FRAME_SIZE: u16 = 0x5;
 pub(super) const MAX_HEADER_LIST_SIZE: u16 = 0x6;
 /// The setting by which a server enables extended CONNECT (RFC 8441, section 3).
 pub(super) const ENABLE_CONNECT_PROTOCOL: u16 = 0x8;
+
+/// Returns the value of `MAX_HEADER_LIST_SIZE` that covers all heads within the limits. A peer
+/// counts 32 bytes of overhead per field, including pseudo-headers (RFC 9113, section 6.5.2).
+pub(super) fn header_list_size(limits: &Limits) -> usize {
+    limits.head_bytes.saturating_add(limits.head_fields.saturating_add(8).saturating_mul(32))
+}
 
 /// Iterates over the identifiers and values in a SETTINGS payload, in order.
 pub(super) fn parse(payload: &[u8]) -> impl Iterator<Item = (u16, u32)> {

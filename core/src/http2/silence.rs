@@ -4,16 +4,27 @@
 //! server is silent too, so after a request has waited, the client sends a liveness probe. The
 //! probe is an empty SETTINGS frame, which every server acknowledges as soon as it reads it. PING
 //! is unsuitable because gRPC servers close the connection after a few of them.
+//!
+//! The client also probes regularly while a gRPC stream is open. The node answers the keepalive
+//! pings of gRPC clients itself, so those clients cannot detect a frozen service.
 
+use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::Connection;
 use super::ending::{Lifecycle, Timer};
+use super::frame::Code;
+use super::stream::Stream;
+use crate::reason::Reason;
+use alloc::vec::Vec;
+use core::time::Duration;
 
-/// The state of the liveness check that follows a request.
+/// The state of the liveness check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Silence {
-    /// The server has sent data since the last request, or still has time to do so.
+    /// The server has sent data since the last request.
     None,
+    /// The server has sent nothing since the last request, but still has time to do so.
+    Waiting,
     /// A liveness probe was sent.
     Probed,
     /// The server did not answer the probe in time.
@@ -23,29 +34,60 @@ pub(super) enum Silence {
 impl<A: CommonAction> Connection<A> {
     /// Starts the silence timer after a request, unless a liveness check is already in progress.
     pub(super) fn start_silence_timer(&mut self) {
-        if self.silence == Silence::None && self.timers.get(Timer::Silence).is_none() {
-            self.timers.set(Timer::Silence, self.clock.now() + self.limits.silence_timeout);
+        if self.silence == Silence::None {
+            self.enter(Silence::Waiting, self.limits.silence_timeout);
         }
     }
 
-    /// Ends the liveness check because data has arrived from the server.
+    /// Ends the liveness check because data has arrived from the server, and schedules the next.
     pub(super) fn end_silence(&mut self) {
-        self.silence = Silence::None;
-        self.timers.clear(Timer::Silence);
+        self.enter(Silence::None, PROBE_INTERVAL);
+        if self.streams.is_empty() {
+            self.timers.clear(Timer::Silence);
+        }
     }
 
-    /// Handles the silence timer: sends a probe the first time, and marks the server as
-    /// unresponsive the second time.
+    /// Handles the silence timer: first sends a probe, then marks the server as unresponsive, and
+    /// finally fails the gRPC streams.
     pub(super) fn on_silence_timeout(&mut self) {
-        if self.lifecycle != Lifecycle::Open {
+        if matches!(self.lifecycle, Lifecycle::Closing(_)) {
             return;
         }
-        if self.silence == Silence::None {
-            self.silence = Silence::Probed;
-            self.set(&[]);
-            self.timers.set(Timer::Silence, self.clock.now() + self.limits.silence_timeout);
-        } else {
-            self.silence = Silence::Unresponsive;
+        let short = self.limits.silence_timeout;
+        match self.silence {
+            Silence::None if !self.streams.values().any(is_grpc_stream) => {}
+            Silence::None | Silence::Waiting => {
+                self.set(&[]);
+                self.enter(Silence::Probed, short.min(self.unresponsive_timeout));
+            }
+            Silence::Probed => {
+                self.enter(Silence::Unresponsive, self.unresponsive_timeout.saturating_sub(short));
+            }
+            Silence::Unresponsive => {
+                let streams = self.streams.iter().filter(|(_, stream)| is_grpc_stream(stream));
+                for id in streams.map(|(id, _)| *id).collect::<Vec<StreamId>>() {
+                    self.reset(id, Code::Cancel);
+                    self.fail(id, Reason::HeartbeatTimeout, true);
+                }
+            }
         }
     }
+
+    fn enter(&mut self, state: Silence, timeout: Duration) {
+        self.silence = state;
+        self.timers.set(Timer::Silence, self.clock.now() + timeout);
+    }
 }
+
+/// Returns whether a stream is a gRPC call in progress that the response timeout does not limit.
+/// A complete request without a response may be the very work that keeps the server busy.
+fn is_grpc_stream(stream: &Stream) -> bool {
+    stream.is_grpc && !stream.incoming.has_ended() && (stream.answered || stream.outgoing.is_open())
+}
+
+/// How long a server with open gRPC streams may be silent before it is probed. This is the shortest
+/// keepalive interval that gRPC clients allow.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The default time for a server to acknowledge a probe, equal to gRPC's default keepalive timeout.
+pub(crate) const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(20);

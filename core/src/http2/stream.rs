@@ -11,6 +11,10 @@ use core::time::Duration;
 pub(super) struct Stream {
     pub(super) incoming: Incoming,
     pub(super) outgoing: Outgoing,
+    /// When the stream was opened.
+    pub(super) opened: Instant,
+    /// The size of the request head, on a server.
+    pub(super) head_bytes: usize,
     /// Whether the request's method is HEAD.
     pub(super) is_head: bool,
     /// Whether the request is a gRPC call.
@@ -28,7 +32,7 @@ pub(super) struct Stream {
     pub(super) claim: Option<i64>,
     pub(super) upgrade: Upgrade,
     pub(super) progress: Progress,
-    /// Maximum wait for the peer to send more on this stream.
+    /// Maximum wait for the peer to send more on this stream, while it accepts no data either.
     pub(super) read_timeout: Duration,
     /// Extra time that is added to the read timeout while the client may be waiting for `100
     /// Continue`.
@@ -64,6 +68,8 @@ impl Stream {
         Self {
             incoming,
             outgoing,
+            opened: now,
+            head_bytes: 0,
             is_head: false,
             is_grpc: false,
             refused: false,

@@ -269,6 +269,8 @@ pub(super) enum Action {
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the
     /// link on purpose.
     LinkDown(Boot, Option<Why>),
+    /// Log this event about a malformed request, unless there are too many.
+    Malformed(Box<crate::event::Event>),
     /// Log this event.
     Note(Box<Note>),
     /// Send FIN once the outbox is empty.

@@ -267,6 +267,33 @@ fn a_busy_service_loses_no_call() {
 }
 
 #[test]
+fn grpc_streams_fail_when_their_service_freezes() {
+    for is_draining in [false, true] {
+        let (mut rig, mut node) = up();
+        let grpc = [("Content-Type", "application/grpc")];
+        let [feed, open, unary] =
+            [true, false, true].map(|end| node.call(&mut rig, "POST", &grpc, end));
+        let mut service = Service::accept(&mut rig, 100);
+        let head = ResponseHead::new(StatusCode::OK, b"OK", Fields::new());
+        service.http.handle(rig.now, server::Input::Respond { stream: 1, head, end: false });
+        if is_draining {
+            service.http.handle(rig.now, server::Input::Drain);
+        }
+        // A service that acknowledges the probes keeps its streams, although it sends no message.
+        for _ in 0..10 {
+            service.pump(&mut rig);
+            rig.pass([&mut node], 15);
+        }
+        service.pump(&mut rig);
+        rig.pass([&mut node], 29);
+        assert_eq!(node.heard(feed), ["200"]);
+        rig.pass([&mut node], 1);
+        each_hears(&mut node, &[feed, open], "ServiceUnreachable true");
+        assert_eq!(node.heard(unary), [""; 0], "this call may be what keeps the service busy");
+    }
+}
+
+#[test]
 fn who_signs_in_on_a_connection_shares_none() {
     let protocol = Protocol::Http2(Wire::Plain);
     let mut options = settings(&["a"]);

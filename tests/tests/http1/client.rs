@@ -429,3 +429,21 @@ fn an_abort_behind_a_whole_body_leaves_it_whole() {
     assert_eq!(rig.out(), "0\r\n\r\n");
     assert_eq!(rig.actions(), [Action::Finish, Action::Closed(Reason::Closed)]);
 }
+
+#[test]
+fn request_data_keeps_a_silent_response_alive() {
+    let span = Limits::default().stall_timeout;
+    let mut rig = Rig::client();
+    rig.ask("POST", &[("Host", "a")], false);
+    rig.input(Input::Credit(10));
+    rig.out();
+    rig.feed("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");
+    for _ in 0..5 {
+        rig.wait(span / 2);
+        rig.input(Input::Data { bytes: data("more"), end: false });
+        rig.out();
+        assert_eq!(failed(&rig.actions()), None);
+    }
+    rig.wait(span);
+    assert_eq!(failed(&rig.actions()), Some((Reason::BodyTimeout, true)));
+}

@@ -345,6 +345,22 @@ fn a_stalled_body_times_out_only_while_there_is_credit() {
 }
 
 #[test]
+fn response_data_keeps_a_silent_request_alive() {
+    let span = Limits::default().body_timeout;
+    let mut rig = after(POST);
+    rig.input(Input::Credit(10));
+    rig.respond(200, &[], false);
+    for _ in 0..5 {
+        rig.wait(span / 2);
+        rig.input(Input::Data { bytes: data("news"), end: false });
+        rig.out();
+        assert_eq!(rig.actions(), [Action::Taken(4)]);
+    }
+    rig.wait(span);
+    assert_eq!(rig.actions()[0], Action::Canceled(Reason::BodyTimeout));
+}
+
+#[test]
 fn whoever_waits_to_be_asked_for_a_body_is_not_late_with_it() {
     let span = Limits::default().body_timeout;
     let expecting = POST.replace("\r\n\r\n", "\r\nExpect: 100-Continue\r\n\r\n");

@@ -40,6 +40,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The configuration of an agent.
 #[derive(Clone, Debug)]
@@ -54,6 +55,8 @@ pub struct Agent {
     pub workers: u16,
     /// The optional access log file and its format.
     pub(crate) access_log: AccessLog,
+    /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
+    pub(crate) unresponsive_timeout: Duration,
     /// The file from which the token is read, if any.
     pub(crate) token_file: Option<PathBuf>,
     /// TLS and proxy settings for outbound connections. Each [`Wire::Profile`] is an index into
@@ -220,6 +223,7 @@ impl Agent {
     /// Returns the options of the agent's state machine.
     pub(crate) fn options(&self) -> Options {
         let mut options = Options::from(self.settings.clone());
+        options.unresponsive_timeout = self.unresponsive_timeout;
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.tcp = self.tcp.get(listener);
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
@@ -387,6 +391,7 @@ impl Default for Agent {
             settings,
             workers: 1,
             access_log: AccessLog::default(),
+            unresponsive_timeout: Duration::from_secs(20),
             token_file: None,
             profiles: Vec::new(),
             secure: false,

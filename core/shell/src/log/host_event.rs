@@ -30,6 +30,11 @@ macro_rules! log_event {
 pub fn node_event(event: &Event) {
     if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
+    } else if let Event::MalformedRequest { peer, cause, header, suppressed, .. } = event {
+        let (header, suppressed) =
+            (header.as_deref(), Some(*suppressed).filter(|count| *count > 0));
+        let hint = "the client's HTTP/2 stream was reset; correct the request in the client";
+        warn!(target: PROCESS, %peer, why = cause, header, suppressed, hint, "malformed request");
     } else if let Event::RevocationsNearlyFull { count, limit, .. } = event {
         let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
             have expired";

@@ -348,6 +348,13 @@ impl<'a> Callers<'a> {
         self.io.timers.want(Timer::Held(listener), Some(self.io.now() + RETRY_INTERVAL));
     }
 
+    /// Fails a call in flight because its service has stopped answering liveness probes.
+    pub(crate) fn unresponsive(&mut self, id: CallId) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        self.listeners.set_unreachable(self.io, call.route.listener, Fault::TimedOut);
+        self.reset(id, Reason::ServiceUnreachable, true);
+    }
+
     /// Handles a connection failure during a call. Returns `true` if the call must be retried on
     /// another connection, and otherwise finishes it.
     pub(crate) fn fail(&mut self, id: CallId, reason: Reason, may_retry: bool, sent: bool) -> bool {

@@ -27,6 +27,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// The HTTP/2 connections to all services.
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub(super) struct Http2 {
     conns: ConnMap<Box<Conn>>,
     sharing: PerListener<Sharing>,
     limits: Arc<Limits>,
+    /// How long a service may ignore a liveness probe before its gRPC streams fail.
+    unresponsive_timeout: Duration,
 }
 
 /// The HTTP/2 connections to a service, and the calls that are waiting for one.
@@ -74,8 +77,8 @@ struct Conn {
 }
 
 impl Http2 {
-    pub(super) const fn new(limits: Arc<Limits>) -> Self {
-        Self { conns: ConnMap::new(), sharing: PerListener::new(), limits }
+    pub(super) const fn new(limits: Arc<Limits>, unresponsive_timeout: Duration) -> Self {
+        Self { conns: ConnMap::new(), sharing: PerListener::new(), limits, unresponsive_timeout }
     }
 
     pub(super) fn add(&mut self, listener: ListenerKey) {
@@ -247,7 +250,8 @@ impl Http2 {
     pub(super) fn on_connected(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
         let Some(shared) = self.conns.get_mut(conn) else { return };
         let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
-        shared.http = Some(Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme));
+        let http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
+        shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.due = None;
         let listener = shared.listener;
         cx.set_reachable(listener);
@@ -301,6 +305,8 @@ impl Http2 {
             let call = |stream| shared.calls.get(&stream).copied();
             match http.poll() {
                 Some(client::Action::Response { stream, head, end }) => {
+                    // A service that was frozen can recover on its old connection.
+                    cx.set_reachable(listener);
                     call(stream).map(|id| cx.response(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {
@@ -316,6 +322,11 @@ impl Http2 {
                 }
                 Some(client::Action::Finished(stream)) => {
                     shared.calls.remove(&stream).into_iter().for_each(|id| cx.stop_request(id));
+                }
+                Some(client::Action::Failed {
+                    stream, reason: Reason::HeartbeatTimeout, ..
+                }) => {
+                    shared.calls.remove(&stream).into_iter().for_each(|id| cx.unresponsive(id));
                 }
                 Some(client::Action::Failed { stream, reason, started }) => {
                     let Some(id) = shared.calls.remove(&stream) else { continue };

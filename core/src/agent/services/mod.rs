@@ -74,10 +74,11 @@ pub(super) struct Services {
 }
 
 impl Services {
-    pub(super) fn new(limits: &Limits) -> Self {
+    pub(super) fn new(limits: &Limits, unresponsive_timeout: Duration) -> Self {
         // The server enforces the response timeout, by resetting the call.
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        Self { http1: Http1::new(Arc::clone(&limits)), http2: Http2::new(limits), tcp: Tcp::new() }
+        let http2 = Http2::new(Arc::clone(&limits), unresponsive_timeout);
+        Self { http1: Http1::new(limits), http2, tcp: Tcp::new() }
     }
 
     pub(super) fn add(&mut self, listener: ListenerKey) {

@@ -113,7 +113,8 @@ impl Machine {
         let rest = matches!((&conn.reading, conn.writing), (Reading::Done, Writing::Body(_)));
         conn.time(Timer::Linger, rest && !write, out, conn.limits.stall_timeout);
         let body = conn.wants_body();
-        conn.time(Timer::Body, body, moved == Activity::In, conn.limits.stall_timeout);
+        // A server that is reading the request is not idle, even if it has nothing to send.
+        conn.time(Timer::Body, body, out || moved == Activity::In, conn.limits.stall_timeout);
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {

@@ -213,7 +213,9 @@ impl Machine {
         }
         let read_timeout = self.read_timeout();
         let conn = &mut self.conn;
-        conn.time(Timer::Body, conn.wants_body(), moved == Activity::In, read_timeout);
+        // A client that is reading the response body is not idle, even if it has nothing to send.
+        let listens = moved == Activity::Out && matches!(conn.writing, Writing::Body(_));
+        conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
         let write = !conn.outbox.is_empty();
         conn.time(Timer::Write, write, moved == Activity::Out, conn.limits.write_timeout);
         // The half-close timer detects a client that has disappeared after sending FIN. It is not

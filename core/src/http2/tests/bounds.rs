@@ -7,6 +7,7 @@ use crate::limits::Limits;
 use crate::reason::Reason;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 #[test]
 fn a_stream_counts_until_the_work_for_it_has_ended() {
@@ -50,6 +51,54 @@ fn whoever_only_resets_is_told_to_calm_down() {
         id += 2;
     }
     assert_eq!((id, calm), (2003, true));
+}
+
+#[test]
+fn canceling_answered_or_old_requests_is_free_but_earns_no_rapid_resets() {
+    let mut rig = Rig::new();
+    let mut ids = (1..).step_by(2);
+    let cancel = |rig: &mut Rig, id| {
+        rig.send(Kind::Reset, 0, id, &[0, 0, 0, 8]);
+        rig.input(Input::Abort(id));
+        rig.actions();
+        rig.ended()
+    };
+    for id in ids.by_ref().take(1500) {
+        rig.head(id, GET, true);
+        rig.respond(id, 200, &[], false);
+        assert_eq!(cancel(&mut rig, id), []);
+    }
+    let waiting: Vec<u32> = ids.by_ref().take(Limits::default().client_streams).collect();
+    for id in &waiting {
+        rig.head(*id, GET, true);
+    }
+    rig.wait(Duration::from_secs(1));
+    for id in waiting {
+        assert_eq!(cancel(&mut rig, id), []);
+    }
+    let rapid = ids.take(2000).take_while(|id| {
+        rig.head(*id, GET, true);
+        cancel(&mut rig, *id).is_empty()
+    });
+    assert_eq!(rapid.count(), 1000);
+}
+
+#[test]
+fn a_thousand_streams_fit_on_a_connection_unless_their_heads_are_large() {
+    for (padding, expected) in [(0, 1024), (950, 132)] {
+        let mut rig = Rig::with(Limits { head_bytes: 1000, ..Limits::default() });
+        let padding = "x".repeat(padding);
+        let list = [GET, &[("x", &padding)]].concat();
+        let accepted = (1..4000).step_by(2).take_while(|id| {
+            rig.head(*id, &list, true);
+            !rig.actions().is_empty()
+        });
+        assert_eq!(accepted.count(), expected);
+        assert_eq!(rig.ended()[0].2, Code::RefusedStream.number());
+        rig.input(Input::Abort(1));
+        rig.head(4001, &list, true);
+        assert!(matches!(rig.actions()[..], [Action::Request(4001, _)]));
+    }
 }
 
 #[test]

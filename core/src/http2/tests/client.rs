@@ -451,3 +451,50 @@ fn a_server_may_refuse_any_number_of_requests() {
         assert_eq!(rig.actions(), [failed(stream, Reason::ConnectionLost, false)]);
     }
 }
+
+#[test]
+fn a_response_may_repeat_its_length_and_pad_its_values() {
+    let mut rig = Rig::new();
+    rig.ask("GET", &[], true);
+    rig.respond(1, &[(":status", "200"), ("content-length", "2 "), ("content-length", "2")], false);
+    let Action::Response { head, .. } = rig.actions().remove(0) else { panic!("no response") };
+    assert_eq!(head.fields, fields(&[("content-length", "2")]));
+}
+
+#[test]
+fn request_data_keeps_a_silent_response_alive() {
+    let stall = Limits::default().stall_timeout;
+    let mut rig = Rig::new();
+    rig.ask("POST", &[], false);
+    rig.input(Input::Credit(1, 10));
+    rig.respond(1, &[(":status", "200")], false);
+    rig.frames();
+    rig.actions();
+    for _ in 0..5 {
+        rig.now = rig.now + stall / 2;
+        rig.machine.tick(rig.now);
+        rig.input(Input::Data { stream: 1, bytes: b"more"[..].into(), end: false });
+        rig.frames();
+        assert_eq!(rig.actions(), [Action::Taken(1, 4)]);
+    }
+    rig.machine.tick(rig.now + stall);
+    assert_eq!(rig.actions(), [failed(1, Reason::BodyTimeout, true)]);
+}
+
+#[test]
+fn a_grpc_server_that_keeps_sending_may_postpone_reading() {
+    let write = Limits::default().write_timeout;
+    let mut rig = Rig::new();
+    rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
+    rig.ask("POST", &[("content-type", "application/grpc")], false);
+    rig.input(Input::Data { stream: 1, bytes: b"blocked"[..].into(), end: true });
+    rig.respond(1, &[(":status", "200")], false);
+    rig.actions();
+    for _ in 0..5 {
+        rig.frames();
+        rig.now = rig.now + write / 2;
+        rig.send(Kind::Data, 0, 1, b"news");
+        rig.machine.tick(rig.now);
+    }
+    assert_eq!(rig.actions(), []);
+}

@@ -233,6 +233,40 @@ fn whoever_only_listens_is_not_late() {
 }
 
 #[test]
+fn response_data_keeps_a_silent_request_alive() {
+    let stall = Limits::default().stall_timeout;
+    let mut rig = Rig::new();
+    rig.head(1, POST, false);
+    rig.input(Input::Credit(1, 10));
+    rig.respond(1, 200, &[], false);
+    rig.frames();
+    for _ in 0..5 {
+        rig.wait(stall / 2);
+        rig.body(1, b"news", false);
+        assert_eq!(rig.ended(), []);
+    }
+    rig.wait(stall);
+    assert_eq!(rig.ended(), [reset(1, Code::Cancel)]);
+}
+
+#[test]
+fn a_grpc_client_may_wait_for_its_first_message_and_then_listen() {
+    let stall = Limits::default().stall_timeout;
+    let mut rig = Rig::new();
+    for id in [1, 3] {
+        rig.head(id, &[POST, &[("content-type", "application/grpc")]].concat(), false);
+        rig.input(Input::Credit(id, 10));
+    }
+    rig.actions();
+    rig.wait(stall / 2);
+    rig.respond(1, 200, &[], false);
+    rig.frames();
+    assert_eq!(rig.actions(), []);
+    rig.wait(stall * 24);
+    assert_eq!(rig.actions(), [Action::Malformed(3, Reason::BodyTimeout)]);
+}
+
+#[test]
 fn a_client_that_waits_for_permission_is_not_late() {
     let limits = Limits::default();
     let mut rig = Rig::new();

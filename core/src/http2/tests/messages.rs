@@ -3,6 +3,7 @@
 use super::kit::{GET, List, POST, Rig, fields, goaway, reset};
 use crate::http2::frame::{Code, END_STREAM, Kind};
 use crate::http2::server::{Action, Input};
+use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::wall::Wall;
 use alloc::vec;
@@ -164,7 +165,7 @@ fn changed<'a>(without: &str, more: List<'a>) -> Vec<(&'a str, &'a str)> {
 
 #[test]
 fn a_malformed_request_is_reset_and_a_refused_one_answered() {
-    let reset_by: [(&str, List<'_>); 27] = [
+    let reset_by: [(&str, List<'_>); 26] = [
         ("", &[("X-Upper", "a")]),
         ("", &[("connection", "close")]),
         ("", &[("keep-alive", "a")]),
@@ -176,7 +177,6 @@ fn a_malformed_request_is_reset_and_a_refused_one_answered() {
         ("", &[("", "a")]),
         ("", &[("x", "a\r\nb: c")]),
         ("", &[("x", "a\0")]),
-        ("", &[("x", " a")]),
         ("", &[("x", "a"), (":path", "/")]),
         ("", &[(":path", "/")]),
         ("", &[(":other", "a")]),
@@ -197,6 +197,7 @@ fn a_malformed_request_is_reset_and_a_refused_one_answered() {
         let mut rig = Rig::new();
         rig.head(1, &changed(without, more), true);
         assert_eq!(rig.actions(), [], "{without} {more:?}");
+        assert_eq!(rig.machine.take_violations().len(), 1, "{without} {more:?}");
         assert_eq!(rig.ended(), [reset(1, Code::Protocol)], "{without} {more:?}");
     }
     let long = "x".repeat(70_000);
@@ -268,6 +269,7 @@ fn a_body_has_the_length_that_was_announced() {
         rig.actions();
         rig.data(1, bytes, end);
         assert_eq!(rig.actions(), [Action::Canceled(1, Reason::ProtocolError)]);
+        assert_eq!(rig.machine.take_violations().len(), 1);
         assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
     }
     for (said, end) in [(&b"hell"[..], true), (b"hello!", false)] {
@@ -289,4 +291,52 @@ fn a_block_that_cannot_be_read_ends_the_connection() {
     assert_eq!(rig.actions(), vec![Action::Finish]);
     rig.input(Input::Eof);
     assert_eq!(rig.actions(), [Action::Closed(Reason::BadFrame)]);
+}
+
+#[test]
+fn whitespace_around_values_is_removed_in_both_directions() {
+    let mut rig = Rig::new();
+    let padded = [(":authority", "a "), ("x", " \ta b "), ("y", " "), ("content-length", "0 ")];
+    let cookies = [("cookie", "a=1; "), ("cookie", " b=2"), ("te", "trailers ")];
+    rig.head(1, &changed(":authority", &[&padded[..], &cookies].concat()), false);
+    let trimmed = [("host", "a"), ("x", "a b"), ("y", ""), ("content-length", "0")];
+    let others = [("cookie", "a=1;; b=2"), ("te", "trailers"), ("connection", "te")];
+    assert_eq!(request(&mut rig).head.fields, fields(&[&trimmed[..], &others].concat()));
+    rig.head(1, &[("x-sum", "1 ")], true);
+    assert_eq!(rig.actions(), [Action::Trailers(1, fields(&[("x-sum", "1")]))]);
+    rig.respond(1, 200, &[("X", " a ")], true);
+    let frames = rig.frames();
+    assert_eq!(rig.read(&frames[0])[1], ("x".into(), "a".into()));
+}
+
+#[test]
+fn requests_that_http_1_serves_are_not_rejected() {
+    let websocket = [(":method", "CONNECT"), (":protocol", "websocket"), ("content-length", "0")];
+    let served: [(&str, List<'_>); 5] = [
+        ("", &[("host", "a:80")]),
+        ("", &[("cookie", "a=1"); 150]),
+        ("", &[("x", "1"); 100]),
+        (":method", &[(":method", "TRACE")]),
+        (":method", &websocket),
+    ];
+    for (without, more) in served {
+        let mut rig = Rig::with(Limits { head_bytes: 1000, head_fields: 100, ..Limits::default() });
+        rig.head(1, &changed(without, more), false);
+        assert!(matches!(rig.actions()[..], [Action::Request(1, _)]), "{more:?}");
+    }
+    let rejected: [(&str, List<'_>); 4] = [
+        ("", &[("host", "a:443")]),
+        ("", &[("cookie", "a=1"); 200]),
+        ("", &[("x", "1"); 101]),
+        (":path", &[(":path", "/ ")]),
+    ];
+    for (without, more) in rejected {
+        let mut rig = Rig::with(Limits { head_bytes: 1000, head_fields: 100, ..Limits::default() });
+        rig.head(1, &changed(without, more), true);
+        assert!(matches!(rig.actions()[..], [] | [Action::Malformed(..)]), "{more:?}");
+    }
+    let mut rig = Rig::new();
+    rig.head(1, &changed(":method", &[(":method", "TRACE")]), false);
+    rig.data(1, b"body", true);
+    assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
 }

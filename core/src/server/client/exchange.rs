@@ -335,6 +335,20 @@ impl Exchange {
         self.charge(client, rate_limit_key, PendingRequest::Refuse(reason));
     }
 
+    /// Counts and logs a request that HTTP/2 has reset because its headers are malformed.
+    pub(super) fn record_reset(
+        mut self,
+        client: &mut Client,
+        method: Option<Method>,
+        path: String,
+    ) {
+        let mut record =
+            Record::new(client.clock.now(), forward::new_id(client.next_salt()), method);
+        (record.path, record.client) = (path, Some(client.peer.ip().to_canonical()));
+        self.open(client, true, false, record);
+        self.give_up(client, Reason::BadRequest);
+    }
+
     /// Creates and counts the call for a new request, which may be malformed.
     fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;

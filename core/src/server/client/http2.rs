@@ -2,12 +2,14 @@
 
 use super::Client;
 use super::exchange::{Exchange, PresentedToken, Reuse};
+use super::http1_form::{self, AwaitedBodies};
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
 use crate::endpoints::EndpointRules;
+use crate::event;
 use crate::host::{Event, Port};
 use crate::http1::server::Request;
-use crate::http2::{StreamId, server as http2};
+use crate::http2::{Buffered, StreamId, Violation, server as http2};
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
 use crate::quotas::Quota;
@@ -30,6 +32,8 @@ pub(in crate::server) struct Http2Connection {
     http: http2::Machine,
     /// The requests in flight.
     streams: BTreeMap<StreamId, Exchange>,
+    /// The requests that have not started because they are waiting for their bodies.
+    awaited: AwaitedBodies,
     /// The token of the last finished request, cached because most clients present the same token
     /// on every request.
     presented: Option<Box<PresentedToken>>,
@@ -44,9 +48,16 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let streams = BTreeMap::new();
-        let mut new =
-            Self { http, streams, presented: None, client, goaway_by: None, closed: false };
+        let (streams, awaited) = (BTreeMap::new(), AwaitedBodies::default());
+        let mut new = Self {
+            http,
+            streams,
+            awaited,
+            presented: None,
+            client,
+            goaway_by: None,
+            closed: false,
+        };
         if !begun.is_empty() {
             new.feed(http2::Input::Received(begun.into()));
         }
@@ -64,18 +75,27 @@ impl Http2Connection {
     fn pump(&mut self) {
         while let Some(action) = self.http.poll() {
             match action {
-                http2::Action::Request(stream, request) => self.begin(stream, request),
+                http2::Action::Request(stream, request) => {
+                    let now = self.client.clock.now();
+                    if let Some(request) = self.awaited.convert(now, stream, request) {
+                        self.begin(stream, request);
+                    }
+                }
                 http2::Action::Malformed(stream, reason) => {
+                    self.begin_awaited(stream, Buffered::Streamed);
                     let grpc = self.http.is_grpc(stream);
                     self.streams.entry(stream).or_insert_with(|| exchange(stream).with_grpc(grpc));
                     self.with(stream, |one, client| one.malformed(client, reason));
                 }
                 http2::Action::Data { stream, bytes, end } => {
+                    // A waiting request has no credit, so this can only be the end of an empty body.
+                    self.begin_awaited(stream, Buffered::Whole(0));
                     self.with(stream, |one, client| {
                         one.caller_event(client, Word::Data { bytes, end });
                     });
                 }
                 http2::Action::Trailers(stream, fields) => {
+                    self.begin_awaited(stream, Buffered::Streamed);
                     self.with(stream, |one, client| {
                         one.caller_event(client, Word::Trailers(fields));
                     });
@@ -90,6 +110,8 @@ impl Http2Connection {
                     }
                 }
                 http2::Action::Canceled(stream, reason) => {
+                    // Start the request only so that it is counted and logged.
+                    self.begin_awaited(stream, Buffered::Streamed);
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.give_up(&mut self.client, reason);
                     }
@@ -113,6 +135,35 @@ impl Http2Connection {
         self.plan_goaway();
     }
 
+    /// Starts a request if it has been waiting for its body.
+    fn begin_awaited(&mut self, stream: StreamId, body: Buffered) {
+        if let Some(request) = self.awaited.take(stream, body) {
+            self.begin(stream, request);
+        }
+    }
+
+    /// Performs the pending actions, and starts the requests that need not wait for their bodies
+    /// beyond `until`.
+    fn begin_ready(&mut self, until: Instant) {
+        self.pump();
+        if self.awaited.len() > 0 {
+            for (id, request) in self.awaited.take_ready(until, |id| self.http.buffered(id)) {
+                self.begin(id, request);
+            }
+            self.pump();
+        }
+    }
+
+    /// Logs and counts a request that the state machine has reset as malformed.
+    fn report(&mut self, Violation { stream, cause, header, request }: Violation) {
+        if let Some((method, path)) = request {
+            exchange(stream).record_reset(&mut self.client, method, path);
+        }
+        let peer = self.client.peer;
+        let event = event::Event::MalformedRequest { peer, cause, header, suppressed: 0 };
+        self.client.actions.push_back(Action::Malformed(Box::new(event)));
+    }
+
     /// Schedules GOAWAY if the node is shutting down. GOAWAY is postponed until the client has sent
     /// at least one request, so that a new connection is not wasted.
     fn plan_goaway(&mut self) {
@@ -127,7 +178,7 @@ impl Http2Connection {
     fn goaway_due(&self) -> Option<Instant> {
         let latest = self.goaway_by?;
         let pause = self.client.idle_since + self.client.settings.limits.linger_timeout / 8;
-        Some(if self.streams.is_empty() { latest.min(pause) } else { latest })
+        Some(if self.calls_in_flight() == 0 { latest.min(pause) } else { latest })
     }
 
     /// Runs the closure `act` on the request handler of one stream, and sends the resulting output
@@ -172,6 +223,7 @@ impl Http2Connection {
     }
 
     fn close(&mut self) {
+        self.awaited = AwaitedBodies::default();
         for (_, mut exchange) in core::mem::take(&mut self.streams) {
             exchange.close(&mut self.client);
         }
@@ -209,7 +261,10 @@ impl Connection for Http2Connection {
             return self.close();
         }
         self.feed(event.into());
-        self.pump();
+        for violation in self.http.take_violations() {
+            self.report(violation);
+        }
+        self.begin_ready(self.client.active);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -218,7 +273,7 @@ impl Connection for Http2Connection {
             return;
         }
         self.http.tick(now);
-        self.pump();
+        self.begin_ready(now);
         let late = |(stream, one): (&StreamId, &Exchange)| {
             one.deadline().filter(|due| *due <= now).map(|_| *stream)
         };
@@ -278,7 +333,8 @@ impl Connection for Http2Connection {
 
     fn deadline(&self) -> Option<Instant> {
         let calls = self.streams.values().filter_map(Exchange::deadline);
-        calls.chain(self.http.deadline()).chain(self.goaway_due()).min().filter(|_| !self.closed)
+        let others = [self.http.deadline(), self.awaited.deadline(), self.goaway_due()];
+        calls.chain(others.into_iter().flatten()).min().filter(|_| !self.closed)
     }
 
     fn outbox(&self) -> Option<&Outbox> {
@@ -311,6 +367,8 @@ impl Connection for Http2Connection {
                 self.tick(now);
             }
             Step::Finish | Step::Close => {
+                // These requests arrived in time, so they must not be refused.
+                self.begin_ready(self.client.clock.now() + http1_form::WAIT);
                 self.client.admission.drain();
                 self.feed(http2::Input::Drain);
                 self.pump();
@@ -371,7 +429,7 @@ impl Connection for Http2Connection {
     }
 
     fn calls_in_flight(&self) -> usize {
-        self.streams.len()
+        self.streams.len() + self.awaited.len()
     }
 }
 

@@ -4,6 +4,7 @@ mod chunked_offer;
 mod exchange;
 mod forward;
 pub(super) mod http1;
+mod http1_form;
 pub(super) mod http2;
 mod max_forwards;
 mod redirect;

@@ -1,6 +1,7 @@
 //! Updates a worker's metrics and connection counts.
 
 use super::Worker;
+use crate::event;
 use crate::host::{Action, Event, Port};
 use crate::id::ConnId;
 use crate::note::Note;
@@ -179,6 +180,15 @@ impl Worker {
         self.actions.push_back(Action::Note(note));
     }
 
+    /// Reports a malformed request, unless such requests are flooding the log.
+    pub(super) fn log_malformed(&mut self, mut event: event::Event) {
+        let Some(skipped) = self.refusals.throttle_malformed(self.clock.now()) else { return };
+        if let event::Event::MalformedRequest { suppressed, .. } = &mut event {
+            *suppressed = skipped;
+        }
+        self.events.push(event);
+    }
+
     /// Counts a refusal on `port`. If it should be logged, returns the number of similar refusals
     /// that were suppressed before it.
     fn refused(&mut self, port: Port, reason: Reason) -> Option<u64> {
@@ -224,6 +234,7 @@ impl Worker {
                 connection::Action::Relayed { answered, stalls } => {
                     self.tally.end_relayed(answered, stalls);
                 }
+                connection::Action::Malformed(event) => self.log_malformed(*event),
                 connection::Action::Note(note) => self.note(*note),
                 // Ignore the remaining actions. In particular, the callees of the aborted calls
                 // need no reset, because their connections are closing too.

@@ -368,6 +368,7 @@ impl Worker {
             connection::Action::LinkUp(boot) => self.link_up(boot),
             connection::Action::LinkLeaving(boot) => self.link_leaving(boot),
             connection::Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
+            connection::Action::Malformed(event) => self.log_malformed(*event),
             connection::Action::Note(note) => self.note(*note),
             connection::Action::Finish => self.actions.push_back(Action::Finish(conn)),
             connection::Action::Closed => self.remove(conn),

@@ -18,6 +18,9 @@ pub(super) struct Refusals {
     quotas: BTreeMap<Quota, Throttle>,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     exceeding: (Instant, u32),
+    /// When the allowance for logging malformed requests is full again, and how many were
+    /// suppressed since the last one that was logged.
+    malformed: (Instant, u64),
 }
 
 impl Refusals {
@@ -60,6 +63,19 @@ impl Refusals {
         *count <= EXCEEDING_MAX
     }
 
+    /// Throttles logging of malformed requests to one per second, after a burst of
+    /// [`MALFORMED_BURST`] (generic cell rate algorithm). Returns the suppressed count if the
+    /// request should be logged.
+    pub(super) fn throttle_malformed(&mut self, now: Instant) -> Option<u64> {
+        let (full_at, suppressed) = &mut self.malformed;
+        if full_at.since(now) >= SECOND * MALFORMED_BURST {
+            *suppressed = suppressed.saturating_add(1);
+            return None;
+        }
+        *full_at = now.max(*full_at) + SECOND;
+        Some(core::mem::take(suppressed))
+    }
+
     /// Resets the per-rule throttles after the endpoint rules have changed.
     pub(super) fn forget_rules(&mut self) {
         self.rules.clear();
@@ -71,3 +87,5 @@ const QUIET: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 /// The maximum number of over-quota requests that a worker logs per second.
 const EXCEEDING_MAX: u32 = 10;
+/// The maximum number of malformed requests that a worker logs at once.
+const MALFORMED_BURST: u32 = 100;

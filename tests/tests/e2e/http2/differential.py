@@ -165,9 +165,8 @@ def malformed(version, message, is_response):
         return True
     sections = [(head, False) for head in [*message.interim, message.head]]
     for fields, is_trailer in sections + [(message.trailers, True)] if version is H2 else []:
-        if is_response:
-            # As the only exception, Pico trims whitespace around a service's header values.
-            fields = [(name, value.strip(" \t")) for name, value in fields]
+        # As the only exception, Pico trims whitespace around header values.
+        fields = [(name, value.strip(" \t")) for name, value in fields]
         flags = h2.utilities.HeaderValidationFlags(
             is_client=is_response, is_trailer=is_trailer,
             is_response_header=is_response and not is_trailer, is_push_promise=False)
@@ -220,7 +219,8 @@ def due(message, sender, reader):
 def arrived(message, said, reader):
     """Return a received message in the format of `due`, without the headers that Pico adds."""
     added = ADDED | {"transfer-encoding"}
-    if values(message.head, "content-length") == ["0"] and not values(said.head, "content-length"):
+    length = [str(len(message.body))]
+    if values(message.head, "content-length") == length and not values(said.head, "content-length"):
         added.add("content-length")
     interim = [tidy(fields, set(), False) for fields in message.interim]
     head = tidy(message.head, added, reader is H2)

@@ -187,6 +187,14 @@ const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
         set: |a, text| timeout(text).map(|found| a.limits.write_timeout = found),
     },
     Key {
+        name: "service.timeout.unresponsive",
+        value: "DURATION",
+        default: "20s",
+        help: "Maximum time for a service to acknowledge a liveness probe before its open gRPC \
+               streams fail, or off",
+        set: |a, text| timeout(text).map(|found| a.unresponsive_timeout = found),
+    },
+    Key {
         name: "service.keep-alive",
         value: "true|false",
         default: "true",

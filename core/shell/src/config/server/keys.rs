@@ -218,7 +218,7 @@ const PROXY_LIMITS: &[Key<Server>] = &[
     Key {
         name: "proxy.limit.streams",
         value: "NUMBER",
-        default: "128",
+        default: "1024",
         help: "Maximum number of concurrent requests per HTTP/2 connection, capped at \
                upstream.limit.streams",
         set: |s, text| count(text, 4096).map(|found| s.limits.client_streams = found),

@@ -1,0 +1,139 @@
+//! HTTP/2 requests reach the agent in their HTTP/1 form, and malformed ones are logged.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::{Agent, At, Rig};
+use pico_core::event::Event;
+use pico_core::head::RequestHead;
+use pico_core::host::{Host as _, Port};
+use pico_core::http2::PREFACE;
+use pico_core::note::Note;
+use pico_core::server::Settings;
+use std::time::Duration;
+
+type List<'a> = &'a [(&'a str, &'a str)];
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let len = u32::try_from(payload.len()).unwrap().to_be_bytes();
+    [&len[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// Encodes a HEADERS frame whose fields are HPACK literals.
+fn headers(stream: u32, list: List<'_>, end: bool) -> Vec<u8> {
+    let literal = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
+    let field = |(name, value): &(&str, &str)| [vec![0], literal(name), literal(value)].concat();
+    frame(1, 4 | u8::from(end), stream, &list.iter().flat_map(field).collect::<Vec<u8>>())
+}
+
+fn request(stream: u32, method: &str, more: List<'_>, end: bool) -> Vec<u8> {
+    let start = [(":method", method), (":scheme", "http"), (":authority", "a.test")];
+    headers(stream, &[&start, &[(":path", "/p?secret")][..], more].concat(), end)
+}
+
+fn data(bytes: &[u8], end: bool) -> Vec<u8> {
+    frame(0, u8::from(end), 1, bytes)
+}
+
+fn connect() -> (Rig, Agent, At) {
+    let mut rig = Rig::with(1, Settings { log_requests: true, ..Settings::default() });
+    let agent = Agent::online(&mut rig, 0, "a");
+    let client = rig.accept(0, Port::Proxy);
+    rig.receive(client, &[PREFACE, &frame(4, 0, 0, &[])].concat());
+    (rig, agent, client)
+}
+
+/// Delivers each piece in a separate read, and returns the request if the agent has received it.
+fn forwarded(pieces: &[Vec<u8>]) -> Option<RequestHead> {
+    let (mut rig, mut agent, client) = connect();
+    for piece in pieces {
+        rig.pass(Duration::from_millis(20));
+        rig.receive(client, piece);
+    }
+    agent.pump(&mut rig);
+    agent.called.pop_front().map(|(_, head)| head)
+}
+
+#[test]
+fn a_body_that_follows_its_headers_closely_gets_a_length() {
+    let open = |method| request(1, method, &[], false);
+    let full = || data(&[0; 16_384], false);
+    let cases: [(Vec<Vec<u8>>, Option<&str>); 12] = [
+        (vec![[open("POST"), data(b"on=1", true)].concat()], Some("4")),
+        (vec![open("PUT"), data(b"on", false), data(b"=1", false), data(b"", true)], Some("4")),
+        (vec![open("DELETE"), full(), full(), data(b"x", true)], Some("32769")),
+        (vec![open("POST"), data(b"", true)], Some("0")),
+        (vec![request(1, "PATCH", &[], true)], Some("0")),
+        (vec![request(1, "POST", &[("content-length", "9")], false)], Some("9")),
+        (vec![open("GET"), data(b"", true)], None),
+        // These requests start without a length and without waiting.
+        (vec![open("POST"), full(), full(), full(), full()], None),
+        (vec![open("POST"), data(b"x", false), headers(1, &[("x-sum", "1")], true)], None),
+        (vec![open("POST"), headers(1, &[("x-sum", "1")], true)], None),
+        (vec![request(1, "POST", &[("expect", "100-continue")], false)], None),
+        (vec![request(1, "POST", &[("content-type", "application/grpc")], false)], None),
+    ];
+    for (number, (pieces, length)) in cases.into_iter().enumerate() {
+        let head = forwarded(&pieces).unwrap_or_else(|| panic!("case {number} is waiting"));
+        assert_eq!(head.fields.get("content-length"), length.map(str::as_bytes), "case {number}");
+    }
+}
+
+#[test]
+fn a_streaming_request_starts_after_a_short_wait() {
+    let (mut rig, mut agent, client) = connect();
+    rig.receive(client, &[request(1, "POST", &[], false), data(b"first", false)].concat());
+    agent.pump(&mut rig);
+    assert!(agent.called.is_empty());
+    rig.pass(Duration::from_millis(250));
+    assert_eq!(agent.called(&mut rig).1.fields.get("content-length"), None);
+}
+
+#[test]
+fn a_request_that_is_canceled_while_it_waits_is_only_logged() {
+    let (mut rig, mut agent, client) = connect();
+    rig.receive(client, &request(1, "POST", &[], false));
+    rig.receive(client, &frame(3, 0, 1, &[0, 0, 0, 8]));
+    rig.pass(Duration::from_secs(1));
+    agent.pump(&mut rig);
+    assert!(agent.called.is_empty() && rig.calls() == 0);
+    assert!(rig.notes.iter().any(|note| matches!(note, Note::Request(it) if it.method == "POST")));
+}
+
+#[test]
+fn header_names_get_their_conventional_capitals() {
+    let names = ["Content-Type", "X-My-2nd_name", "Sec-CH-UA", "SOAPAction", "X--Y"];
+    let lower = names.map(str::to_lowercase);
+    let list: Vec<_> = lower.iter().map(|name| (name.as_str(), "value")).collect();
+    let head = forwarded(&[request(1, "GET", &list, true)]).unwrap();
+    let found: Vec<_> = head.fields.iter().map(|(name, _)| name).collect();
+    assert_eq!(found[0], b"Host");
+    assert_eq!(found[1..=names.len()], names.map(str::as_bytes));
+    assert_eq!(head.fields.get("x-my-2nd_name"), Some(&b"value"[..]));
+}
+
+#[test]
+fn malformed_requests_are_logged_without_their_secrets_until_they_flood() {
+    let (mut rig, _agent, client) = connect();
+    let events = |rig: &mut Rig| -> Vec<(Option<String>, u64)> {
+        let malformed = |event| {
+            let Event::MalformedRequest { header, suppressed, .. } = event else {
+                panic!("{event:?}")
+            };
+            (header, suppressed)
+        };
+        std::iter::from_fn(|| rig.workers[0].poll_event()).map(malformed).collect()
+    };
+    rig.receive(client, &request(1, "GET", &[("connection", "close")], true));
+    rig.receive(client, &request(3, "GET", &[("authorization: secret", "")], true));
+    assert_eq!(events(&mut rig), [(Some("connection".into()), 0), (None, 0)]);
+    for stream in (5..).step_by(2).take(108) {
+        rig.receive(client, &request(stream, "GET", &[("X-Upper", "a")], true));
+    }
+    assert_eq!(events(&mut rig).len(), 98);
+    rig.pass(Duration::from_secs(1));
+    rig.receive(client, &request(999, "GET", &[("te", "gzip")], true));
+    assert_eq!(events(&mut rig), [(Some("te".into()), 10)]);
+    let logged =
+        |note: &&Note| matches!(note, Note::Request(it) if (it.status, &*it.path) == (400, "/p"));
+    assert_eq!(rig.notes.iter().filter(logged).count(), 111);
+}
