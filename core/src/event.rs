@@ -3,6 +3,8 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
+pub use crate::routing::availability::AgentState;
+pub use crate::routing::outliers::EjectionCause;
 pub use crate::server::status::ShortcutKind;
 
 use crate::host::Fault;
@@ -50,6 +52,54 @@ pub enum Event {
         /// The number of such events that were suppressed since the previous one.
         suppressed: u64,
     },
+    /// A service has passed enough health checks to count as healthy.
+    #[non_exhaustive]
+    ServiceHealthy {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+        /// Whether this is the result of the listener's first check, and not a recovery.
+        first: bool,
+    },
+    /// A service has failed enough health checks to count as unhealthy.
+    #[non_exhaustive]
+    ServiceUnhealthy {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+        /// Why the last check failed.
+        failure: HealthFailure,
+    },
+    /// An agent has reported another state on one of a node's tunnels.
+    #[non_exhaustive]
+    AgentStateChanged {
+        /// The endpoint that the tunnel serves.
+        endpoint: EndpointId,
+        /// The tunnel, as `tunnel ID`.
+        upstream: String,
+        /// The new state.
+        state: AgentState,
+    },
+    /// Outlier detection has ejected an upstream from load balancing.
+    #[non_exhaustive]
+    UpstreamEjected {
+        /// The endpoint whose requests avoid the upstream.
+        endpoint: EndpointId,
+        /// The upstream, as `tunnel ID` or `node NAME`.
+        upstream: String,
+        /// Why the upstream was ejected.
+        cause: EjectionCause,
+    },
+    /// An ejected upstream takes part in load balancing again.
+    #[non_exhaustive]
+    UpstreamRestored {
+        /// The endpoint whose requests avoided the upstream.
+        endpoint: EndpointId,
+        /// The upstream, as it was reported when it was ejected.
+        upstream: String,
+    },
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {
@@ -66,6 +116,24 @@ pub enum Event {
         /// The maximum number of unexpired revocations.
         limit: usize,
     },
+}
+
+/// Why a health check failed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HealthFailure {
+    /// The connection could not be established, or broke.
+    #[error("{0}")]
+    Connection(Fault),
+    /// The check did not finish in time.
+    #[error("no response within the timeout")]
+    Timeout,
+    /// The service closed the connection or sent something other than an HTTP response.
+    #[error("no valid HTTP response: {0}")]
+    Response(Reason),
+    /// The service responded with this status, which is not from 200 to 399.
+    #[error("HTTP status {0}")]
+    Status(u16),
 }
 
 /// An additional tunnel from an agent to an entry node, which bypasses the node that owns the

@@ -3,6 +3,7 @@
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client};
+    pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::machine::Agent;
     pub use crate::agent::message::{ListenerId, Message, Token};
     pub use crate::agent::options::{
@@ -45,7 +46,9 @@ pub mod server {
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;
-    pub use crate::server::status::details::{Details, Receipt, Render};
+    pub use crate::server::status::details::{
+        AvoidedUpstreams, Details, HealthDetails, Receipt, Render,
+    };
     pub use crate::server::worker::Worker;
 }
 

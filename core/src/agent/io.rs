@@ -51,6 +51,8 @@ pub(super) enum Timer {
     Passwords,
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
+    /// The start or the timeout of a listener's health check.
+    Health(ListenerKey),
     /// The grace period of a removed listener, or of the whole agent.
     Grace(Option<ListenerKey>),
 }

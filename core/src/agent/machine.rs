@@ -8,11 +8,13 @@
 //! | `Tunnels` | keeping each listener online | `Uplinks` |
 //! | `Services` | connections to services, and which call uses which | `Callers` |
 //! | `Calls`, through `Callers` | requests in flight, and their responses | `Uplinks`, `Listeners` |
+//! | `Health` | health checks of the services | `Uplinks`, `Listeners` |
 //! | `Uplinks` | connections to the server | |
 //! | `Listeners` | each listener's configuration | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
 use super::calls::{CallId, Callers, Calls};
+use super::health::{self, Health};
 use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
@@ -52,6 +54,7 @@ pub struct Agent {
     shortcuts: Shortcuts,
     calls: Calls,
     services: Services,
+    health: Health,
     phase: Phase,
     /// Removed listeners whose tunnels are still draining.
     removed: Vec<ListenerKey>,
@@ -90,6 +93,7 @@ impl Agent {
             shortcuts: Shortcuts::default(),
             calls: Calls::new(&options),
             services: Services::new(&io.limits, options.unresponsive_timeout),
+            health: Health::new(&io.limits),
             io,
             phase: Phase::Fresh,
             removed: Vec::new(),
@@ -141,6 +145,7 @@ impl Agent {
             finished,
             draining: matches!(self.phase, Phase::Draining(_)),
             paused: self.tunnels.uplinks.is_paused(),
+            unhealthy: self.tunnels.uplinks.unhealthy(),
             ..Status::default()
         });
         self.tunnels.count(&mut status);
@@ -162,11 +167,15 @@ impl Agent {
         });
     }
 
-    fn add_listener(&mut self, id: ListenerId, options: ListenerOptions) {
+    fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
+        let check = options.health_check.take();
         if !matches!(self.phase, Phase::Draining(_))
             && let Some(key) = self.listeners.add(&mut self.io, id, options)
         {
             self.services.add(key);
+            if let Some(check) = check {
+                self.check(|health, cx| health.add(cx, key, check));
+            }
             self.tunnels.add(self.io.now(), key, self.listeners.get(key));
             if self.phase == Phase::Running {
                 self.tunnels.start(&mut self.io, key);
@@ -188,6 +197,7 @@ impl Agent {
         let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
         let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
+        self.check(|health, cx| health.remove(cx, key));
         let io = &mut self.io;
         io.timers.forget(Timer::Grace(Some(key)));
         io.timers.forget(Timer::Held(key));
@@ -214,6 +224,7 @@ impl Agent {
 
     /// Closes any remaining connections and emits `Action::Done`.
     fn end(&mut self) {
+        self.check(Health::clear);
         for conn in self.io.conns() {
             self.services.close(&mut self.io, conn);
         }
@@ -241,6 +252,9 @@ impl Agent {
                         self.poll_uplink(conn, at);
                         self.io.settle(conn, self.tunnels.uplinks.get(conn));
                     }
+                    None if self.health.connection(conn).is_some() => {
+                        self.check(|health, cx| health.poll(cx, conn));
+                    }
                     None => self.serve(|services, cx| services.poll(cx, conn)),
                 },
                 None if !self.removed.is_empty() && self.free_removed() => {}
@@ -262,6 +276,12 @@ impl Agent {
         while let Some(tunnel) = calls.next_busy_tunnel() {
             tunnels.mark_busy(io, tunnel);
         }
+    }
+
+    /// Runs an operation of the health checks.
+    fn check(&mut self, operation: impl FnOnce(&mut Health, &mut health::Context<'_>)) {
+        let Self { io, tunnels, listeners, health, .. } = self;
+        operation(health, &mut health::Context { io, listeners, uplinks: &mut tunnels.uplinks });
     }
 
     /// Handles all pending events of a connection to the server.
@@ -298,15 +318,16 @@ impl Agent {
     fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
         match self.tunnels.uplinks.get(conn) {
             Some(uplink) => Some(uplink),
-            None => self.services.connection(conn),
+            None => self.services.connection(conn).or_else(|| self.health.connection(conn)),
         }
     }
 
     fn connection_mut(&mut self, conn: ConnId) -> Option<(&mut Io, &mut dyn Connection)> {
-        match self.tunnels.uplinks.get_mut(conn) {
-            Some(uplink) => Some((&mut self.io, uplink)),
-            None => Some((&mut self.io, self.services.connection_mut(conn)?)),
+        if let Some(uplink) = self.tunnels.uplinks.get_mut(conn) {
+            return Some((&mut self.io, uplink));
         }
+        let service = self.services.connection_mut(conn);
+        Some((&mut self.io, service.or_else(|| self.health.connection_mut(conn))?))
     }
 
     fn feed(&mut self, conn: ConnId, event: Event) {
@@ -316,6 +337,9 @@ impl Agent {
     }
 
     fn on_change(&mut self, conn: ConnId, change: Change) {
+        if self.health.connection(conn).is_some() {
+            return self.check(|health, cx| health.on_change(cx, conn, change));
+        }
         let is_dialing = self.connection(conn).is_some_and(Connection::is_dialing);
         let Some(at) = self.tunnels.uplinks.registration(conn) else {
             if is_dialing || change != Change::Connected {
@@ -362,6 +386,7 @@ impl Agent {
             match waiter {
                 Waiter::Registration(at) => self.tunnels.on_resolved(&mut self.io, at, result),
                 Waiter::Call(id) => self.serve(|services, cx| services.on_resolved(cx, id, result)),
+                Waiter::Health(key) => self.check(|health, cx| health.on_resolved(cx, key, result)),
                 Waiter::Shortcuts => self.shortcuts.on_resolved(),
             }
         }
@@ -383,6 +408,7 @@ impl Agent {
             }),
             Timer::Dials => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
+            Timer::Health(key) => self.check(|health, cx| health.on_timer(cx, key)),
             Timer::Passwords => {
                 let calls = self.calls.passwords.expire(io.now());
                 self.resume_calls(calls, Err(Reason::Overloaded));

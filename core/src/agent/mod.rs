@@ -14,6 +14,7 @@
 
 pub(crate) mod admin;
 mod calls;
+pub(crate) mod health;
 mod io;
 mod listeners;
 pub(crate) mod machine;

@@ -4,6 +4,7 @@
 //! fail (RFC 8767). Concurrent lookups of the same name are coalesced into one.
 
 use super::calls::CallId;
+use super::listeners::ListenerKey;
 use super::message::Message;
 use super::tunnels::Slot;
 use crate::host::{Action, Fault};
@@ -43,6 +44,8 @@ pub(super) enum Waiter {
     Registration(Slot),
     /// A call that needs its service's addresses.
     Call(CallId),
+    /// A health check that needs its service's addresses.
+    Health(ListenerKey),
     /// Shortcuts (direct tunnels to entry nodes) that need the server's addresses.
     Shortcuts,
 }

@@ -1,5 +1,6 @@
 //! The configuration of an agent and its listeners.
 
+use super::health::options::HealthCheck;
 use super::message::Token;
 use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
@@ -123,6 +124,8 @@ pub struct ListenerOptions {
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
+    /// How to check the health of the service, if at all.
+    pub health_check: Option<HealthCheck>,
     /// The origin that the service receives in `X-Forwarded-Host` and `X-Forwarded-Proto`.
     pub forwarded_host: ForwardedHost,
     /// How long after its arrival a call keeps trying to connect to the service.
@@ -151,6 +154,7 @@ impl ListenerOptions {
             wire: Wire::Plain,
             protocol: None,
             rule: None,
+            health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,
             retry_for: Duration::ZERO,

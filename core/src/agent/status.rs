@@ -22,6 +22,8 @@ pub struct Status {
     pub rejected: usize,
     /// Listeners whose last attempt to connect to their service failed.
     pub unreachable: usize,
+    /// Listeners whose service has a health check and is not healthy.
+    pub unhealthy: usize,
     /// Tunnels that are online or draining, without shortcuts.
     pub tunnels: usize,
     /// Calls in flight.
@@ -53,6 +55,7 @@ impl Status {
             (self.rejected > 0, "the server has rejected an endpoint"),
             (self.offline > 0, "an endpoint is offline"),
             (self.paused, "the agent is paused"),
+            (self.unhealthy > 0, "a service is unhealthy"),
         ];
         obstacles.into_iter().find_map(|(applies, why)| applies.then_some(why))
     }
@@ -64,6 +67,7 @@ impl Status {
         self.offline += other.offline;
         self.rejected += other.rejected;
         self.unreachable += other.unreachable;
+        self.unhealthy += other.unhealthy;
         self.tunnels += other.tunnels;
         self.in_flight += other.in_flight;
         self.held += other.held;

@@ -21,7 +21,7 @@ use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::{auth, rpc, tunnel};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -46,6 +46,8 @@ pub(super) struct Uplinks {
     token_generation: usize,
     /// Whether the user has paused the agent, so that it refuses new calls.
     paused: bool,
+    /// The listeners whose service has a health check and is not healthy.
+    unhealthy: BTreeSet<ListenerKey>,
     seed: Seed,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
     opened: u64,
@@ -108,6 +110,7 @@ impl Uplinks {
             token: options.token.clone(),
             token_generation: 0,
             paused: false,
+            unhealthy: BTreeSet::new(),
             seed,
             opened: 0,
         }
@@ -133,6 +136,16 @@ impl Uplinks {
 
     pub(super) const fn is_paused(&self) -> bool {
         self.paused
+    }
+
+    /// Returns `false` if a listener's service has a health check and is not healthy.
+    pub(super) fn is_healthy(&self, listener: ListenerKey) -> bool {
+        !self.unhealthy.contains(&listener)
+    }
+
+    /// Returns the number of listeners whose service is not healthy.
+    pub(super) fn unhealthy(&self) -> usize {
+        self.unhealthy.len()
     }
 
     pub(super) fn get(&self, conn: ConnId) -> Option<&Uplink> {
@@ -219,7 +232,11 @@ impl Uplinks {
         let seed = self.seed.fork_at("tunnel", self.opened);
         let limits =
             if uplink.tcp { Arc::new(tunnel_limits(&io.limits)) } else { Arc::clone(&io.limits) };
-        let tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
+        let mut tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
+        // Send the state together with HELLO, after which the node starts using the tunnel.
+        if self.unhealthy.contains(&uplink.registration.listener) {
+            tunnel.send_health(false);
+        }
         uplink.stage = Stage::Open(Box::new(tunnel));
     }
 
@@ -379,6 +396,24 @@ impl Uplinks {
         if core::mem::replace(&mut self.paused, paused) != paused {
             for conn in self.select(None) {
                 self.send(io, conn, rpc::Input::Paused(paused));
+            }
+        }
+    }
+
+    /// Sets the health of a listener's service, and notifies the connected nodes of a change.
+    pub(super) fn set_healthy(&mut self, io: &mut Io, listener: ListenerKey, healthy: bool) {
+        let changed = if healthy {
+            self.unhealthy.remove(&listener)
+        } else {
+            self.unhealthy.insert(listener)
+        };
+        if !changed || !self.serves(listener) {
+            return;
+        }
+        for conn in self.select(Some(listener)) {
+            if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
+                tunnel.send_health(healthy);
+                io.mark(conn);
             }
         }
     }

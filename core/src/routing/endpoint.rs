@@ -12,7 +12,7 @@ use core::net::Ipv4Addr;
 pub const HEADER: &str = "x-pico-endpoint";
 
 /// The maximum length of an endpoint ID, in bytes.
-const BYTES_MAX: usize = 128;
+pub(super) const BYTES_MAX: usize = 128;
 
 /// The start of a TCP endpoint's routing key (`spec/tcp.md`).
 const TCP_PREFIX: &str = "~tcp~";

@@ -2,14 +2,17 @@
 //!
 //! `spec/routing.md` specifies the behavior that users see.
 
+pub(crate) mod availability;
 mod choose;
 mod endpoint;
 mod hosts;
+pub(crate) mod outliers;
 mod peers;
 mod public_url;
 mod routes;
 mod shortcuts;
 
+pub(crate) use availability::{AgentState, AvailabilityKey};
 pub(crate) use choose::choose_sticky;
 #[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
@@ -20,6 +23,7 @@ pub(crate) use endpoint::{
     endpoint_by_authority, endpoint_by_header, endpoint_by_host, host_name, host_of,
 };
 pub use hosts::{HostError, Hosts};
+pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};
 #[doc(hidden)]
 pub use peers::{Peer, PeerHealth, Peers};
 pub use public_url::PublicUrl;

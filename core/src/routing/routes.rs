@@ -1,6 +1,7 @@
 //! The routing table. Workers share one immutable snapshot, which the control plane replaces on
 //! each change.
 
+use super::availability::Availability;
 use super::endpoint::EndpointId;
 use super::shortcuts::Shortcuts;
 use crate::id::{Boot, ConnId, WorkerId};
@@ -75,13 +76,20 @@ pub struct Routes {
     /// Direct tunnels from agents to this node that calls can use instead of the link to another
     /// node.
     pub(super) shortcuts: Arc<Shortcuts>,
+    /// The targets that lead to paused or unhealthy agents.
+    pub(super) availability: Availability,
 }
 
 impl Routes {
     /// Creates an empty routing table.
     pub fn new() -> Self {
         let group = Arc::new(alloc::vec![Arc::default(); FAN]);
-        Self { groups: alloc::vec![group; FAN], count: 0, shortcuts: Arc::default() }
+        Self {
+            groups: alloc::vec![group; FAN],
+            count: 0,
+            shortcuts: Arc::default(),
+            availability: Availability::new(),
+        }
     }
 
     /// Returns the upstreams that serve `endpoint`.
@@ -167,7 +175,7 @@ impl Default for Routes {
 }
 
 /// Returns the index of an endpoint's group, and of its shard within that group.
-fn shard_of(endpoint: &EndpointId) -> (usize, usize) {
+pub(super) fn shard_of(endpoint: &EndpointId) -> (usize, usize) {
     let fan = u64::try_from(FAN).expect("FAN fits in u64");
     let hash = fnv1a(endpoint.as_str().as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");

@@ -3,6 +3,7 @@
 
 use super::choose::Loads;
 use super::endpoint::EndpointId;
+use super::outliers::Rank;
 use super::routes::{Place, Routes, Upstream};
 use crate::id::Boot;
 use crate::seed::Dice;
@@ -48,11 +49,13 @@ impl Routes {
         endpoint: &EndpointId,
         chosen: Upstream,
         loads: &Loads,
+        rank: impl Fn(Place) -> Rank,
         dice: &mut Dice,
     ) -> Option<Place> {
         let all = self.substitutes(endpoint).iter();
         let all = all
             .filter_map(|&(place, holder)| (Place::Node(holder) == chosen.place).then_some(place));
+        let all = all.filter(|place| rank(*place) < Rank::Unavailable);
         let tunnels = narrow(chosen.weight.into());
         // Bypass the remote node only if there is a shortcut for each of its tunnels. Otherwise an
         // agent without a shortcut would receive no calls.
@@ -60,7 +63,8 @@ impl Routes {
             return None;
         }
         // If one shortcut is silent, keep using the others. The link may lead to the silent agent.
-        let mut fit = all.filter(|place| !loads.is_degraded(*place));
+        let mut fit =
+            all.filter(|place| !loads.is_degraded(*place) && rank(*place) < Rank::Ejected);
         let count = fit.clone().count();
         let best = if count > 1 {
             let all = fit.cycle().skip(narrow(dice.below(wide(count)))).take(count);

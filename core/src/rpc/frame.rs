@@ -32,6 +32,8 @@ pub(super) enum Kind {
     /// Asks the agent to open or close a shortcut (a direct tunnel to an entry node). Older peers
     /// skip this frame.
     Shortcut,
+    /// Announces whether the agent's service is healthy. Older peers skip this frame.
+    Health,
     /// An unknown extension frame, which the receiver must ignore.
     Skippable,
 }
@@ -87,6 +89,7 @@ impl Kind {
             Self::Token => 0x83,
             Self::Paused => 0x84,
             Self::Shortcut => 0x85,
+            Self::Health => 0x86,
             Self::Skippable => SKIPPABLE,
         }
     }
@@ -110,6 +113,7 @@ impl Kind {
             0x83 => Self::Token,
             0x84 => Self::Paused,
             0x85 => Self::Shortcut,
+            0x86 => Self::Health,
             SKIPPABLE.. => Self::Skippable,
             0x0c..SKIPPABLE => return Err(Reason::ProtocolError),
         })
@@ -135,6 +139,7 @@ impl Kind {
             | Self::Token
             | Self::Paused
             | Self::Shortcut
+            | Self::Health
             | Self::Skippable => false,
         }
     }
@@ -157,6 +162,7 @@ impl Kind {
             | Self::Token
             | Self::Paused
             | Self::Shortcut
+            | Self::Health
             | Self::Skippable => false,
         }
     }
@@ -167,7 +173,7 @@ impl Kind {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
             Self::Token => (1, TOKEN_MAX),
-            Self::Paused => (1, 1),
+            Self::Paused | Self::Health => (1, 1),
             Self::Shortcut => (9, 9),
             Self::Request | Self::Response => (1, block_max),
             Self::Trailers => (0, block_max),

@@ -42,6 +42,8 @@ pub struct Machine<T> {
     pub(super) heartbeat: Heartbeat,
     pub(super) our_drain: Drain,
     pub(super) peer_drains: bool,
+    /// The content of the peer's last HEALTH frame, or `true` if it has sent none.
+    pub(super) peer_healthy: bool,
     /// The total bytes by which the open streams' receive windows exceed their initial size.
     pub(super) grown: usize,
     /// When window auto-tuning last triggered an RTT measurement.
@@ -123,6 +125,7 @@ impl<T: Copy> Machine<T> {
             },
             our_drain: Drain::No,
             peer_drains: false,
+            peer_healthy: true,
             grown: 0,
             measured: now,
             limits,
@@ -359,6 +362,18 @@ impl<T: Copy> Machine<T> {
         self.sender.clear();
         self.reader.shrink();
         self.actions.push_back(Action::Closed(reason));
+    }
+
+    /// Announces whether the local side's service is healthy. Older peers skip this frame.
+    pub fn send_health(&mut self, healthy: bool) {
+        if self.state != ConnectionState::Closed {
+            self.sender.frame(Kind::Health, StreamId(0), &[u8::from(healthy)]);
+        }
+    }
+
+    /// Returns `false` while the peer reports that its service is unhealthy.
+    pub const fn is_peer_healthy(&self) -> bool {
+        self.peer_healthy
     }
 
     pub(super) fn is_local(&self, id: StreamId) -> bool {

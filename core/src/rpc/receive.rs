@@ -111,6 +111,7 @@ impl<T: Copy> Machine<T> {
             Kind::Token => self.token(payload),
             Kind::Paused => self.paused(payload),
             Kind::Shortcut => self.shortcut(payload),
+            Kind::Health => parse_bool(payload).map(|healthy| self.peer_healthy = healthy),
             Kind::Data | Kind::Skippable => Ok(()),
         }
     }

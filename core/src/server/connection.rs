@@ -22,7 +22,7 @@ use crate::note::{Note, Why};
 use crate::outbox::Outbox;
 use crate::quotas::{Claim, Owner, Quota};
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{AgentState, EndpointId, Place};
 use crate::rpc::Word;
 use crate::time::Instant;
 use crate::tunnel::shortcut::ShortcutField;
@@ -213,6 +213,8 @@ pub(super) enum Action {
     Leave(Place),
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
     Avoid(Place),
+    /// The agent of this tunnel, which serves the endpoint, has reported another state.
+    AgentState(EndpointId, AgentState),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
     /// away from it.
     Busy(Place),

@@ -13,7 +13,7 @@ use crate::id::{AskId, Boot, ConnId, WorkerId};
 use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
 use crate::records::{Batch, Record};
-use crate::routing::{Change, EndpointId, Peers, Place, Routes, Tried};
+use crate::routing::{AgentState, Change, Ejection, EndpointId, Peers, Place, Routes, Tried};
 use crate::rpc::Word;
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -85,6 +85,17 @@ pub enum ToNode {
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         holder: Option<Boot>,
     },
+    /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
+    AgentState {
+        /// The endpoint that the tunnel serves.
+        endpoint: EndpointId,
+        /// The tunnel.
+        place: Place,
+        /// The new state.
+        state: AgentState,
+    },
+    /// For logs and status queries: a worker has ejected or restored a target.
+    Ejection(Ejection),
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(Boot),
     /// A worker's tunnel has stopped responding.

@@ -148,6 +148,18 @@ impl<T: Copy> Machine<T> {
         self.rpc.takes_upgrade_body()
     }
 
+    /// Announces whether the local side's service is healthy, unless the tunnel is closing.
+    pub fn send_health(&mut self, healthy: bool) {
+        if self.stage == Stage::Open {
+            self.rpc.send_health(healthy);
+        }
+    }
+
+    /// Returns `false` while the peer reports that its service is unhealthy.
+    pub const fn is_peer_healthy(&self) -> bool {
+        self.rpc.is_peer_healthy()
+    }
+
     /// Returns `true` if the tunnel is neither closing nor closed.
     pub fn is_open(&self) -> bool {
         self.stage == Stage::Open

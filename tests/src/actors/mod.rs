@@ -29,5 +29,5 @@ pub use operator::{Answer, Operator, Question};
 pub use pace::Pace;
 pub use plan::{Abort, Body, Parting, Plan};
 pub use record::{Arrival, End, Outcome, Record, Served, Stray, Watch};
-pub use service::{Defect, Service};
+pub use service::{Defect, HEALTH_PATH, SICK, Service};
 pub use workload::{Orders, Target, Workload};

@@ -82,6 +82,15 @@ pub enum Fault {
         /// The duration of the overload.
         lasts: Span,
     },
+    /// A service responds to every request with status 503 at once, including health checks.
+    Sick {
+        /// The services that fail.
+        who: String,
+        /// When the services start to fail.
+        at: Span,
+        /// How long the services fail.
+        lasts: Span,
+    },
     /// A host's clock runs fast or slow for the whole run.
     Drift {
         /// The hosts whose clocks drift.
@@ -369,6 +378,7 @@ impl Fault {
             | Self::Pause { at, .. }
             | Self::Slow { at, .. }
             | Self::Overload { at, .. }
+            | Self::Sick { at, .. }
             | Self::ClockBack { at, .. }
             | Self::WrongDate { at, .. }
             | Self::Renewal { at, .. }
@@ -395,6 +405,7 @@ impl Fault {
             Self::Pause { lasts, .. }
             | Self::Slow { lasts, .. }
             | Self::Overload { lasts, .. }
+            | Self::Sick { lasts, .. }
             | Self::WrongDate { lasts, .. }
             | Self::Namesake { lasts, .. }
             | Self::Recycled { lasts, .. }
@@ -438,6 +449,7 @@ impl Fault {
             Self::Pause { .. }
             | Self::Slow { .. }
             | Self::Overload { .. }
+            | Self::Sick { .. }
             | Self::Drift { .. }
             | Self::ClockBack { .. }
             | Self::WrongDate { .. }
@@ -468,6 +480,7 @@ impl Fault {
             | Self::Pause { who, .. }
             | Self::Slow { who, .. }
             | Self::Overload { who, .. }
+            | Self::Sick { who, .. }
             | Self::Drift { who, .. }
             | Self::ClockBack { who, .. }
             | Self::WrongDate { who, .. }

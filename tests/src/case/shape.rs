@@ -40,6 +40,8 @@ pub struct Shape {
     pub tls: bool,
     /// Whether clients use HTTP/2. HTTP/2 clients do not upgrade, half-close or pipeline.
     pub http2: bool,
+    /// Whether agents check the health of their services with HTTP requests.
+    pub health_checks: bool,
     /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
     /// receive new tokens before the old ones expire.
     pub token_lifetime: Span,
@@ -107,6 +109,7 @@ impl Default for Shape {
             keys: false,
             tls: false,
             http2: false,
+            health_checks: false,
             token_lifetime: Span::default(),
             balancer: false,
             operator: false,

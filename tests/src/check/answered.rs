@@ -75,6 +75,7 @@ impl Checker {
         let may_fail = disrupted || excused;
         let permitted = match &record.outcome {
             Outcome::Complete { .. } => true,
+            Outcome::Error { status: 503, code } if code == crate::actors::SICK => disrupted,
             Outcome::Error { status, code } => is_defined_error(*status, code) && may_fail,
             // The response may have started at the node even if the client received no headers.
             Outcome::Broken { begun, .. } => {

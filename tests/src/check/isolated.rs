@@ -78,6 +78,7 @@ fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
         | Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Overload { .. }
+        | Fault::Sick { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

@@ -168,6 +168,7 @@ fn only_node_exits(run: &Run) -> bool {
         Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Overload { .. }
+        | Fault::Sick { .. }
         | Fault::Drift { .. }
         | Fault::WrongDate { .. }
         | Fault::Revoke { .. }

@@ -152,6 +152,7 @@ fn may_be_slow(run: &Run, member: Member) -> bool {
         | Fault::PowerLoss { .. }
         | Fault::Stop { .. }
         | Fault::Overload { .. }
+        | Fault::Sick { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

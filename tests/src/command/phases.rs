@@ -240,6 +240,7 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
         Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Overload { .. }
+        | Fault::Sick { .. }
         | Fault::Drift { .. }
         | Fault::WrongDate { .. }
         | Fault::Revoke { .. }

@@ -185,6 +185,7 @@ pub fn fault(fault: &Fault) -> String {
         Fault::Pause { who, .. } => format!("{who} gets no CPU time"),
         Fault::Slow { who, times, .. } => format!("{who} runs {times} times slower"),
         Fault::Overload { who, .. } => format!("the workers of {who} are saturated"),
+        Fault::Sick { who, .. } => format!("{who} responds to every request with 503"),
         Fault::Drift { who, ppm } => format!("the clock of {who} is {ppm} ppm fast"),
         Fault::ClockBack { who, by, .. } => format!("the wall clock of {who} is set back by {by}"),
         Fault::WrongDate { who, by, back, .. } => {

@@ -253,6 +253,7 @@ fn targeted_dial(fault: &Fault) -> Option<(&str, u64)> {
         | Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Overload { .. }
+        | Fault::Sick { .. }
         | Fault::Drift { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }

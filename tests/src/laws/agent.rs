@@ -14,7 +14,8 @@ use pico_core::agent::{Server, Service};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId};
 use pico_core::internal::agent::{
-    Agent as Machine, ListenerId, ListenerOptions, Message, Options, Token,
+    Agent as Machine, HealthCheck, HealthProbe, ListenerId, ListenerOptions, Message, Options,
+    Token,
 };
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::rpc::{Identity, Role};
@@ -166,6 +167,12 @@ impl Subject for Agent {
         }
         if limits.window_bytes == 1000 {
             settings.listeners[0].retry_for = Duration::from_secs(2);
+        }
+        if limits.dials == 1 {
+            let probes = HealthProbe::http("/").into_iter().chain([HealthProbe::Tcp]);
+            for (listener, probe) in settings.listeners.iter_mut().zip(probes) {
+                listener.health_check = Some(HealthCheck::new(probe));
+            }
         }
         settings.log_requests = true;
         settings.fresh_tokens = true;

@@ -1,15 +1,19 @@
 //! Starts the simulated processes of a run.
 
 use super::{Life, Run, nodes};
-use crate::actors::{Backend, Balancer, Client, Operator, Orders, Served, Service, Target, Watch};
-use crate::case::{Member, Role};
+use crate::actors::{
+    Backend, Balancer, Client, HEALTH_PATH, Operator, Orders, Served, Service, Target, Watch,
+};
+use crate::case::{Fault, Member, Role};
 use crate::kernel::{Place, ProcessId, SeatId};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::agent;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::{Agent, ListenerOptions, Options, Token};
+use pico_core::internal::agent::{
+    Agent, HealthCheck, HealthProbe, ListenerOptions, Options, Token,
+};
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Seed};
@@ -90,6 +94,8 @@ impl Run {
             agent::Service { host: service.ip().to_string(), port: SERVICE },
         );
         listener.retry_for = self.case.shape.retry_for.0;
+        let probe = HealthProbe::http(HEALTH_PATH).filter(|_| self.case.shape.health_checks);
+        listener.health_check = probe.map(HealthCheck::new);
         let port = PORTS[1].1;
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
         let me = Identity { id: name.to_owned(), agent: "sim".into() };
@@ -119,8 +125,15 @@ impl Run {
         let endpoint = member.at % work.endpoints.len();
         let life = u32::try_from(life).expect("the restart count fits in a u32");
         let (served, born) = (Served { name: name.to_owned(), life }, self.world.now());
-        let make =
-            |seed: &Seed, now| Service::new(Watch::new(now, born), seed, work, served, endpoint);
+        let sick = self.case.faults.iter().filter_map(|fault| {
+            let Fault::Sick { who, at, lasts } = fault else { return None };
+            let (from, until) = (at.0, (at.0 + lasts.0).min(self.case.heal.0));
+            self.case.shape.means(who, member).then(|| Instant::ZERO + from..Instant::ZERO + until)
+        });
+        let sick = sick.collect();
+        let make = |seed: &Seed, now| {
+            Service::new(Watch::new(now, born), seed, work, served, endpoint).sick_during(sick)
+        };
         let seat = self.world.seat(place, name, make);
         self.world.listen(SocketAddr::new(member.ip(), SERVICE), Port::Proxy, vec![seat]);
         seat

@@ -122,6 +122,7 @@ impl Schedule {
                 Fault::Revoke { who, back, .. } => (who, Order::Revoke { back: *back }),
                 Fault::Pause { .. }
                 | Fault::Slow { .. }
+                | Fault::Sick { .. }
                 | Fault::Drift { .. }
                 | Fault::ClockBack { .. }
                 | Fault::WrongDate { .. }
@@ -196,10 +197,11 @@ impl Run {
         let all = || Role::ALL.into_iter().flat_map(|role| self.cast.of(role));
         for (of, fault) in self.case.faults.iter().enumerate() {
             let felt = match fault {
-                // A pause, slowdown or wrong date has had an effect if a targeted process ran while
-                // the fault was active.
+                // A pause, slowdown, sickness or wrong date has had an effect if a targeted process
+                // ran while the fault was active.
                 Fault::Pause { who, at: from, lasts }
                 | Fault::Slow { who, at: from, lasts, .. }
+                | Fault::Sick { who, at: from, lasts }
                 | Fault::WrongDate { who, at: from, lasts, .. } => {
                     let (from, to) = (at(*from), at(*from) + lasts.0);
                     let there = |life: &super::Life| {

@@ -64,10 +64,11 @@ fn online(change: fn(&mut Status)) -> Status {
 fn an_agent_is_ready_only_if_every_worker_is_but_healthy_regardless() {
     let mut rig = Rig::new();
     assert_eq!(rig.ask("GET /ready", "a", &[online(|_| ()), online(|_| ())]), "200 ready");
-    let changes: [fn(&mut Status); 4] = [
+    let changes: [fn(&mut Status); 5] = [
         |status| status.offline = 1,
         |status| status.rejected = 1,
         |status| status.paused = true,
+        |status| status.unhealthy = 1,
         |status| status.draining = true,
     ];
     for change in changes {

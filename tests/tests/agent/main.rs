@@ -12,6 +12,7 @@ mod few_workers;
 mod flapping;
 mod forward;
 mod forwarded_host;
+mod health;
 mod held;
 mod kit;
 mod laws;

@@ -13,6 +13,7 @@ mod fields;
 mod forward;
 mod grpc;
 mod harness;
+mod health;
 mod hostile;
 mod http;
 mod http2;

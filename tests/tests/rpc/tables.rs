@@ -63,6 +63,7 @@ fn frame(name: &str, stream: u8) -> Vec<u8> {
         "TOKEN" => connection(0x83, b"a"),
         "SHORTCUT" => connection(0x85, b"12345678\x01"),
         "PAUSED" => connection(0x84, b"\x01"),
+        "HEALTH" => connection(0x86, b"\x00"),
         "URLS" => connection(0x82, b"\x01a"),
         "skippable" => on(0x80, 0, b"?"),
         "unknown" => on(0x0c, 0, b""),
@@ -121,6 +122,7 @@ fn outcome(machine: &mut Tunnel, bytes: &[u8]) -> String {
     match told.last() {
         Some(Action::Closed(reason)) => reason.told().code.into(),
         Some(_) => "reported".into(),
+        None if !machine.is_peer_healthy() => "reported".into(),
         None if sent.is_empty() => "ignored".into(),
         None => "replied".into(),
     }

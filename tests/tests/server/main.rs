@@ -8,6 +8,7 @@ mod drain;
 mod eviction;
 mod fairness;
 mod fields;
+mod health;
 mod http2;
 mod join;
 mod kit;

@@ -13,5 +13,6 @@ mod kit;
 mod production_order;
 mod scenarios;
 mod shrinking;
+mod sick_service;
 mod tls;
 mod tokens;

@@ -4,9 +4,10 @@
 
 use super::receipt::{Ended, Removed};
 use pico_core::auth;
+use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag, State};
 use pico_core::id::Boot;
-use pico_core::internal::server::Details;
+use pico_core::internal::server::{AvoidedUpstreams, Details, HealthDetails};
 use pico_core::routing::{EndpointId, PeerHealth};
 use pico_core::rpc::Identity;
 use pico_core::server::status::{
@@ -20,12 +21,13 @@ use std::time::Duration;
 /// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
 /// module instead.
 pub(super) fn write(node: &str, report: &Report, details: Option<&Details>) -> Written {
-    let node = node.to_owned();
+    let (node, none) = (node.to_owned(), HealthDetails::default());
+    let health = details.map_or(&none, |details| &details.health);
     match report {
         Report::Nodes(list) => text(&Nodes::from((node, list))),
-        Report::Endpoints(list) => text(&Endpoints::from((node, list))),
-        Report::Endpoint(report) => text(&Endpoint::from((node, report))),
-        Report::Tunnels(list) => text(&Tunnels::from((node, list))),
+        Report::Endpoints(list) => text(&Endpoints::from((node, list, health))),
+        Report::Endpoint(report) => text(&Endpoint::from((node, report, health))),
+        Report::Tunnels(list) => text(&Tunnels::from((node, list, health))),
         Report::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
         Report::Revocations(list) => match Removed::new(&list.items, details) {
             Some(removed) => text(&removed),
@@ -103,20 +105,22 @@ object! {
 
 object! {
     /// The response body of `/status/endpoints`.
-    Endpoints from (node, list): (String, &Listing<status::EndpointRow>) {
+    Endpoints from (node, list, health): (String, &Listing<status::EndpointRow>, &HealthDetails) {
         node: String = node,
         total: usize = list.total,
         next: Option<String> = list.next.clone(),
-        endpoints: Vec<EndpointRow> = list.items.iter().map(EndpointRow::from).collect(),
+        endpoints: Vec<EndpointRow> = list.items.iter().map(|row| (row, health).into()).collect(),
     }
 }
 
 object! {
     /// One entry in the list of endpoints.
-    EndpointRow from row: &status::EndpointRow {
+    EndpointRow from (row, health): (&status::EndpointRow, &HealthDetails) {
         endpoint: String = name(&row.endpoint),
         protocol: Option<String> = Some(protocol(&row.endpoint).into()),
         upstreams: u64 = row.upstreams,
+        unavailable: Option<u64> = Some(avoided(health, &row.endpoint, None).unavailable),
+        ejected: Option<u64> = Some(avoided(health, &row.endpoint, None).ejected),
         nodes: Vec<String> = row.nodes.clone(),
         nodes_total: usize = row.nodes_total,
     }
@@ -124,40 +128,44 @@ object! {
 
 object! {
     /// The response body of `/status/endpoints/<id>`.
-    Endpoint from (node, report): (String, &EndpointReport) {
+    Endpoint from (node, report, health): (String, &EndpointReport, &HealthDetails) {
         node: String = node,
         endpoint: String = name(&report.row.endpoint),
         protocol: Option<String> = Some(protocol(&report.row.endpoint).into()),
         upstreams: u64 = report.row.upstreams,
         nodes_total: usize = report.row.nodes_total,
-        places: Vec<Place> = report.places.iter().map(Place::from).collect(),
+        places: Vec<Place> = report.places.iter().map(|row| {
+            Place::from((row, avoided(health, &report.row.endpoint, Some(&row.node))))
+        }).collect(),
     }
 }
 
 object! {
     /// A node that serves an endpoint.
-    Place from row: &PlaceRow {
+    Place from (row, avoided): (&PlaceRow, AvoidedUpstreams) {
         node: String = row.node.clone(),
         state: String = health(row.standing).into(),
         this: bool = row.this,
         upstreams: u64 = row.upstreams,
+        unavailable: Option<u64> = Some(avoided.unavailable),
+        ejected: Option<u64> = Some(avoided.ejected),
     }
 }
 
 object! {
     /// The response body of `/status/tunnels`.
-    Tunnels from (node, list): (String, &Listing<TunnelRow>) {
+    Tunnels from (node, list, health): (String, &Listing<TunnelRow>, &HealthDetails) {
         node: String = node,
         total: usize = list.total,
         next: Option<String> = list.next.clone(),
         complete: bool = list.silent == 0,
-        tunnels: Vec<Tunnel> = list.items.iter().map(Tunnel::from).collect(),
+        tunnels: Vec<Tunnel> = list.items.iter().map(|row| (row, health).into()).collect(),
     }
 }
 
 object! {
     /// One entry in the list of agent tunnels.
-    Tunnel from row: &TunnelRow {
+    Tunnel from (row, health): (&TunnelRow, &HealthDetails) {
         endpoint: String = name(&row.endpoint),
         protocol: Option<String> = Some(protocol(&row.endpoint).into()),
         id: String = format!("{}-{}", row.id.0.0, row.id.1),
@@ -165,6 +173,7 @@ object! {
         peer: String = row.peer.to_string(),
         subject: Option<String> = Some(row.subject.clone()).filter(|subject| !subject.is_empty()),
         paused: Option<bool> = Some(row.paused),
+        state: Option<String> = Some(tunnel_state(row, health).into()),
         shortcut: Option<String> = row.shortcut.map(|kind| kind.name().into()),
         agent: Agent = Agent::from(&row.agent),
         age_seconds: u64 = row.age.as_secs(),
@@ -268,6 +277,27 @@ fn name(key: &EndpointId) -> String {
 
 fn protocol(key: &EndpointId) -> &'static str {
     if key.tcp_name().is_some() { "tcp" } else { "http" }
+}
+
+/// Counts the avoided upstreams of `endpoint` at one node, or at all nodes.
+fn avoided(health: &HealthDetails, endpoint: &EndpointId, node: Option<&str>) -> AvoidedUpstreams {
+    let mut sum = AvoidedUpstreams::default();
+    let places = health.places.get(endpoint).into_iter().flatten();
+    for (_, counts) in places.filter(|(name, _)| node.is_none_or(|node| node == *name)) {
+        sum.unavailable += counts.unavailable;
+        sum.ejected += counts.ejected;
+    }
+    sum
+}
+
+/// Returns the name of a tunnel's state in load balancing.
+fn tunnel_state(row: &TunnelRow, health: &HealthDetails) -> &'static str {
+    match health.states.get(&row.id) {
+        _ if row.paused => AgentState::Paused.name(),
+        Some(AgentState::Unhealthy) => AgentState::Unhealthy.name(),
+        _ if health.ejected_tunnels.contains(&row.id) => "ejected",
+        _ => AgentState::Available.name(),
+    }
 }
 
 /// Returns the name of a membership state, as used in JSON and in metric labels.

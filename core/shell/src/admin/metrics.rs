@@ -5,8 +5,9 @@ pub(crate) mod agent;
 
 use super::json::state;
 use pico_core::Reason;
+use pico_core::event::AgentState;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
-use pico_core::internal::server::Details;
+use pico_core::internal::server::{Details, HealthDetails};
 use pico_core::server::status::{About, Format, GossipNumbers, Metrics, Written};
 use pico_core::server::{ByReason, Histogram, Statuses};
 use prometheus_client::collector::Collector;
@@ -50,6 +51,7 @@ impl Collector for Scrape {
         self.requests(&mut page)?;
         self.connections(&mut page)?;
         self.calls(&mut page)?;
+        self.1.iter().try_for_each(|details| health(&mut page, &details.health))?;
         self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
@@ -179,6 +181,16 @@ impl Scrape {
         let help = "Calls from other nodes that are currently in flight.";
         page.gauge("pico_relayed_in_flight", help, relayed.in_flight)
     }
+}
+
+fn health(page: &mut MetricWriter<'_>, health: &HealthDetails) -> Result {
+    let help = "Tunnels whose agent is paused or whose service is unhealthy, by state.";
+    let count = |state| to_u64(health.states.values().filter(|one| **one == state).count());
+    let states = [AgentState::Paused, AgentState::Unhealthy].map(|one| (one.name(), count(one)));
+    page.gauges("pico_tunnels_unavailable", help, "state", states)?;
+    let help = "Upstreams that outlier detection has currently ejected from load balancing.";
+    page.gauge("pico_upstreams_ejected", help, to_u64(health.ejected))?;
+    page.counter("pico_ejections", "Upstreams ejected by outlier detection.", health.ejections)
 }
 
 fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {

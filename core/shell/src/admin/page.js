@@ -40,6 +40,8 @@ const links = ({ up, dialing, avoided }) => {
   return [parts.join(", "), avoided ? "warn" : ""];
 };
 
+const noted = (text, note) => (note ? [`${text} (${note})`, "warn"] : text);
+
 const rows = {
   nodes: (list) => list.nodes.map((node) => row([
     node.this ? `${node.id} (this node)` : node.id,
@@ -54,10 +56,12 @@ const rows = {
   endpoints: (list) => list.endpoints.map((endpoint) => {
     const more = endpoint.nodes_total - endpoint.nodes.length;
     const nodes = endpoint.nodes.join(", ") + (more > 0 ? ` and ${more} more` : "");
-    return row([endpointName(endpoint), [endpoint.upstreams, "number"], nodes]);
+    const avoided = ["unavailable", "ejected"].filter((key) => endpoint[key]);
+    const note = avoided.map((key) => `${endpoint[key]} ${key}`).join(", ");
+    return row([noted(endpointName(endpoint), note), [endpoint.upstreams, "number"], nodes]);
   }),
   tunnels: (list) => list.tunnels.map((tunnel) => row([
-    endpointName(tunnel),
+    noted(endpointName(tunnel), tunnel.state === "available" ? "" : tunnel.state),
     tunnel.id,
     `${tunnel.agent.id} (${tunnel.agent.software})`,
     tunnel.peer,

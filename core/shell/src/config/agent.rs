@@ -2,12 +2,14 @@
 
 mod access;
 mod forwarding;
+mod health_check;
 mod http_version;
 mod keys;
 mod tcp;
 
 use access::ServiceAccess;
 use forwarding::Forwarding;
+use health_check::ServiceHealth;
 use http_version::HttpVersion;
 pub(crate) use keys::KEYS;
 use tcp::TcpListeners;
@@ -32,7 +34,7 @@ use pico_core::agent::{HostHeader, Listener, Proxy, Server, Service, Settings, s
 use pico_core::endpoints::Users;
 use pico_core::head::valid_value;
 use pico_core::host::Wire;
-use pico_core::internal::agent::Options;
+use pico_core::internal::agent::{HealthCheck, Options};
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use rustls::pki_types::{DnsName, ServerName};
@@ -84,6 +86,10 @@ pub struct Agent {
     access: ServiceAccess,
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
+    /// Default health check for services. A listener can override it.
+    health: ServiceHealth,
+    /// The health checks of the listeners that have one, by index.
+    health_checks: BTreeMap<usize, HealthCheck>,
     /// HTTP Basic authentication users, keyed by file so that each file is read only once.
     pub(crate) users: BTreeMap<PathBuf, Users>,
     /// Warnings about values in the configuration file that were accepted but are probably
@@ -149,6 +155,9 @@ impl Agent {
                 errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
             }
             errors.take(check_duplicate(item, &listener));
+            agent.add_health_check(&item.entries, false).unwrap_or_else(|(entry, why)| {
+                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
+            });
             match access.rule(&listener.endpoint, &mut agent.users) {
                 Ok(rule) => agent.settings.service_rules.push(rule),
                 Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
@@ -195,6 +204,7 @@ impl Agent {
         if let Some(unused) = self.tcp.check(1).pop() {
             return Err(Refusal(unused));
         }
+        self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
         let rule = self.access.rule(&listener.endpoint, &mut self.users);
         let rule = rule.map_err(|why| Refusal(format!("service.access.{why}")))?;
         self.settings.service_rules = vec![rule];
@@ -218,6 +228,7 @@ impl Agent {
         self.settings.service_rules.clear();
         self.listener_forwarding.clear();
         self.tcp.clear();
+        self.health_checks.clear();
     }
 
     /// Returns the options of the agent's state machine.
@@ -225,6 +236,7 @@ impl Agent {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
         for (index, listener) in options.listeners.iter_mut().enumerate() {
+            listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(listener);
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
         }
@@ -407,6 +419,8 @@ impl Default for Agent {
             warnings: Vec::new(),
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
+            health: ServiceHealth::default(),
+            health_checks: BTreeMap::new(),
             users: BTreeMap::new(),
         }
     }
@@ -498,6 +512,7 @@ fn item_listener(
                 Ok(found) => tls.insecure = found,
                 Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
             },
+            name if ServiceHealth::has_key(name) => {}
             _ => errors.add(unknown_key(item, entry)),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Part;
 use super::event::PROCESS;
-use pico_core::event::{Event, Shortcut};
+use pico_core::event::{AgentState, Event, Shortcut};
 use tracing::{info, warn};
 
 /// Logs an event under a component. This is a macro because a `tracing` target is a constant.
@@ -39,16 +39,40 @@ pub fn node_event(event: &Event) {
         let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
             have expired";
         warn!(target: PROCESS, count, limit, hint, "the revocation list is nearly full");
+    } else if let Event::AgentStateChanged { endpoint, upstream, state, .. } = event {
+        let (is_unhealthy, state) = (*state == AgentState::Unhealthy, state.name());
+        if is_unhealthy {
+            warn!(target: UPSTREAM, %endpoint, upstream, state, "upstream state changed");
+        } else {
+            info!(target: UPSTREAM, %endpoint, upstream, state, "upstream state changed");
+        }
+    } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
+        warn!(target: UPSTREAM, %endpoint, upstream, cause = cause.name(), "upstream ejected");
+    } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {
+        info!(target: UPSTREAM, %endpoint, upstream, "upstream restored");
     } else {
         log_event!(Part::Upstream, event);
     }
 }
 
 /// Writes an agent's event to the log.
+///
+/// Warnings belong to the component `process`, because `tunnel` and `service` are silent by default
+/// while the agent prints its status, which does not include these events.
 pub fn agent_event(event: &Event) {
     if let Event::LookupFailed { host, fault, .. } = event {
         let hint = "the agent keeps using the last known addresses, and retries the lookup";
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
+    } else if let Event::ServiceHealthy { endpoint, service, first: true, .. } = event {
+        info!(target: PROCESS, %endpoint, service, "service healthy");
+    } else if let Event::ServiceHealthy { endpoint, service, .. } = event {
+        // Log a recovery at the level of the failure, so that a log that has one has both.
+        warn!(target: PROCESS, %endpoint, service, "service healthy again");
+    } else if let Event::ServiceUnhealthy { endpoint, service, failure, .. } = event {
+        warn!(target: PROCESS, %endpoint, service, reason = %failure, "service unhealthy");
+    } else {
+        log_event!(Part::Tunnel, event);
     }
-    log_event!(Part::Tunnel, event);
 }
+
+const UPSTREAM: &str = Part::Upstream.name();

@@ -15,7 +15,7 @@ use crate::note::{Distrust, Gone, Missing, Note};
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::records::{self, Summary};
-use crate::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
+use crate::routing::{AvailabilityKey, Change, Peer, PeerHealth, Peers, Place, Upstream};
 use crate::seed::Seed;
 use crate::server::message::{Message, ToWorker};
 use crate::server::status::{Inquiry, Part, target};
@@ -77,6 +77,8 @@ pub(super) struct Cluster {
 pub(super) enum Event {
     /// A route has changed.
     Route(Change),
+    /// This many of another node's tunnels for an endpoint are available, or all if `None`.
+    Available(AvailabilityKey, Place, Option<u32>),
     /// Another node advertises this revocation.
     Revoked(Revocation),
     /// An input for the node's records.
@@ -339,17 +341,20 @@ impl Cluster {
         events
     }
 
-    /// Converts a change in another node's directory into a route change, a summary of that node's
-    /// records, or a revocation.
+    /// Converts a change in another node's directory into a change of routes or availability, a
+    /// summary of that node's records, or a revocation.
     fn directory_event(&mut self, boot: Boot, op: gossip::directory::Op) -> Option<Event> {
         if let Some(summary) = Summary::read(&op.endpoint).filter(|_| op.weight > 0) {
             self.peers_have_records = true;
             return Some(Event::Records(records::Input::Advertised(boot, summary)));
         }
+        let place = Place::Node(boot);
+        if let Some(key) = AvailabilityKey::read(&op.endpoint) {
+            return Some(Event::Available(key, place, u32::from(op.weight).checked_sub(1)));
+        }
         if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
             return legacy_revocations::read(&op).map(Event::Revoked);
         }
-        let place = Place::Node(boot);
         Some(Event::Route(match op.weight {
             0 => Change::Remove(op.endpoint, place),
             weight => Change::Put(op.endpoint, Upstream { place, weight: u32::from(weight) }),

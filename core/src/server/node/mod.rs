@@ -2,6 +2,7 @@
 
 mod balance;
 mod cluster;
+mod health;
 mod legacy_revocations;
 mod peer_request;
 mod pending_calls;
@@ -35,6 +36,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use cluster::{Cluster, Event};
+use health::Health;
 use pending_calls::PendingCalls;
 use quotas::PendingClaim;
 use revocations::Revocations;
@@ -62,6 +64,7 @@ pub struct Node {
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
+    health: Health,
     records: records::Machine,
     revocations: Revocations,
     revoke_requests: RevokeRequests,
@@ -157,6 +160,7 @@ impl Node {
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
             suspected: BTreeSet::new(),
+            health: Health::default(),
             records: records::Machine::new(records),
             revocations: Revocations::default(),
             revoke_requests: RevokeRequests::default(),
@@ -191,10 +195,15 @@ impl Node {
         match message {
             ToNode::Changed(change) => self.change(&change),
             ToNode::Shortcut { endpoint, place, holder } => {
+                self.forget_health(&endpoint, place);
                 self.routes.set_shortcut(endpoint, place, holder);
                 self.trust(place);
                 self.changed = true;
             }
+            ToNode::AgentState { endpoint, place, state } => {
+                self.on_agent_state(endpoint, place, state);
+            }
+            ToNode::Ejection(ejection) => self.record_ejection(ejection),
             ToNode::LinkLost(boot) => {
                 self.send_to_gossip(gossip::Input::LinkLost(boot));
                 self.broadcast(&ToWorker::LinkLost(boot));
@@ -267,6 +276,9 @@ impl Node {
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
         let upstreams = balance::local(self.routes.get(endpoint));
         self.send_to_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
+        if !self.routes.availability(endpoint).is_complete() {
+            self.advertise_availability(endpoint);
+        }
     }
 
     /// Handles the addition or removal of another node's upstream.
@@ -284,6 +296,9 @@ impl Node {
 
     fn route(&mut self, change: &Change) {
         self.balance.apply(&mut self.routes, change);
+        if let Change::Remove(endpoint, place) = change {
+            self.forget_health(endpoint, *place);
+        }
         self.pending.changed(self.clock.now(), change, &self.routes);
         self.balance.schedule_check(self.clock.now());
         self.changed = true;
@@ -340,6 +355,10 @@ impl Node {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Route(change) => self.change_elsewhere(&change),
+            Event::Available(key, place, count) => {
+                self.routes.set_available(key, place, count);
+                self.changed = true;
+            }
             Event::Revoked(revocation) => self.import_revocation(&revocation),
             Event::Records(input) => self.send_to_records(input),
             Event::Ready => self.ready(),

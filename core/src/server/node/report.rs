@@ -35,6 +35,9 @@ impl Node {
             return;
         }
         let part = self.part_of(&inquiry.query);
+        if let Some(health) = self.health_details(&inquiry.query, &part) {
+            self.send_details(by, ask, None, health);
+        }
         if !inquiry.query.concerns_workers() {
             return self.report(by, ask, Part::Node(part, 0));
         }
@@ -45,9 +48,6 @@ impl Node {
         // closing them.
         if let Query::Revoke(revocation) = &inquiry.query {
             return self.revoke((by, ask), revocation);
-        }
-        if inquiry.query == Query::Metrics {
-            self.send_details(by, ask, None);
         }
         self.report(by, ask, Part::Node(part, self.workers));
     }

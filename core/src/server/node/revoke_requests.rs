@@ -9,7 +9,7 @@ use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
 use crate::server::answer;
 use crate::server::message::ToWorker;
-use crate::server::status::details::{Details, Receipt};
+use crate::server::status::details::{Details, HealthDetails, Receipt};
 use crate::server::status::{Inquiry, NodePart, Paging, Part, Query, listing};
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -198,7 +198,7 @@ impl Node {
                 Part::Node(NodePart::Revocations(removed), 0)
             }
         };
-        self.send_details(id.0, id.1, Some(receipt));
+        self.send_details(id.0, id.1, Some(receipt), HealthDetails::default());
         self.report(id.0, id.1, part);
     }
 
@@ -209,10 +209,16 @@ impl Node {
     }
 
     /// Sends a worker the details for the response to its query.
-    pub(super) fn send_details(&mut self, to: WorkerId, ask: AskId, receipt: Option<Receipt>) {
+    pub(super) fn send_details(
+        &mut self,
+        to: WorkerId,
+        ask: AskId,
+        receipt: Option<Receipt>,
+        health: HealthDetails,
+    ) {
         let revocations = self.revocations.list.len();
         let (storage_failing, renew_by) = (self.records.is_failing(), self.renew_by.clone());
-        let details = Details { revocations, storage_failing, renew_by, receipt };
+        let details = Details { revocations, storage_failing, renew_by, receipt, health };
         self.send_to_worker(to, ToWorker::StatusDetails(ask, Box::new(details)));
     }
 

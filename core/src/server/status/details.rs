@@ -3,10 +3,13 @@
 use super::{Page, Written};
 use crate::auth::Revocation;
 use crate::host::Port;
-use alloc::collections::BTreeMap;
+use crate::id::WorkerId;
+use crate::routing::{AgentState, EndpointId};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The control plane's additions to the metrics, and to the response to a change of revocations.
+/// The control plane's additions to the result of a query.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Details {
@@ -19,6 +22,34 @@ pub struct Details {
     pub renew_by: BTreeMap<&'static str, u64>,
     /// The outcome of a request that added or removed revocations.
     pub receipt: Option<Receipt>,
+    /// The upstreams that load balancing avoids.
+    pub health: HealthDetails,
+}
+
+/// The unavailable and ejected upstreams. Only the fields that concern the query are filled in.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct HealthDetails {
+    /// The states of this node's paused and unhealthy tunnels, by tunnel ID.
+    pub states: BTreeMap<(WorkerId, u64), AgentState>,
+    /// The IDs of this node's tunnels that a worker has ejected.
+    pub ejected_tunnels: BTreeSet<(WorkerId, u64)>,
+    /// The number of ejected targets. Another node counts once for each endpoint.
+    pub ejected: usize,
+    /// The total number of ejections.
+    pub ejections: u64,
+    /// The avoided upstreams of the listed endpoints, by endpoint and node name.
+    pub places: BTreeMap<EndpointId, BTreeMap<String, AvoidedUpstreams>>,
+}
+
+/// How many of an endpoint's upstreams at one node are avoided.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct AvoidedUpstreams {
+    /// The number of upstreams whose agent is paused or unhealthy.
+    pub unavailable: u64,
+    /// The number of other upstreams that the responding node has ejected.
+    pub ejected: u64,
 }
 
 /// How far a confirmed change of revocations extends.

@@ -6,7 +6,7 @@ mod lease;
 mod opening;
 
 use super::handshake::ServerHandshake;
-use super::registration::Registration;
+use super::registration::{Registration, ReportedState};
 use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
 use crate::host::{Event, Port};
@@ -17,7 +17,7 @@ use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
-use crate::routing::EndpointId;
+use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::seed::Seed;
 use crate::server::access::Access;
@@ -227,10 +227,26 @@ impl AgentConnection {
                     tunnel::Action::Closed(reason) => self.close(reason),
                 }
             }
+            self.report_state(now);
             if !self.actions.is_empty() || !(self.admit(now) || self.close_if_expired_and_idle(now))
             {
                 return None;
             }
+        }
+    }
+
+    /// Reports that the agent was paused or resumed, or that the health of its service changed.
+    fn report_state(&mut self, now: Instant) {
+        let Some(registration) = &mut self.registration else { return };
+        let state = match &self.stage {
+            _ if registration.paused => AgentState::Paused,
+            Stage::Open(tunnel) if !tunnel.is_peer_healthy() => AgentState::Unhealthy,
+            Stage::Open(_) | Stage::Opening(_) | Stage::Closed => AgentState::Available,
+        };
+        if !registration.serves {
+            registration.reported = ReportedState::default();
+        } else if registration.reported.update(now, state) {
+            self.actions.push_back(Action::AgentState(registration.endpoint.clone(), state));
         }
     }
 
@@ -322,6 +338,7 @@ impl Connection for AgentConnection {
             self.bounce(call, reason);
         }
         self.tick_lease(now);
+        self.report_state(now);
         self.open(now);
     }
 
@@ -339,7 +356,14 @@ impl Connection for AgentConnection {
     fn deadline(&self) -> Option<Instant> {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
-        self.stage.deadline().into_iter().chain(lease).chain(self.streams.deadline()).min()
+        let report = self.registration.as_ref().and_then(|one| one.reported.deadline());
+        self.stage
+            .deadline()
+            .into_iter()
+            .chain(lease)
+            .chain(report)
+            .chain(self.streams.deadline())
+            .min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {

@@ -3,7 +3,7 @@
 use crate::auth::Token;
 use crate::id::Boot;
 use crate::note::Note;
-use crate::routing::EndpointId;
+use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::server::access::Lease;
 use crate::time::Instant;
@@ -26,6 +26,8 @@ pub(super) struct Registration {
     pub(super) asked_to_move: bool,
     /// Whether the agent's user has paused the tunnel, so that it rejects calls.
     pub(super) paused: bool,
+    /// The agent's state, as the control plane knows it.
+    pub(super) reported: ReportedState,
     /// When the tunnel started serving.
     pub(super) since: Instant,
     /// The identity that the agent sent in its hello.
@@ -72,3 +74,33 @@ impl Registration {
         }
     }
 }
+
+/// The state of an agent that was last reported to the control plane.
+///
+/// Each report changes the routes of all nodes, so reports are rate limited.
+#[derive(Default, Debug)]
+pub(super) struct ReportedState {
+    state: AgentState,
+    /// The earliest time for the next report, while the last one is recent.
+    quiet_until: Option<Instant>,
+}
+
+impl ReportedState {
+    /// Returns `true` if the `current` state must be reported now.
+    pub(super) fn update(&mut self, now: Instant, current: AgentState) -> bool {
+        self.quiet_until.take_if(|until| *until <= now);
+        let is_due = current != self.state && self.quiet_until.is_none();
+        if is_due {
+            *self = Self { state: current, quiet_until: Some(now + REPORT_INTERVAL) };
+        }
+        is_due
+    }
+
+    /// Returns when [`update`](Self::update) must be called again.
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.quiet_until
+    }
+}
+
+/// The minimum time between two reports of an agent's state.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);

@@ -55,6 +55,7 @@ impl Worker {
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
+        let ranking = self.rank_targets(&pending, forwarded);
         let tried = pending.tried;
         let upstreams = self.routes.get(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
@@ -64,10 +65,7 @@ impl Worker {
         // Only the first attempt of a call that any agent may serve can take a substitute.
         let may_substitute = client.is_none() && tried.is_none() && !node_asked;
         let last_resorts = self.last_resorts(&pending, may_substitute);
-        let mut find = |refused_at: &[Tried]| {
-            let others =
-                (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
-            let upstreams = others.as_deref().unwrap_or(upstreams);
+        let mut pick = |upstreams: &[Upstream]| {
             client
                 .and_then(|client| choose_sticky(client, upstreams, &self.loads, standing, tried))
                 .or_else(|| {
@@ -77,6 +75,12 @@ impl Worker {
                     choose(&preferred, &self.loads, standing, tried, &mut self.dice)
                 })
                 .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
+        };
+        let mut find = |refused_at: &[Tried]| {
+            let others =
+                (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
+            let upstreams = others.as_deref().unwrap_or(upstreams);
+            ranking.tiers(upstreams).find_map(|tier| pick(&tier)).or_else(|| pick(upstreams))
         };
         let mut found = find(&refused_at);
         if found.is_none() && node_asked {
@@ -89,8 +93,9 @@ impl Worker {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
         let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
+        let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());
         let (place, holder) = if may_substitute && pending.endpoint.tcp_name().is_none() {
-            self.substitute(&pending, chosen, forwarded)
+            self.substitute(&pending, chosen, &ranking, forwarded)
         } else {
             (chosen.place, None)
         };
@@ -98,8 +103,12 @@ impl Worker {
         if place.is_remote() {
             head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
         }
+        let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
         if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
             self.loads.begin_for(place, holder);
+            if let Some(watched) = watched {
+                self.watch_attempt(watched, chosen, (place, holder), sticky);
+            }
             self.tally.sent_to(place);
             self.send_to_callee(place, call, Word::Request { head, end });
         }
@@ -136,6 +145,7 @@ impl Worker {
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
     pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
+        self.observe_caller(call, &word);
         let waits = !matches!(word, Word::Request { .. })
             || self
                 .conns
@@ -185,6 +195,7 @@ impl Worker {
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
+        self.observe_callee(call, &word);
         let now = self.clock.now();
         if let Some(mut remainder) = self.remainders.remove(&call) {
             remainder.on_callee_event(&word);

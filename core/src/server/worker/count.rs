@@ -258,6 +258,7 @@ impl Worker {
                 | connection::Action::Shortcut(_)
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)
+                | connection::Action::AgentState(..)
                 | connection::Action::Silent
                 | connection::Action::Alive
                 | connection::Action::LinkUp(_)

@@ -6,6 +6,7 @@ mod count;
 mod drain;
 mod endpoints;
 mod eviction;
+mod health;
 mod holders;
 mod links;
 mod overload;
@@ -51,6 +52,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 use drain::Lifecycle;
 use eviction::EvictionCandidates;
+use health::Health;
 use links::Links;
 use refusals::Refusals;
 use revocations::Revocations;
@@ -75,6 +77,7 @@ pub struct Worker {
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
     remainders: BTreeMap<CallId, Box<Remainder>>,
+    health: Health,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
@@ -130,6 +133,7 @@ impl Worker {
             links: Links::new(),
             loads: Loads::new(),
             remainders: BTreeMap::new(),
+            health: Health::default(),
             shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
             agenda: Agenda::new(),
@@ -358,6 +362,10 @@ impl Worker {
             connection::Action::Leaves(endpoint, number, reason) => {
                 self.leaves(conn, endpoint, number, reason);
             }
+            connection::Action::AgentState(endpoint, state) => {
+                let place = Place::Tunnel { worker: self.id, conn };
+                self.send_to_node(ToNode::AgentState { endpoint, place, state });
+            }
             connection::Action::Silent => {
                 self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
             }
@@ -522,6 +530,7 @@ impl Machine for Worker {
         host::retract_finish(&mut self.actions, was_cut);
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
+            debug_assert!(self.health.is_idle() || self.loads.total() > 0, "an attempt leaked");
             self.report_usage();
             self.advance_shutdown();
         }

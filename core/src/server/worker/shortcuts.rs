@@ -1,6 +1,7 @@
 //! The worker's hooks for [shortcuts](crate::server::shortcuts).
 
 use super::Worker;
+use super::health::Ranking;
 use crate::event::{self, Shortcut};
 use crate::head::Fields;
 use crate::host::Event;
@@ -64,12 +65,14 @@ impl Worker {
         &mut self,
         pending: &PendingCall,
         chosen: Upstream,
+        ranking: &Ranking,
         forwarded: bool,
     ) -> (Place, Option<Boot>) {
         let (now, link, endpoint) = (self.clock.now(), pending.call.conn, &pending.endpoint);
+        let rank = |place| ranking.rank(place);
         if let Place::Node(boot) = chosen.place
             && let Some(shortcut) =
-                self.routes.choose_shortcut(endpoint, chosen, &self.loads, &mut self.dice)
+                self.routes.choose_shortcut(endpoint, chosen, &self.loads, rank, &mut self.dice)
             && self.is_healthy(chosen.place)
         {
             return (shortcut, Some(boot));
@@ -108,7 +111,8 @@ impl Worker {
         places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
     }
 
-    fn is_healthy(&self, place: Place) -> bool {
+    /// Returns `true` if nothing suggests that the connection to a target is broken.
+    pub(super) fn is_healthy(&self, place: Place) -> bool {
         match place {
             Place::Node(boot) => {
                 self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)

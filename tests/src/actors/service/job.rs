@@ -74,6 +74,7 @@ impl Service {
             && let Some(event) = visit.reader.find()
         {
             match event {
+                Event::Head(head) if self.answer_by_health(conn, &head) => {}
                 Event::Head(head) => self.begin(conn, &head),
                 Event::Body(bytes) => self.body(conn, &bytes),
                 Event::End(trailers) => self.complete(conn, &trailers),

@@ -1,16 +1,20 @@
 //! The simulated service, to which an agent forwards requests.
 
 mod answer;
+mod health;
 mod job;
+
+pub use health::{HEALTH_PATH, SICK};
 
 use super::record::{Arrival, Served, Watch};
 use super::wire::Reader;
 use super::workload::Workload;
+use core::ops::Range;
 use core::time::Duration;
 use job::Job;
-use pico_core::Seed;
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
+use pico_core::{Instant, Seed};
 
 /// A simulated service that responds according to each request's plan and records every request.
 #[derive(Debug)]
@@ -19,6 +23,8 @@ pub struct Service {
     endpoint: usize,
     work: Workload,
     defect: Defect,
+    /// The periods of simulation time in which the service fails all requests.
+    sick: Vec<Range<Instant>>,
     seed: Seed,
     watch: Watch,
     io: Io<Self>,
@@ -74,6 +80,7 @@ impl Service {
             endpoint,
             work,
             defect: Defect::None,
+            sick: Vec::new(),
             seed: seed.fork("service"),
             watch,
             io,

@@ -61,6 +61,7 @@ pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Res
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let nodes = row.nodes.join(", ") + &more;
             let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
+            let endpoint = endpoint + &avoided(row.unavailable, row.ejected);
             table.row([endpoint, row.upstreams.to_string(), nodes]);
         }
         Page { total: found.total, next: found.next, complete: true }
@@ -73,7 +74,8 @@ pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
     list(fetch, None, width, table, |table, found: Endpoint| {
         for place in found.places {
             let node = marked(place.node, place.this);
-            table.row([node, place.state, place.upstreams.to_string()]);
+            let state = place.state + &avoided(place.unavailable, place.ejected);
+            table.row([node, state, place.upstreams.to_string()]);
         }
         Page { total: found.nodes_total, next: None, complete: true }
     })
@@ -105,12 +107,15 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
         Table::new(heads).with_optional_columns(spare),
         |table, found: Tunnels| {
             for tunnel in found.tunnels {
-                let paused = if tunnel.paused == Some(true) { " (paused)" } else { "" };
+                // Older nodes report only whether a tunnel is paused.
+                let state =
+                    tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
+                let state = state.filter(|one| one != "available").map(|one| format!(" ({one})"));
                 let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
                 table.row([
                     with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
                         + &shortcut.unwrap_or_default()
-                        + paused,
+                        + &state.unwrap_or_default(),
                     tunnel.id,
                     tunnel.agent.id,
                     tunnel.agent.software,
@@ -161,6 +166,13 @@ fn list<T: DeserializeOwned>(
 /// Appends `(tcp)` to the ID of a TCP endpoint.
 fn with_protocol(endpoint: String, protocol: Option<&str>) -> String {
     if protocol == Some("tcp") { endpoint + " (tcp)" } else { endpoint }
+}
+
+/// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
+fn avoided(unavailable: Option<u64>, ejected: Option<u64>) -> String {
+    let number = |count: Option<u64>| count.and_then(|count| count.try_into().ok()).unwrap_or(0);
+    let text = counts([("unavailable", number(unavailable)), ("ejected", number(ejected))]);
+    if text.is_empty() { text } else { format!(" ({text})") }
 }
 
 /// Appends `*` to the ID of the node that answered the query.

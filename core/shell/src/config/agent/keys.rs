@@ -1,6 +1,6 @@
 //! The configuration keys of `pico agent`.
 
-use super::{AdminAddress, Agent, HttpVersion, host_header_of, tcp};
+use super::{AdminAddress, Agent, HttpVersion, health_check, host_header_of, tcp};
 use crate::config::key::{Key, Keys};
 use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
@@ -21,6 +21,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         ("Service connection", SERVICE),
         ("Service TLS", SKIP_VERIFY),
         ("Service connection", SERVICE_CONNECTIONS),
+        ("Health checks", health_check::KEYS),
         ("Access control", ACCESS),
         ("Tunnels", TUNNEL),
         ("Monitoring", ADMIN),
@@ -46,6 +47,11 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "protocol",
         "proxy-protocol",
         "retry-for",
+        "health-check",
+        "health-check-interval",
+        "health-check-timeout",
+        "health-check-failures",
+        "health-check-successes",
         "access.methods",
         "access.paths",
         "access.networks",

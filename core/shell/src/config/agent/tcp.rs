@@ -1,6 +1,7 @@
 //! Listeners for TCP endpoints (`spec/tcp.md`).
 
 use super::access::ServiceAccess;
+use super::health_check::{NOT_FOR_TCP, ServiceHealth};
 use super::{Agent, HttpVersion, endpoint_id};
 use crate::config::layers::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
@@ -54,7 +55,11 @@ impl Agent {
         if !matches!(self.http_version, HttpVersion::Auto | HttpVersion::Tcp) {
             return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
         }
+        if self.health.is_http() {
+            return Err(Refusal(format!("service.health-check: {NOT_FOR_TCP}")));
+        }
         self.clear_listeners();
+        self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
         let access = self.access.clone();
         self.serve_tcp(listener, &access, self.tcp.proxy_protocol)
             .map_err(|why| Refusal(format!("service.{why}")))?;
@@ -99,6 +104,7 @@ impl Agent {
                     Err(why) => errors.add(locate(entry, why)),
                 },
                 "protocol" | "access.networks" => {}
+                other if ServiceHealth::has_key(other) => {}
                 other if super::KEYS.listener.contains(&other) => {
                     errors.add(locate(entry, ONLY_HTTP.into()));
                 }
@@ -114,6 +120,9 @@ impl Agent {
         let mut access = self.access.clone();
         errors.take(access.apply_listener(&item.entries).map_err(|(one, why)| locate(one, why)));
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
+        errors.take(
+            self.add_health_check(&item.entries, true).map_err(|(one, why)| locate(one, why)),
+        );
         let added = self.serve_tcp(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.
         if self.access.http_key().is_some() {

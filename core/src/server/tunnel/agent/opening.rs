@@ -1,6 +1,8 @@
 //! An agent's opening handshake: admission, token verification, quotas and registration.
 
-use super::{AgentConnection, Registration, ServerHandshake, ShortcutKind, Stage, Waiting};
+use super::{
+    AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
+};
 use crate::head::ResponseHead;
 use crate::host::Port;
 use crate::http1::server as http1;
@@ -86,6 +88,7 @@ impl AgentConnection {
             serves,
             asked_to_move,
             paused: false,
+            reported: ReportedState::default(),
             since: now,
             agent,
             rtt,

@@ -1,0 +1,354 @@
+//! Active health checks of the services.
+//!
+//! The result only affects load balancing: nodes prefer other agents to one whose service is
+//! unhealthy. The agent forwards the calls that it still receives, so a misconfigured check does not
+//! take an endpoint offline.
+//!
+//! # Invariants
+//!
+//! - A listener has at most one check in progress, with at most one connection.
+//! - Every check has exactly one result, at the latest when it times out.
+//! - The tunnels of a listener report it as unhealthy exactly while its state is not `Healthy`.
+
+pub(crate) mod options;
+mod probe;
+
+use super::io::{Change, Connection, Io, Timer};
+use super::listeners::{Listener, ListenerKey, Listeners};
+use super::names::{Resolved, Waiter};
+use super::uplinks::Uplinks;
+use crate::event::{Event, HealthFailure};
+use crate::head::{Fields, RequestHead};
+use crate::host::{Fault, Wire};
+use crate::id::{ConnId, ConnMap};
+use crate::limits::Limits;
+use crate::reason::Reason;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use core::time::Duration;
+use http::Method;
+use options::{HealthCheck, HealthProbe};
+use probe::{Probe, Progress};
+
+/// The health checks of all listeners that have one.
+#[derive(Debug)]
+pub(super) struct Health {
+    checks: BTreeMap<ListenerKey, Check>,
+    probes: ConnMap<Probe>,
+    /// The number of checks in progress.
+    running: usize,
+    limits: Arc<Limits>,
+}
+
+/// The other parts of the agent that health checks use.
+pub(super) struct Context<'a> {
+    pub(super) io: &'a mut Io,
+    pub(super) listeners: &'a Listeners,
+    pub(super) uplinks: &'a mut Uplinks,
+}
+
+/// The health check of one listener.
+#[derive(Debug)]
+struct Check {
+    options: HealthCheck,
+    state: State,
+    phase: Phase,
+    /// The index of the address to try first. It moves on when an address does not answer.
+    first: usize,
+}
+
+/// The health of a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum State {
+    /// The first check has not finished. Its result decides without a threshold.
+    Unknown,
+    /// The service is healthy, and has failed this many consecutive checks.
+    Healthy(usize),
+    /// The service is unhealthy, and has passed this many consecutive checks.
+    Unhealthy(usize),
+}
+
+/// The progress of a check. The listener's timer ends `Waiting`, and is the timeout of the others.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Waiting,
+    Resolving,
+    /// The check is using this connection, after `tried` addresses have failed.
+    Probing {
+        conn: ConnId,
+        tried: usize,
+    },
+    /// The check has its result, and is reading the rest of the response.
+    Discarding(ConnId),
+}
+
+impl Health {
+    pub(super) fn new(limits: &Limits) -> Self {
+        let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
+        Self { checks: BTreeMap::new(), probes: ConnMap::new(), running: 0, limits }
+    }
+
+    /// Starts checking a listener's service, which counts as unhealthy until a check has passed.
+    pub(super) fn add(&mut self, cx: &mut Context<'_>, key: ListenerKey, options: HealthCheck) {
+        let check = Check { options, state: State::Unknown, phase: Phase::Waiting, first: 0 };
+        self.checks.insert(key, check);
+        cx.uplinks.set_healthy(cx.io, key, false);
+        schedule(cx.io, key, Duration::ZERO);
+    }
+
+    /// Stops checking a listener's service, if it has a check.
+    pub(super) fn remove(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
+        if self.checks.contains_key(&key) {
+            self.stop(cx, key);
+            self.checks.remove(&key);
+            cx.io.timers.forget(Timer::Health(key));
+            cx.uplinks.set_healthy(cx.io, key, true);
+        }
+    }
+
+    /// Stops all checks, because the agent is finishing.
+    pub(super) fn clear(&mut self, cx: &mut Context<'_>) {
+        while let Some(key) = self.checks.keys().next().copied() {
+            self.remove(cx, key);
+        }
+        debug_assert!(self.probes.is_empty() && self.running == 0, "a probe outlived its check");
+    }
+
+    pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
+        Some(self.probes.get(conn)?)
+    }
+
+    pub(super) fn connection_mut(&mut self, conn: ConnId) -> Option<&mut dyn Connection> {
+        Some(self.probes.get_mut(conn)?)
+    }
+
+    /// Starts a listener's next check, or times out the current one.
+    pub(super) fn on_timer(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
+        let is_full = self.running >= self.limits.dials;
+        let check = self.check(key);
+        match check.phase {
+            // Limit the sockets in use if an agent has very many listeners.
+            Phase::Waiting if is_full => {
+                let delay = Duration::from_millis(1 + cx.io.dice.below(POSTPONE_MAX_MS));
+                schedule(cx.io, key, delay);
+            }
+            Phase::Waiting => {
+                check.phase = Phase::Resolving;
+                schedule(cx.io, key, check.options.timeout);
+                self.running += 1;
+                if cx.io.resolve(cx.listeners.get(key).service, Waiter::Health(key)) {
+                    self.dial(cx, key, 0, Fault::NoSuchHost);
+                }
+            }
+            // If DNS is slow, check the last known addresses instead.
+            Phase::Resolving => {
+                let (service, timeout) = (cx.listeners.get(key).service, check.options.timeout);
+                cx.io.names.leave(service, Waiter::Health(key));
+                schedule(cx.io, key, timeout);
+                self.dial(cx, key, 0, Fault::TimedOut);
+            }
+            Phase::Probing { conn, tried } => {
+                if self.probes.get(conn).is_some_and(Probe::is_dialing) {
+                    let check = self.check(key);
+                    check.first = check.first.wrapping_add(tried + 1);
+                    cx.io.names.invalidate(cx.listeners.get(key).service);
+                }
+                self.finish(cx, key, Err(HealthFailure::Timeout));
+            }
+            Phase::Discarding(_) => self.stop(cx, key),
+        }
+    }
+
+    /// Continues a check with the result of its DNS lookup.
+    pub(super) fn on_resolved(&mut self, cx: &mut Context<'_>, key: ListenerKey, found: Resolved) {
+        debug_assert_eq!(self.check(key).phase, Phase::Resolving);
+        self.dial(cx, key, 0, found.err().unwrap_or(Fault::NoSuchHost));
+    }
+
+    /// Handles a change of a probe's connection.
+    pub(super) fn on_change(&mut self, cx: &mut Context<'_>, conn: ConnId, change: Change) {
+        let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
+        let key = probe.listener;
+        match change {
+            Change::Connected if probe.is_dialing() => {
+                probe.set_connected();
+                self.on_connected(cx, conn, key);
+            }
+            Change::Lost(fault) if probe.is_dialing() => {
+                let Phase::Probing { tried, .. } = self.check(key).phase else {
+                    return debug_assert!(false, "only a check without a result dials");
+                };
+                cx.io.set_lost(conn, fault);
+                self.close(cx.io, conn);
+                self.dial(cx, key, tried + 1, fault);
+            }
+            Change::Lost(fault) => {
+                cx.io.set_lost(conn, fault);
+                // A response that arrived before the failure still counts.
+                self.poll(cx, conn);
+                if self.probes.get(conn).is_some() {
+                    self.finish(cx, key, Err(HealthFailure::Connection(fault)));
+                }
+            }
+            Change::Connected | Change::Expiring | Change::Timeout => {}
+        }
+    }
+
+    /// Handles all pending actions of a probe's connection, and then schedules its I/O.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        while let Some(probe) = self.probes.get_mut(conn)
+            && let Some(progress) = probe.poll()
+        {
+            let key = probe.listener;
+            match progress {
+                Progress::Result(result @ Err(HealthFailure::Response(_))) => {
+                    self.finish(cx, key, result);
+                }
+                Progress::Result(result) => {
+                    self.record(cx, key, result);
+                    self.check(key).phase = Phase::Discarding(conn);
+                }
+                Progress::Done => {
+                    self.finish(cx, key, Err(HealthFailure::Response(Reason::ConnectionLost)));
+                }
+            }
+        }
+        cx.io.settle(conn, self.probes.get(conn));
+    }
+
+    /// Dials the next address after `tried` have failed. If there is none, the check fails with
+    /// `fault`.
+    fn dial(&mut self, cx: &mut Context<'_>, key: ListenerKey, tried: usize, fault: Fault) {
+        let (listener, check) = (cx.listeners.get(key), self.check(key));
+        let Some(to) = cx.io.names.address(listener.service, check.first, tried) else {
+            cx.io.names.invalidate(listener.service);
+            return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
+        };
+        let wire = match check.options.probe {
+            HealthProbe::Tcp => Wire::Plain,
+            HealthProbe::Http(_) => http2_wire(listener).unwrap_or(listener.wire),
+        };
+        let conn = cx.io.issue();
+        check.phase = Phase::Probing { conn, tried };
+        cx.io.dial(conn, to, wire);
+        self.probes.insert(conn, Probe::new(key));
+    }
+
+    fn on_connected(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
+        let HealthProbe::Http(path) = &self.check(key).options.probe else {
+            return self.finish(cx, key, Ok(()));
+        };
+        let (listener, mut fields) = (cx.listeners.get(key), Fields::new());
+        fields.push(b"Host", listener.host.as_ref().unwrap_or(&listener.authority).as_bytes());
+        fields.push(b"User-Agent", USER_AGENT.as_bytes());
+        fields.push(b"Accept", b"*/*");
+        let head = RequestHead::new(Method::GET, path.as_bytes(), fields);
+        let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
+        let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
+        probe.send(
+            cx.io.now(),
+            head,
+            http2_wire(listener).map(|_| scheme),
+            Arc::clone(&self.limits),
+        );
+        cx.io.mark(conn);
+    }
+
+    /// Ends the current check with `result`, unless it already has one.
+    fn finish(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: ListenerKey,
+        result: Result<(), HealthFailure>,
+    ) {
+        self.record(cx, key, result);
+        self.stop(cx, key);
+    }
+
+    /// Applies the result of the current check, unless it already has one, and reports a change of
+    /// health to the nodes and the log.
+    fn record(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: ListenerKey,
+        result: Result<(), HealthFailure>,
+    ) {
+        let check = self.check(key);
+        debug_assert_ne!(check.phase, Phase::Waiting, "a result belongs to a check in progress");
+        if matches!(check.phase, Phase::Discarding(_)) {
+            return;
+        }
+        let before = check.state;
+        check.state = before.next(result.is_ok(), &check.options);
+        if core::mem::discriminant(&before) != core::mem::discriminant(&check.state) {
+            let listener = cx.listeners.get(key);
+            let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+            cx.io.events.push(match result {
+                Ok(()) => {
+                    Event::ServiceHealthy { endpoint, service, first: before == State::Unknown }
+                }
+                Err(failure) => Event::ServiceUnhealthy { endpoint, service, failure },
+            });
+            cx.uplinks.set_healthy(cx.io, key, result.is_ok());
+        }
+        debug_assert_eq!(cx.uplinks.is_healthy(key), matches!(check.state, State::Healthy(_)));
+    }
+
+    /// Releases the resources of the current check, and schedules the next one.
+    fn stop(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
+        let check = self.check(key);
+        schedule(cx.io, key, check.options.interval.max(HealthCheck::INTERVAL_MIN));
+        match core::mem::replace(&mut check.phase, Phase::Waiting) {
+            Phase::Waiting => return,
+            Phase::Resolving => {
+                cx.io.names.leave(cx.listeners.get(key).service, Waiter::Health(key));
+            }
+            Phase::Probing { conn, .. } | Phase::Discarding(conn) => self.close(cx.io, conn),
+        }
+        self.running -= 1;
+        debug_assert!(self.probes.len() <= self.running, "a check has at most one connection");
+    }
+
+    /// Closes a probe's connection, if it is still open.
+    fn close(&mut self, io: &mut Io, conn: ConnId) {
+        if let Some(probe) = self.probes.remove(conn) {
+            io.close(conn, !probe.is_dialing(), false);
+        }
+    }
+
+    fn check(&mut self, key: ListenerKey) -> &mut Check {
+        self.checks.get_mut(&key).expect("a check outlives its timer, lookup and connection")
+    }
+}
+
+impl State {
+    /// Returns the state after a check has passed or failed.
+    const fn next(self, passed: bool, options: &HealthCheck) -> Self {
+        match (self, passed) {
+            (Self::Healthy(count), false) if count + 1 < options.failures => {
+                Self::Healthy(count + 1)
+            }
+            (Self::Unhealthy(count), true) if count + 1 < options.successes => {
+                Self::Unhealthy(count + 1)
+            }
+            (_, true) => Self::Healthy(0),
+            (_, false) => Self::Unhealthy(0),
+        }
+    }
+}
+
+/// Sets a listener's timer to fire after `delay`.
+fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
+    io.timers.forget(Timer::Health(key));
+    io.timers.want(Timer::Health(key), Some(io.now() + delay));
+}
+
+/// Returns the transport if the service receives ordinary requests over HTTP/2.
+fn http2_wire(listener: &Listener) -> Option<Wire> {
+    listener.http2(&Fields::new(), false)
+}
+
+/// Lets a service recognize health checks, for example to omit them from its log.
+const USER_AGENT: &str = concat!("pico-health-check/", env!("CARGO_PKG_VERSION"));
+/// The maximum time by which a check is postponed while too many are in progress, in milliseconds.
+const POSTPONE_MAX_MS: u64 = 500;

@@ -1,0 +1,143 @@
+//! Which targets lead to agents that are paused or fail their health check.
+//!
+//! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
+//! (`spec/routing.md`).
+
+use super::endpoint::{BYTES_MAX, EndpointId};
+use super::routes::{Place, Routes, Upstream, shard_of};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::sync::Arc;
+use blake2::{Blake2s256, Digest as _};
+use data_encoding::HEXLOWER;
+
+/// The state that an agent reports for a tunnel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum AgentState {
+    /// The agent accepts requests, and its health check passes or it has none.
+    #[default]
+    Available,
+    /// The agent's service fails its health check.
+    Unhealthy,
+    /// The agent is paused, and refuses requests.
+    Paused,
+}
+
+impl AgentState {
+    /// Returns the name used in logs, the status API and metric labels.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Available => "available",
+            Self::Unhealthy => "unhealthy",
+            Self::Paused => "paused",
+        }
+    }
+}
+
+/// The number of available tunnels behind each target that has unavailable ones.
+///
+/// The table is sharded, so that a change copies only a small part of it.
+pub(super) type Availability = BTreeMap<usize, Arc<BTreeMap<AvailabilityKey, Targets>>>;
+type Targets = BTreeMap<Place, u32>;
+
+/// Identifies an endpoint in a directory entry about availability. This is the endpoint ID, or its
+/// digest if the ID leaves no room for the entry's prefix.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct AvailabilityKey(EndpointId);
+
+impl AvailabilityKey {
+    /// Returns the key for `endpoint`.
+    pub(crate) fn of(endpoint: &EndpointId) -> Self {
+        if PREFIX.len() + endpoint.as_str().len() <= BYTES_MAX {
+            return Self(endpoint.clone());
+        }
+        let digest = HEXLOWER.encode(&Blake2s256::digest(endpoint.as_str()));
+        Self(format!("~{digest}").parse().expect("a digest is a valid ID"))
+    }
+
+    /// Parses the name of a directory entry. Returns `None` for other kinds of entries.
+    pub(crate) fn read(entry: &EndpointId) -> Option<Self> {
+        entry.as_str().strip_prefix(PREFIX)?.parse().ok().map(Self)
+    }
+
+    /// Returns the name of the directory entry.
+    pub(crate) fn entry(&self) -> EndpointId {
+        format!("{PREFIX}{}", self.0).parse().expect("a key leaves room for the prefix")
+    }
+}
+
+impl Routes {
+    /// Records how many of the tunnels behind `place` are available. `None` means all of them.
+    pub(crate) fn set_available(&mut self, key: AvailabilityKey, place: Place, count: Option<u32>) {
+        let (number, _) = shard_of(&key.0);
+        let shard = Arc::make_mut(self.availability.entry(number).or_default());
+        let mut targets = shard.remove(&key).unwrap_or_default();
+        match count {
+            Some(count) => targets.insert(place, count),
+            None => targets.remove(&place),
+        };
+        if !targets.is_empty() {
+            shard.insert(key, targets);
+        } else if shard.is_empty() {
+            self.availability.remove(&number);
+        }
+    }
+
+    /// Returns the availability of the targets of `endpoint`.
+    pub(crate) fn availability(&self, endpoint: &EndpointId) -> Available<'_> {
+        if self.availability.is_empty() {
+            return Available(None);
+        }
+        let key = AvailabilityKey::of(endpoint);
+        Available(self.availability.get(&shard_of(&key.0).0).and_then(|shard| shard.get(&key)))
+    }
+}
+
+/// The availability of one endpoint's targets.
+#[derive(Clone, Copy)]
+pub(crate) struct Available<'a>(Option<&'a Targets>);
+
+impl Available<'_> {
+    /// Returns `true` if no target has an unavailable tunnel.
+    pub(crate) const fn is_complete(self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Returns the number of available tunnels behind `upstream`.
+    pub(crate) fn tunnels(self, upstream: Upstream) -> u32 {
+        let count = self.0.and_then(|targets| targets.get(&upstream.place));
+        count.map_or(upstream.weight, |count| upstream.weight.min(*count))
+    }
+
+    /// Returns `true` if at least one tunnel behind `place` is available.
+    pub(crate) fn includes(self, place: Place) -> bool {
+        self.tunnels(Upstream { place, weight: 1 }) > 0
+    }
+}
+
+/// The start of the name of a directory entry about availability.
+const PREFIX: &str = "~up.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Boot;
+
+    #[test]
+    fn endpoint_ids_of_any_length_have_distinct_entries() {
+        let place = Place::Node(Boot(1));
+        for length in [1, 123, 124, 125, 128] {
+            let [this, other]: [EndpointId; 2] =
+                ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
+            let entry = AvailabilityKey::of(&this).entry();
+            assert!(!entry.is_public());
+            let (key, mut routes) = (AvailabilityKey::read(&entry).unwrap(), Routes::new());
+            routes.set_available(key.clone(), place, Some(0));
+            assert!(!routes.availability(&this).includes(place));
+            assert!(routes.availability(&other).includes(place));
+            routes.set_available(key, place, None);
+            assert_eq!(routes, Routes::new());
+        }
+    }
+}

@@ -1,0 +1,372 @@
+//! Outlier detection: ejects a target that fails much more often than the endpoint's other targets.
+//!
+//! Without it, a service that fails quickly has few calls in flight, so load balancing prefers it.
+//! The mechanism resembles Envoy's: an ejection lasts for a growing back-off period, after which one
+//! call probes the target. Instead of limiting the share of ejected targets, the detector compares
+//! each target with the best other one, the *reference*. The reference is never ejected, and errors
+//! that occur on every copy of a service raise the threshold for all of them.
+
+use super::endpoint::EndpointId;
+use super::routes::{Place, Upstream};
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, VecDeque};
+use core::time::Duration;
+
+/// One worker's recent results from the targets that have failed.
+///
+/// A remote node is tracked for each endpoint separately. That node's own detector chooses among the
+/// tunnels behind it.
+#[derive(Default, Debug)]
+pub(crate) struct Outliers {
+    /// A target has a history only after a failure, so healthy endpoints use no memory.
+    histories: BTreeMap<EndpointId, BTreeMap<Place, History>>,
+    /// The total number of histories.
+    count: usize,
+    /// When old histories were last removed.
+    swept: Option<Instant>,
+    changes: VecDeque<Ejection>,
+}
+
+/// What one attempt of a call shows about its target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Success,
+    /// The service responded with a server error, or did not respond properly or in time.
+    Failure,
+    /// The call did not reach a service, which no request can provoke.
+    Unreachable,
+    /// The attempt ended for a reason that is unrelated to the service.
+    Unknown,
+}
+
+/// The state of a target when an attempt was sent to it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Purpose {
+    /// The target was not ejected.
+    Regular,
+    /// The target's back-off had expired, and the attempt tests whether it has recovered.
+    Probe,
+    /// The target was ejected, but the call had no other.
+    LastResort,
+}
+
+/// How strongly load balancing prefers a target, from most to least.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Rank {
+    /// The target is ejected, and should receive the next call as a probe.
+    Probe,
+    Normal,
+    Ejected,
+    /// All agents behind the target are paused or unhealthy.
+    Unavailable,
+}
+
+/// The start or end of an ejection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ejection {
+    pub(crate) endpoint: EndpointId,
+    pub(crate) place: Place,
+    /// The cause if a back-off period starts, or `None` if the ejection has ended.
+    pub(crate) cause: Option<EjectionCause>,
+}
+
+/// Why an upstream was ejected from load balancing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum EjectionCause {
+    /// Its requests failed much more often than those of another upstream.
+    Errors,
+    /// It refused a request, because the agent could not connect to its service or was paused.
+    Unreachable,
+}
+
+impl EjectionCause {
+    /// Returns the name used in logs.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Errors => "errors",
+            Self::Unreachable => "unreachable",
+        }
+    }
+}
+
+/// The recent results of one target, and its ejection.
+#[derive(Debug)]
+struct History {
+    /// One bit for each of the last 32 results, with the latest in the lowest bit. 1 is a failure.
+    results: u32,
+    /// Whether the service was unreachable and has not responded since.
+    unreachable: bool,
+    /// The time of the latest result.
+    updated: Instant,
+    ejected: bool,
+    /// Whether the start of an ejection has been reported, but not its end.
+    reported: bool,
+    /// The length of the latest back-off period.
+    backoff: Duration,
+    /// The earliest time for the next probe.
+    until: Instant,
+    /// The number of calls that have bypassed the target in this back-off period.
+    bypassed: u32,
+    /// The number of probes that have failed since this back-off period.
+    failed_probes: u32,
+}
+
+impl Outliers {
+    /// Returns `true` if a target of `endpoint` is ejected or has failed often enough that it could
+    /// be. If not, [`review`](Self::review) has no effect.
+    pub(crate) fn has_suspects(&self, endpoint: &EndpointId) -> bool {
+        let is_suspect = |history: &History| history.ejected || history.is_outlier(1, 0);
+        self.histories.get(endpoint).is_some_and(|all| all.values().any(is_suspect))
+    }
+
+    /// Decides which of the targets in `group` are ejected, before a call is routed among them.
+    /// Adds the ejected targets to `ranks`.
+    ///
+    /// `is_usable` returns whether a target could take over the calls of another.
+    pub(crate) fn review(
+        &mut self,
+        now: Instant,
+        endpoint: &EndpointId,
+        group: &[Upstream],
+        is_usable: impl Fn(Place) -> bool,
+        ranks: &mut BTreeMap<Place, Rank>,
+    ) {
+        let Some(histories) = self.histories.get_mut(endpoint) else { return };
+        let usable = group.iter().map(|upstream| upstream.place).filter(|place| is_usable(*place));
+        let reference = usable
+            .filter_map(|place| match histories.get(&place) {
+                // Old results still decide between targets that have no recent failures.
+                Some(history) => {
+                    let old = (history.unreachable, history.results.count_ones());
+                    Some((history.failures_as_reference(now)?, old, place))
+                }
+                None => Some((0, (false, 0), place)),
+            })
+            .min();
+        for &Upstream { place, weight } in group {
+            let Some(history) = histories.get_mut(&place) else { continue };
+            let is_outlier = reference.is_some_and(|(failures, _, best)| {
+                best != place && history.is_outlier(weight, failures)
+            });
+            let starts = is_outlier && !history.ejected && history.until <= now;
+            history.ejected = is_outlier;
+            if starts {
+                history.back_off(now);
+            }
+            if starts || !is_outlier {
+                self.changes.extend(history.report(endpoint, place));
+            }
+            if is_outlier {
+                let probes = history.is_probe_due(now) && is_usable(place);
+                ranks.insert(place, if probes { Rank::Probe } else { Rank::Ejected });
+                history.bypassed = history.bypassed.saturating_add(u32::from(!probes));
+            }
+        }
+    }
+
+    /// Registers an attempt that is sent to `place`. Pass the result to [`record`](Self::record).
+    pub(crate) fn begin(&mut self, now: Instant, endpoint: &EndpointId, place: Place) -> Purpose {
+        match self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&place)) {
+            Some(history) if history.ejected && history.is_probe_due(now) => {
+                // Send no other probe, unless this one is a long poll or hangs.
+                history.until = now + BACKOFF_MAX;
+                Purpose::Probe
+            }
+            Some(history) if history.ejected => Purpose::LastResort,
+            Some(_) | None => Purpose::Regular,
+        }
+    }
+
+    /// Records the result of an attempt.
+    pub(crate) fn record(
+        &mut self,
+        now: Instant,
+        endpoint: &EndpointId,
+        Upstream { place, weight }: Upstream,
+        purpose: Purpose,
+        verdict: Verdict,
+    ) {
+        if matches!(verdict, Verdict::Failure | Verdict::Unreachable) {
+            self.track(now, endpoint, place);
+        }
+        let Some(history) = self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&place))
+        else {
+            return;
+        };
+        if history.record(now, weight, purpose, verdict) {
+            self.changes.extend(history.report(endpoint, place));
+        }
+        if history.results == 0 {
+            self.forget(endpoint, place);
+        }
+    }
+
+    /// Removes the history of a target, which ends its ejection.
+    pub(crate) fn forget(&mut self, endpoint: &EndpointId, place: Place) {
+        let Some(histories) = self.histories.get_mut(endpoint) else { return };
+        let Some(mut history) = histories.remove(&place) else { return };
+        if histories.is_empty() {
+            self.histories.remove(endpoint);
+        }
+        self.count -= 1;
+        history.ejected = false;
+        self.changes.extend(history.report(endpoint, place));
+    }
+
+    /// Returns the next start or end of an ejection.
+    pub(crate) fn poll(&mut self) -> Option<Ejection> {
+        self.changes.pop_front()
+    }
+
+    /// Creates a history for a target, if it has none and there is room.
+    fn track(&mut self, now: Instant, endpoint: &EndpointId, place: Place) {
+        if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
+            self.sweep(now);
+        }
+        if self.count < HISTORIES_MAX {
+            self.histories.entry(endpoint.clone()).or_default().entry(place).or_insert_with(|| {
+                self.count += 1;
+                History::new(now)
+            });
+        }
+    }
+
+    /// Removes old histories, such as those of closed tunnels. If the table is full, keeps only the
+    /// ejected targets that are still being probed, so that other endpoints get room.
+    fn sweep(&mut self, now: Instant) {
+        let is_full = self.count >= HISTORIES_MAX;
+        let lifetime = if is_full { BACKOFF_MAX * 2 } else { HISTORY_LIFETIME };
+        self.histories.retain(|_, all| {
+            all.retain(|_, one| now < one.updated + lifetime && (one.ejected || !is_full));
+            !all.is_empty()
+        });
+        self.count = self.histories.values().map(BTreeMap::len).sum();
+        self.swept = Some(now);
+    }
+}
+
+impl History {
+    const fn new(now: Instant) -> Self {
+        Self {
+            results: 0,
+            unreachable: false,
+            updated: now,
+            ejected: false,
+            reported: false,
+            backoff: Duration::ZERO,
+            until: now,
+            bypassed: 0,
+            failed_probes: 0,
+        }
+    }
+
+    /// Adds a result. Returns `true` if it ends the ejection or starts another back-off period.
+    fn record(&mut self, now: Instant, weight: u32, purpose: Purpose, verdict: Verdict) -> bool {
+        if purpose == Purpose::Probe {
+            self.until = now;
+        }
+        match verdict {
+            Verdict::Unknown => false,
+            // A slow response to an earlier call does not show that the service has recovered.
+            Verdict::Success if self.ejected && purpose == Purpose::Regular => false,
+            Verdict::Success => {
+                let recovered = core::mem::take(&mut self.ejected);
+                // Keep one failure after a recovery. The history then stays for a whole window, so
+                // the back-off keeps growing if the target fails again soon.
+                self.results = if recovered { 1 } else { self.results } << 1;
+                (self.unreachable, self.updated) = (false, now);
+                if recovered {
+                    self.until = now;
+                }
+                recovered
+            }
+            Verdict::Failure | Verdict::Unreachable => {
+                self.results = self.results << 1 | 1;
+                // A probe that gets an error response leaves the target ejected.
+                self.unreachable =
+                    verdict == Verdict::Unreachable || self.unreachable && self.ejected;
+                self.updated = now;
+                if purpose != Purpose::Probe || !self.ejected {
+                    return false;
+                }
+                // A node may have used the probe to test one of its own ejected tunnels.
+                self.failed_probes += 1;
+                let is_last = self.failed_probes >= weight.min(WEIGHT_MAX);
+                if is_last {
+                    self.back_off(now);
+                }
+                is_last
+            }
+        }
+    }
+
+    /// Starts a back-off period that is twice as long as the previous one.
+    fn back_off(&mut self, now: Instant) {
+        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        (self.until, self.bypassed, self.failed_probes) = (now + self.backoff, 0, 0);
+    }
+
+    /// Returns the report of the current state, or `None` if no ejection has started or ended.
+    fn report(&mut self, endpoint: &EndpointId, place: Place) -> Option<Ejection> {
+        let was_reported = core::mem::replace(&mut self.reported, self.ejected);
+        let cause =
+            if self.unreachable { EjectionCause::Unreachable } else { EjectionCause::Errors };
+        let cause = self.ejected.then_some(cause);
+        (self.ejected || was_reported).then(|| Ejection {
+            endpoint: endpoint.clone(),
+            place,
+            cause,
+        })
+    }
+
+    /// Returns `true` if the target should be ejected, given the number of failures of the reference.
+    fn is_outlier(&self, weight: u32, reference: u32) -> bool {
+        // Give a node with several tunnels the time to eject the failing ones itself.
+        let others = weight.clamp(1, WEIGHT_MAX) - 1;
+        let margin = 2 * reference + others * CONSECUTIVE_FAILURES;
+        self.unreachable
+            || self.results.trailing_ones() >= CONSECUTIVE_FAILURES + margin
+            || self.results.count_ones() >= FAILURES_IN_WINDOW + margin
+    }
+
+    /// Returns the number of recent failures, or `None` if the target cannot be the reference.
+    fn failures_as_reference(&self, now: Instant) -> Option<u32> {
+        if self.ejected {
+            None
+        } else if self.updated + REFERENCE_LIFETIME <= now {
+            // The target gets no calls, so only using it can show whether it is better.
+            Some(0)
+        } else {
+            (!self.unreachable).then_some(self.results.count_ones())
+        }
+    }
+
+    fn is_probe_due(&self, now: Instant) -> bool {
+        self.until <= now && self.bypassed >= CALLS_PER_PROBE
+    }
+}
+
+/// The number of consecutive failures that ejects a target if the reference has none. This is
+/// Envoy's default.
+const CONSECUTIVE_FAILURES: u32 = 5;
+/// The number of failures among the last 32 results that ejects a target if the reference has none.
+/// If all targets fail at the same rate, such a difference occurs less than once in 10,000 calls.
+const FAILURES_IN_WINDOW: u32 = 12;
+/// The number of tunnels behind a node above which its thresholds and probes no longer increase.
+const WEIGHT_MAX: u32 = 3;
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// The minimum number of calls that bypass an ejected target before each probe. Otherwise every
+/// call to a rarely used endpoint would be a probe.
+const CALLS_PER_PROBE: u32 = 10;
+/// How long a target's results count when other targets are compared with it.
+const REFERENCE_LIFETIME: Duration = Duration::from_secs(10);
+/// How long a history is kept without a new result.
+const HISTORY_LIFETIME: Duration = Duration::from_mins(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of histories per worker.
+const HISTORIES_MAX: usize = 8_192;
+
+#[cfg(test)]
+mod tests;

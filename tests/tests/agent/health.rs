@@ -1,0 +1,168 @@
+//! Health checks: thresholds, the kinds of failure, and what the agent reports to nodes.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::kit::{Node, OK, Rig, SERVICE, answered, settings};
+use pico_core::agent::{HostHeader, Protocol};
+use pico_core::event::{Event, HealthFailure};
+use pico_core::host::{Fault, Host as _, Input, Wire};
+use pico_core::id::ConnId;
+use pico_core::internal::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+const SICK: &[u8] = b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n";
+
+fn checked(probe: HealthProbe) -> Options {
+    let mut options = settings(&["a"]);
+    options.listeners[0].health_check = Some(HealthCheck::new(probe));
+    options
+}
+
+fn http() -> Options {
+    checked(HealthProbe::http("/healthz?deep").unwrap())
+}
+
+/// Waits for the next check, and accepts its connection.
+fn accept(rig: &mut Rig) -> ConnId {
+    if rig.dials.is_empty() {
+        rig.wait(INTERVAL);
+    }
+    let conn = rig.dialed(SERVICE);
+    rig.connect(conn);
+    conn
+}
+
+/// Answers the next check, and returns whether the node then considers the service healthy.
+fn answer(rig: &mut Rig, node: &mut Node, response: &[u8]) -> bool {
+    let conn = accept(rig);
+    rig.receive(conn, response);
+    assert!(rig.closed.contains(&conn));
+    node.pump(rig);
+    node.tunnel.is_peer_healthy()
+}
+
+/// Returns the changes of health since the previous call. `None` stands for "healthy".
+fn changes(rig: &mut Rig) -> Vec<Option<HealthFailure>> {
+    let change = |event| {
+        if let Event::ServiceUnhealthy { failure, .. } = event {
+            return Some(failure);
+        }
+        assert!(matches!(event, Event::ServiceHealthy { .. }), "{event:?}");
+        None
+    };
+    std::iter::from_fn(|| rig.agent.poll_event()).map(change).collect()
+}
+
+fn online(options: Options) -> (Rig, Node) {
+    let mut rig = Rig::new(options);
+    rig.wait(Duration::ZERO);
+    let node = rig.online();
+    (rig, node)
+}
+
+#[test]
+fn health_changes_only_after_consecutive_results() {
+    let (mut rig, mut node) = online(http());
+    assert!(!node.tunnel.is_peer_healthy(), "no check has passed yet");
+    let responses = [OK, SICK, SICK, OK, SICK, SICK, SICK, OK, SICK, OK, OK];
+    let healthy = responses.map(|response| u8::from(answer(&mut rig, &mut node, response)));
+    assert_eq!(healthy, [1, 1, 1, 1, 1, 1, 0, 0, 0, 0, 1]);
+    assert_eq!(changes(&mut rig), [None, Some(HealthFailure::Status(503)), None]);
+}
+
+#[test]
+fn the_request_has_the_path_and_the_host_that_the_service_expects() {
+    let mut options = http();
+    options.listeners[0].host_header = HostHeader::Value("app.test".into());
+    let (mut rig, _) = online(options);
+    let conn = accept(&mut rig);
+    assert!(rig.text(conn).starts_with("GET /healthz?deep HTTP/1.1\r\nHost: app.test\r\n"));
+    for path in ["", "healthz", "/a b", "/a\r\nb", "/#a", "/é"] {
+        assert_eq!(HealthProbe::http(path), None, "{path:?}");
+    }
+}
+
+#[test]
+fn an_http2_service_is_checked_over_http2() {
+    let mut options = http();
+    options.listeners[0].protocol = Some(Protocol::Http2(Wire::Plain));
+    let (mut rig, _) = online(options);
+    let conn = accept(&mut rig);
+    assert!(rig.text(conn).starts_with("PRI * HTTP/2.0"));
+    // An empty SETTINGS frame, and a HEADERS frame with status 200 that ends stream 1.
+    rig.receive(conn, b"\0\0\0\x04\0\0\0\0\0\0\0\x01\x01\x05\0\0\0\x01\x88");
+    assert_eq!(changes(&mut rig), [None]);
+    assert!(rig.closed.contains(&conn));
+}
+
+#[test]
+fn each_kind_of_response_has_one_result_and_ends_its_connection() {
+    let cases: [(&[u8], &str); 7] = [
+        (b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", "healthy"),
+        (b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 204 OK\r\n\r\n", "healthy"),
+        (b"HTTP/1.0 200 OK\r\n\r\nand a body without end", "healthy"),
+        (b"HTTP/1.1 404 No\r\nContent-Length: 9\r\n\r\n", "HTTP status 404"),
+        (b"HTTP/1.1 103 Hints\r\n\r\n", "no response within"),
+        (b"HTTP/1.1 200 OK\r\n", "no response within"),
+        (b"SSH-2.0-OpenSSH\r\n\r\n", "no valid HTTP response"),
+    ];
+    for (response, expected) in cases {
+        let (mut rig, _) = online(http());
+        let conn = accept(&mut rig);
+        rig.receive(conn, response);
+        rig.wait(INTERVAL);
+        let [change] = changes(&mut rig)[..] else { panic!("{expected}") };
+        let result = change.map_or("healthy".into(), |failure| failure.to_string());
+        assert!(result.starts_with(expected) && rig.closed.contains(&conn), "{result}");
+    }
+}
+
+#[test]
+fn a_tcp_check_sends_nothing_and_fails_if_no_connection_is_established() {
+    let (mut rig, _) = online(checked(HealthProbe::Tcp));
+    let conn = accept(&mut rig);
+    assert!(rig.text(conn).is_empty() && rig.finished.contains(&conn));
+    assert_eq!(changes(&mut rig), [None]);
+    // The service's machine is off, so three dials get no response.
+    rig.wait(INTERVAL * 6);
+    assert_eq!(changes(&mut rig), [Some(HealthFailure::Timeout)]);
+}
+
+#[test]
+fn a_check_tries_every_address_of_a_name() {
+    let mut options = checked(HealthProbe::Tcp);
+    options.listeners[0].service.host = "localhost".into();
+    let (mut rig, _) = online(options);
+    let (ask, _) = rig.asks.pop_front().unwrap();
+    let addresses = ["[::1]:3000", "127.0.0.1:3000"].map(|one| one.parse().unwrap());
+    rig.input(Input::Resolved { ask, result: Ok(addresses.into()) });
+    let first = rig.dialed(SERVICE);
+    rig.refuse(first);
+    accept(&mut rig);
+    assert_eq!(changes(&mut rig), [None]);
+}
+
+#[test]
+fn an_unhealthy_agent_forwards_the_calls_that_it_receives() {
+    let (mut rig, mut node) = online(http());
+    let probe = rig.dialed(SERVICE);
+    rig.refuse(probe);
+    assert_eq!(changes(&mut rig), [Some(HealthFailure::Connection(Fault::Refused))]);
+    let call = node.call(&mut rig, "GET", &[], true);
+    let local = accept(&mut rig);
+    answered(&mut rig, &mut node, local, call);
+}
+
+#[test]
+fn checks_end_with_their_listener() {
+    let mut options = http();
+    options.keep_running = true;
+    let (mut rig, mut node) = online(options);
+    let conn = accept(&mut rig);
+    rig.input(Input::Letter(Message::RemoveListener(ListenerId(0))));
+    node.pump(&mut rig);
+    assert!(rig.closed.contains(&conn));
+    rig.wait(INTERVAL * 3);
+    assert!(rig.dials.is_empty() && changes(&mut rig).is_empty());
+}

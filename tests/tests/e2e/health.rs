@@ -1,0 +1,34 @@
+//! Health checks, from the agent's flags to another node's routing and status.
+
+use crate::cluster::node;
+use pico_sim::e2e::{Agent, Client, Runtime, Server, Service, until};
+
+pico_sim::once!(an_unhealthy_agent_is_logged_shown_and_avoided);
+
+fn admin(server: &Server, path: &str) -> String {
+    Client::connect(server.admin).call("GET", path, "-", "").text()
+}
+
+fn an_unhealthy_agent_is_logged_shown_and_avoided(on: &'static Runtime) {
+    let near = node(on, "n1", &[]);
+    let far = node(on, "n2", &[&near]);
+    let (sick, well) = (Service::start("sick"), Service::start("well"));
+    let agent = |server: &Server, service: &Service, check| {
+        let flags = ["--service.health-check", check, "--connect.tunnels=1"];
+        Agent::with(on, server.upstream, "shop", &service.target(), &flags)
+    };
+    let (mut unhealthy, _healthy) = (agent(&near, &sick, "/missing"), agent(&far, &well, "tcp"));
+    unhealthy.process.wait_for("the reason", |line| line.contains("HTTP status 404").then_some(()));
+    for server in [&near, &far] {
+        until("one of two upstreams to be unavailable", || {
+            let list = admin(server, "/status/endpoints");
+            list.contains("\"upstreams\": 2") && list.contains("\"unavailable\": 1")
+        });
+    }
+    until("ten responses from the healthy service", || {
+        (0..10).all(|_| near.client().call("GET", "/", "shop", "").text().contains("well"))
+    });
+    assert!(admin(&near, "/metrics").contains("pico_tunnels_unavailable{state=\"unhealthy\"} 1"));
+    let tunnels = on.run(&["status", "tunnels", "--url", &format!("http://{}", near.admin)]).wait();
+    assert!(tunnels.stdout.iter().any(|line| line.contains("shop (unhealthy)")), "{tunnels:?}");
+}

@@ -1,0 +1,133 @@
+//! Routing around paused and unhealthy agents and failing services.
+
+use crate::kit::words::GET;
+use crate::kit::{Agent, Cluster, Rig};
+use http::StatusCode;
+use pico_core::Reason;
+use pico_core::head::{Fields, ResponseHead};
+use pico_core::rpc::{self, Reset, Word};
+use std::time::Duration;
+
+fn response(status: u16, fields: &[(&str, &str)]) -> Word {
+    let mut list = Fields::new();
+    for (name, value) in fields {
+        list.push(name.as_bytes(), value.as_bytes());
+    }
+    let head = ResponseHead::new(StatusCode::from_u16(status).expect("a status"), b"", list);
+    Word::Response { head, end: true }
+}
+
+/// Sends `count` requests to the first node, one at a time, and returns how many calls each agent
+/// received. `react` returns the reaction of an agent.
+fn calls(c: &mut Cluster, count: usize, react: impl Fn(usize) -> Word) -> Vec<usize> {
+    let mut counts = vec![0; c.agents.len()];
+    for _ in 0..count {
+        c.ask(0, 0, GET);
+        while let Some(agent) = (0..counts.len()).find(|agent| !c.idle(*agent)) {
+            let (stream, _) = c.called(agent);
+            counts[agent] += 1;
+            c.say(agent, stream, react(agent));
+        }
+    }
+    counts
+}
+
+fn two_agents() -> Cluster {
+    let mut c = Cluster::new(&[2]);
+    c.online(0, 0, "a");
+    c.online(0, 1, "a");
+    c.settle();
+    c
+}
+
+fn set_health(c: &mut Cluster, agent: usize, healthy: bool) {
+    c.agents[agent].1.tunnel.send_health(healthy);
+    c.settle();
+    c.pass(Duration::from_millis(100));
+}
+
+#[test]
+fn each_kind_of_server_error_ejects_an_upstream_and_client_errors_do_not() {
+    let reset = |reason, started| Word::Reset(Reset { reason, started });
+    let cases = [
+        (response(500, &[]), 5..=5),
+        (response(200, &[("grpc-status", "14")]), 5..=5),
+        (reset(Reason::BadResponse, true), 5..=5),
+        (reset(Reason::ServiceUnreachable, false), 1..=1),
+        (response(404, &[]), 10..=40),
+        (response(200, &[("grpc-status", "5")]), 10..=40),
+    ];
+    for (word, expected) in cases {
+        let react = |agent| if agent == 0 { word.clone() } else { response(200, &[]) };
+        let counts = calls(&mut two_agents(), 40, react);
+        assert!(expected.contains(&counts[0]), "{word:?}: {counts:?}");
+    }
+}
+
+#[test]
+fn a_service_that_hangs_until_its_clients_give_up_is_ejected() {
+    let (mut c, mut hung) = (two_agents(), 0);
+    for _ in 0..40 {
+        let (_, client) = c.ask(0, 0, GET);
+        if c.idle(0) {
+            let (stream, _) = c.called(1);
+            c.respond(1, stream, &[], true);
+        } else {
+            hung += 1;
+            c.called(0);
+            c.pass(Duration::from_secs(1));
+            c.nodes[0].lose(client);
+        }
+    }
+    assert_eq!(hung, 5);
+}
+
+#[test]
+fn a_failing_local_tunnel_loses_its_preference_over_another_node() {
+    let mut c = Cluster::new(&[1, 1]);
+    c.agent(0, 0, "a");
+    c.agent(1, 0, "a");
+    let react = |agent| response(if agent == 0 { 503 } else { 200 }, &[]);
+    assert_eq!(calls(&mut c, 30, react), [5, 25]);
+    c.pass(Duration::from_secs(1));
+    assert_eq!(calls(&mut c, 30, react), [1, 29], "one probe");
+    c.pass(Duration::from_secs(2));
+    assert_eq!(calls(&mut c, 30, |_| response(200, &[])), [30, 0]);
+}
+
+#[test]
+fn the_only_upstream_and_equally_failing_ones_keep_their_requests() {
+    let mut c = Cluster::new(&[1]);
+    c.online(0, 0, "a");
+    assert_eq!(calls(&mut c, 40, |_| response(503, &[])), [40]);
+    let counts = calls(&mut two_agents(), 80, |_| response(503, &[]));
+    assert!(counts.iter().all(|count| *count >= 25), "{counts:?}");
+}
+
+#[test]
+fn a_paused_or_unhealthy_agent_is_chosen_only_if_no_other_is_available() {
+    let (mut c, ok) = (two_agents(), |_| response(200, &[]));
+    set_health(&mut c, 0, false);
+    assert_eq!(calls(&mut c, 20, ok), [0, 20]);
+    set_health(&mut c, 1, false);
+    assert_eq!(calls(&mut c, 20, ok).iter().sum::<usize>(), 20);
+    set_health(&mut c, 0, true);
+    assert_eq!(calls(&mut c, 20, ok), [20, 0]);
+    set_health(&mut c, 1, true);
+    c.agents[0].1.tell(&mut c.nodes[0], rpc::Input::Paused(true));
+    assert_eq!(calls(&mut c, 20, ok), [0, 20]);
+}
+
+#[test]
+fn a_flapping_agent_causes_few_route_changes_and_its_last_state_counts() {
+    let mut rig = Rig::new(1);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    rig.deaf.insert(1);
+    for paused in [true, false].repeat(50) {
+        agent.tell(&mut rig, rpc::Input::Paused(paused));
+    }
+    assert_eq!(rig.unheard.len(), 1);
+    rig.pass(Duration::from_secs(1));
+    assert_eq!(rig.unheard.len(), 2);
+    assert!(format!("{:?}", rig.unheard[1]).contains("Available"));
+}
