@@ -84,6 +84,7 @@ scenarios! {
     "revoked-agents": "nodes require tokens, and an operator revokes those of one of two agents",
     "shortcuts": "agents use direct and spliced shortcuts during a rolling restart of the nodes",
     "greedy-endpoints": "two endpoints hold all the calls they can, on the same links as a third",
+    "tcp": "TCP connections cross a cluster while a node, an agent and a service fail",
     "namesakes": "a node starts with the ID of another node",
     "new-names": "ten times per second, a node crashes and a node with a new name replaces it",
     "longest-names": "all names have the maximum length, on links with packet loss",

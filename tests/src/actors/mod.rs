@@ -20,6 +20,7 @@ mod pace;
 mod plan;
 mod record;
 mod service;
+pub mod tcp;
 pub mod wire;
 mod workload;
 

@@ -133,6 +133,9 @@ impl Case {
         if let Some((name, span)) = spans.iter().chain(&more).find(|(_, span)| *span > SPAN_MAX) {
             return Err(format!("{name} must be at most {SPAN_MAX}, not {span}"));
         }
+        if shape.tcp && !shape.token_lifetime.0.is_zero() {
+            return Err("shape.tcp cannot be combined with shape.token-lifetime".into());
+        }
         if self.heal < self.warm_up {
             return Err("heal must not be earlier than warm-up".into());
         }

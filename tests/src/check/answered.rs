@@ -49,7 +49,7 @@ impl Judge for Checker {
         if !matches!(run.moment, Moment::Rest | Moment::Over) || run.case.shape.gossip_only {
             return Ok(());
         }
-        let load = &run.case.load;
+        let load = &run.work.load;
         match load.ids(false).chain(load.ids(true)).find(|id| self.ended.get(id) != Some(&1)) {
             Some(id) => {
                 let times = self.ended.get(&id).copied().unwrap_or_default();

@@ -19,6 +19,7 @@ mod quiet;
 mod rest;
 mod retried;
 mod returned;
+mod streams;
 mod told;
 pub(crate) mod truth;
 
@@ -129,6 +130,7 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
         Box::<once::Checker>::default(),
         Box::<placed::Checker>::default(),
         Box::<bytes::Checker>::default(),
+        Box::<streams::Checker>::default(),
         Box::<drained::Checker>::default(),
         Box::<rest::Checker>::default(),
         Box::<conserved::Checker>::default(),

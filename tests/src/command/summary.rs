@@ -1,6 +1,7 @@
 //! The summary that `run` and `replay` print.
 
 use super::phases::{self, Phases};
+use crate::actors::tcp::TcpOutcome;
 use crate::actors::{Client, Outcome, Record};
 use crate::case::Role;
 use crate::run::{Census, Gossip, Return, Run};
@@ -62,6 +63,15 @@ impl Summary {
             } else if phases::failed(run, record) {
                 failed.push((record.ended, record.id, how));
             }
+        }
+        for record in run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records()) {
+            let name = match record.outcome {
+                TcpOutcome::Complete => "complete",
+                TcpOutcome::Refused => "TCP connection refused",
+                TcpOutcome::Broken => "TCP connection reset",
+                TcpOutcome::Wrong(_) => "incorrect TCP stream",
+            };
+            *ends.entry(OutcomeName { text: name.into(), json: name.into() }).or_default() += 1;
         }
         took.sort_unstable();
         let count = |wanted: fn(&Note) -> bool| {

@@ -268,9 +268,10 @@ where
         let (net, events) = (&mut out.net, &mut out.events);
         let cause = out.trace.turns();
         net.unlisten(self.sockets.id, None);
-        for (_, conn) in self.sockets.conns.iter() {
+        for (id, conn) in self.sockets.conns.iter() {
             match conn.line {
                 Line::Dialling(dialling) => net.cancel(dialling),
+                Line::Open(socket) if self.host.is_raw(id) => net.close(now, socket, cause, events),
                 Line::Open(socket) => net.close_on_exit(now, socket, cause, events),
             }
         }

@@ -1,5 +1,6 @@
 //! Starts the simulated processes of a run.
 
+use super::tcp::TCP_SERVICE;
 use super::{Life, Run, nodes};
 use crate::actors::{
     Backend, Balancer, Client, HEALTH_PATH, Operator, Orders, Served, Service, Target, Watch,
@@ -12,7 +13,7 @@ use pico_core::agent;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::agent::{
-    Agent, HealthCheck, HealthProbe, ListenerOptions, Options, Token,
+    Agent, HealthCheck, HealthProbe, ListenerOptions, Options, TcpOptions, Token,
 };
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
@@ -95,7 +96,10 @@ impl Run {
         );
         listener.retry_for = self.case.shape.retry_for.0;
         let probe = HealthProbe::http(HEALTH_PATH).filter(|_| self.case.shape.health_checks);
-        listener.health_check = probe.map(HealthCheck::new);
+        listener.health_check = probe.filter(|_| !self.case.shape.tcp).map(HealthCheck::new);
+        if self.case.shape.tcp {
+            (listener.tcp, listener.service.port) = (Some(TcpOptions::default()), TCP_SERVICE);
+        }
         let port = PORTS[1].1;
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
         let me = Identity { id: name.to_owned(), agent: "sim".into() };
@@ -136,6 +140,9 @@ impl Run {
         };
         let seat = self.world.seat(place, name, make);
         self.world.listen(SocketAddr::new(member.ip(), SERVICE), Port::Proxy, vec![seat]);
+        if self.case.shape.tcp {
+            self.add_tcp_service(member, process);
+        }
         seat
     }
 
@@ -206,6 +213,9 @@ impl Run {
                 .world
                 .seat(place, &name, |seed, now| Client::new(Watch::new(now, born), seed, orders));
             self.enable_tls_client(seat);
+            if shape.tcp {
+                self.add_tcp_client(member, process, late);
+            }
             let (seats, foreign, told, ended) = (vec![seat], false, None, None);
             let life = Life { member, number, name, foreign, process, seats, born, told, ended };
             self.cast.begin(life);

@@ -18,6 +18,7 @@ mod direct;
 pub mod distance;
 mod intrude;
 mod nodes;
+mod tcp;
 mod tls;
 mod tokens;
 mod tunnels;
@@ -62,6 +63,8 @@ pub struct Run {
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
+    /// The state machines of TCP clients and services, which run beside the HTTP ones.
+    tcp_seats: Vec<(Member, SeatId)>,
     /// When the agents' tokens are next renewed.
     tokens_due: Instant,
     /// The token revocations so far.
@@ -100,7 +103,11 @@ impl Run {
         }
         let seed = Seed::from_u64(case.seed);
         let endpoints = (0..case.shape.endpoints).map(|at| format!("endpoint-{at}")).collect();
-        let work = Workload::new(seed.fork("work"), endpoints, case.load.clone());
+        let mut http = case.load.clone();
+        if case.shape.tcp {
+            (http.requests, http.late) = (0, 0);
+        }
+        let work = Workload::new(seed.fork("work"), endpoints, http);
         let mut run = Self {
             world: World::new(&case, trace),
             cast: Cast::default(),
@@ -109,6 +116,7 @@ impl Run {
             schedule: Schedule::of(&case),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
+            tcp_seats: Vec::new(),
             tokens_due: Instant::ZERO,
             revocations: Vec::new(),
             churned: 0,
@@ -233,6 +241,10 @@ impl Run {
             if ended > moved.1 {
                 moved = (self.world.now(), ended);
             }
+        }
+        // A TCP client gives up on each connection in time.
+        while self.broken.is_none() && self.tcp_peers(Role::Client).any(|(_, it)| !it.is_done()) {
+            self.advance(RECOVERY);
         }
     }
 

@@ -14,5 +14,6 @@ mod production_order;
 mod scenarios;
 mod shrinking;
 mod sick_service;
+mod tcp;
 mod tls;
 mod tokens;

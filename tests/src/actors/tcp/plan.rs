@@ -1,0 +1,77 @@
+//! What the two ends of a simulated TCP connection send.
+
+use crate::case::Load;
+use crate::draw::Draw as _;
+use core::time::Duration;
+use pico_core::Seed;
+
+/// Derives the plan of each connection from its ID, so that both ends know it.
+#[derive(Clone, Debug)]
+pub struct Plans {
+    seed: Seed,
+    endpoints: usize,
+    bytes_max: usize,
+}
+
+/// The plan of one connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Plan {
+    /// The index of the endpoint.
+    pub endpoint: usize,
+    /// Whether the client sends its ID without waiting for the response to CONNECT.
+    pub(super) eager: bool,
+    /// What the client does.
+    pub client: Script,
+    /// What the service does.
+    pub service: Script,
+}
+
+/// What one end does after the opening.
+#[derive(Clone, Copy, Debug)]
+pub struct Script {
+    /// The number of bytes to send.
+    pub bytes: usize,
+    /// Whether this end resets the connection after its bytes, instead of sending a FIN.
+    pub resets: bool,
+    /// Whether this end sends only after the peer's FIN, which requires half-close.
+    pub(super) waits_for_fin: bool,
+    /// How long this end neither reads nor writes at first.
+    pub(super) pause: Duration,
+    /// Distinguishes these bytes from those of other connections and of the opposite direction.
+    key: u64,
+}
+
+impl Plans {
+    /// Creates the plans for `endpoints` endpoints.
+    pub fn new(seed: Seed, endpoints: usize, load: &Load) -> Self {
+        Self { seed, endpoints, bytes_max: load.body_bytes }
+    }
+
+    /// Returns the plan of connection `id`.
+    pub fn of(&self, id: u64) -> Plan {
+        let mut dice = self.seed.fork_at("connection", id).roll();
+        let (waits, resets) = (dice.index(4), dice.index(12));
+        let [client, service] = [0, 1].map(|end| Script {
+            bytes: dice.piece(self.bytes_max + 1) - 1,
+            resets: resets == end,
+            waits_for_fin: waits == end,
+            pause: *dice.pick(&PAUSES),
+            key: dice.long(),
+        });
+        Plan { endpoint: dice.index(self.endpoints), eager: dice.chance(1, 2), client, service }
+    }
+}
+
+impl Script {
+    /// Returns the byte at `offset`.
+    pub(super) const fn byte(&self, offset: usize) -> u8 {
+        self.key.wrapping_add(offset as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()[0]
+    }
+}
+
+/// The longest pause exceeds every HTTP timeout, none of which may apply to TCP.
+const PAUSES: [Duration; 8] = {
+    let mut pauses = [Duration::ZERO; 8];
+    (pauses[0], pauses[1]) = (Duration::from_secs(2), Duration::from_secs(320));
+    pauses
+};

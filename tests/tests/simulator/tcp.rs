@@ -1,0 +1,44 @@
+//! TCP endpoints under generated faults.
+
+use pico_sim::actors::tcp::TcpOutcome;
+use pico_sim::case::{Case, Role, Span, Swarm};
+use pico_sim::kernel::Trace;
+use pico_sim::run::Run;
+use pico_sim::{effort, scenario};
+use std::path::Path;
+
+fn count(run: &Run, ids: impl Fn(u64) -> bool, outcome: &TcpOutcome) -> usize {
+    let records = run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records());
+    records.filter(|record| ids(record.id) && record.outcome == *outcome).count()
+}
+
+#[test]
+fn bytes_arrive_complete_and_in_order_or_the_connection_is_reset() {
+    effort::on_all_cores(0..effort::of(8_u64, 400), |seed| {
+        let swarm = if seed % 4 == 0 { Swarm::calm() } else { Swarm::rough() };
+        let mut case =
+            Case::swarm(seed, &swarm.of(1 + usize::try_from(seed % 3).expect("it is small")));
+        if case.shape.gossip_only {
+            return;
+        }
+        (case.shape.tcp, case.shape.token_lifetime) = (true, Span::default());
+        case.load.every = Span::secs(2);
+        let planned = case.load.requests + case.load.late;
+        let run = Run::play(case, Trace::default());
+        assert!(run.broken().is_none(), "seed {seed}: {}", run.broken().expect("it broke"));
+        let clients = run.tcp_peers(Role::Client);
+        assert_eq!(clients.map(|(_, it)| it.records().len() as u64).sum::<u64>(), planned);
+    });
+}
+
+#[test]
+fn connections_work_again_after_the_faults() {
+    let case = scenario::find(Path::new("tcp")).expect("a scenario");
+    let run = Run::play(case, Trace::default());
+    let (plans, load) = (run.tcp_plans(), &run.case.load);
+    let is_clean = |id| !plans.of(id).client.resets && !plans.of(id).service.resets;
+    assert!(count(&run, is_clean, &TcpOutcome::Broken) > 0, "the faults hit no connection");
+    let late: Vec<_> = load.ids(true).filter(|id| is_clean(*id)).collect();
+    assert!(!late.is_empty());
+    assert_eq!(count(&run, |id| late.contains(&id), &TcpOutcome::Complete), late.len());
+}
