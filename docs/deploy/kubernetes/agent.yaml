@@ -9,6 +9,8 @@ metadata:
     app.kubernetes.io/instance: pico
 data:
   agent.yaml: |
+    admin:
+      bind-addr: :8003
     connect:
       token-file: /etc/pico/token
       url: https://tunnel.example.com
@@ -33,13 +35,16 @@ spec:
     matchLabels:
       app.kubernetes.io/name: pico-agent
       app.kubernetes.io/instance: pico
+  # Stop an old agent only after a new one is online, so that a wrong token causes no outage.
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
       labels:
         app.kubernetes.io/name: pico-agent
         app.kubernetes.io/instance: pico
       annotations:
-        checksum/config: 971f9b32ac1eb23bd1cea84e195fb7b08c7d01ef9c86426334ffd3569c6f3565
+        checksum/config: 9a5523f6786ed60c71d63f1ec1428b07ed7aa1743f86147aa7a194055366c9a6
     spec:
       automountServiceAccountToken: false
       imagePullSecrets: []
@@ -61,6 +66,15 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           args: [agent, start, --quiet, --config, /etc/pico/agent.yaml]
+          ports:
+            - { name: admin, containerPort: 8003 }
+          readinessProbe:
+            httpGet: { path: /ready, port: admin }
+            periodSeconds: 2
+          livenessProbe:
+            httpGet: { path: /health, port: admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
           resources:
             requests:
               cpu: 50m

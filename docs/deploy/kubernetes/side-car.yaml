@@ -38,6 +38,17 @@ spec:
             - --log.level=info
             - --connect.url=https://tunnel.example.com
             - --connect.token-file=/etc/pico/token
+            - --admin.bind-addr=:8003
+          # A rolling update proceeds only when the new pod's agent is online.
+          ports:
+            - { name: admin, containerPort: 8003 }
+          readinessProbe:
+            httpGet: { path: /ready, port: admin }
+            periodSeconds: 2
+          livenessProbe:
+            httpGet: { path: /health, port: admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
           securityContext:
             runAsNonRoot: true
             runAsUser: 65532

@@ -14,6 +14,7 @@
 {{- $_ := set $connect "tls" (dict "root-cas" "/etc/pico/ca.crt") }}
 {{- end }}
 {{- $config := dict "connect" $connect "listeners" $agent.listeners "log" (dict "level" "info") }}
+{{- $_ := set $config "admin" (dict "bind-addr" ":8003") }}
 {{- $config = toYaml (mergeOverwrite $config (deepCopy $agent.config)) }}
 apiVersion: v1
 kind: ConfigMap
@@ -33,6 +34,9 @@ spec:
   replicas: {{ $agent.replicas }}
   selector:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
+  # Stop an old agent only after a new one is online, so that a wrong token causes no outage.
+  strategy:
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
       labels: {{- include "pico.labels" $it | nindent 8 }}
@@ -44,6 +48,15 @@ spec:
         - name: pico
           {{- include "pico.container" $it | nindent 10 }}
           args: [agent, start, --quiet, --config, /etc/pico/agent.yaml]
+          ports:
+            - { name: admin, containerPort: 8003 }
+          readinessProbe:
+            httpGet: { path: /ready, port: admin }
+            periodSeconds: 2
+          livenessProbe:
+            httpGet: { path: /health, port: admin }
+            periodSeconds: 10
+            timeoutSeconds: 5
           resources: {{- toYaml $agent.resources | nindent 12 }}
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
