@@ -28,7 +28,7 @@ impl<S> Key<S> {
     /// Returns the entry for `--help`: the description, then the default and the variable.
     fn long_help(&self) -> String {
         let repeatable = self.is_list().then(|| "[repeatable]".to_owned());
-        let variable = Some(format!("[env: {}]", variable(self.name)));
+        let variable = Some(format!("[env: {}]", self.variable()));
         let labels: Vec<_> =
             [self.default_label(), repeatable, variable].into_iter().flatten().collect();
         format!("{}\n{}", self.help, labels.join(" "))
@@ -44,7 +44,7 @@ impl<S> Key<S> {
         };
         Arg::new(self.name)
             .long(self.name)
-            .env(variable(self.name))
+            .env(self.variable())
             // The long help names the variable, and must never show its value.
             .hide_env(true)
             .hide_env_values(true)
@@ -143,7 +143,7 @@ impl<S> Keys<S> {
                     blank_variables.push(key.name);
                     return None;
                 }
-                Some(ValueSource::EnvVariable) => variable(key.name),
+                Some(ValueSource::EnvVariable) => key.variable(),
                 Some(_) | None => format!("--{}", key.name),
             };
             Some((key.name, Assignment { texts, from, locations: Vec::new() }))

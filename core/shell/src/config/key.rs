@@ -12,6 +12,9 @@ pub(crate) struct Key<S> {
     ///
     /// A final `!` marks a security setting, which is off or weaker without a value. Its flag must
     /// not be empty, and a blank key or variable causes a warning.
+    ///
+    /// A final `^` marks an agent's key that a node has too, with a value that the two cannot
+    /// share. Its variable starts with `PICO_AGENT_`, because they often share an environment.
     pub(super) value: &'static str,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
@@ -49,7 +52,13 @@ impl<S> Key<S> {
 
     /// Returns the value placeholder without its markers, such as `HOST:PORT`.
     pub(super) fn placeholder(&self) -> &'static str {
-        self.value.trim_end_matches('!').trim_end_matches("...")
+        self.value.trim_end_matches(['!', '^']).trim_end_matches("...")
+    }
+
+    /// Returns the name of the key's environment variable.
+    pub(super) fn variable(&self) -> String {
+        let prefix = if self.value.ends_with('^') { "agent." } else { "" };
+        variable(&format!("{prefix}{}", self.name))
     }
 
     /// Rejects a value that must not reach `set`: a secret in place of a path, which later messages
@@ -154,7 +163,7 @@ mod tests {
         }
         for key in keys.rows().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in sample_values(key.value.trim_end_matches('!')) {
+            for other in sample_values(key.value.trim_end_matches(['!', '^'])) {
                 let mut settings = S::default();
                 assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;

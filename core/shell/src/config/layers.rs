@@ -1,7 +1,7 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
-use super::key::{Key, Keys, variable};
+use super::key::{Key, Keys};
 use super::{ConfigErrors, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
 use crate::parse::yaml::{self, Blank, Entry};
@@ -174,7 +174,7 @@ impl<S> Keys<S> {
                     given.locations.last().cloned()
                 }
                 Some(_) => None,
-                None => blank_variables.contains(&key.name).then(|| variable(key.name)),
+                None => blank_variables.contains(&key.name).then(|| key.variable()),
             };
             blank.extend(from.map(|from| (key.name.to_owned(), from)));
         }

@@ -1,6 +1,6 @@
 //! Generates the configuration reference (`spec/configuration.md`) from the key tables.
 
-use super::key::{Key, Keys, variable};
+use super::key::{Key, Keys};
 use super::{AGENT_KEYS, FORWARD_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
 
@@ -49,7 +49,7 @@ fn table_rows<S: Default>(page: &mut String, keys: &Keys<S>, rows: &[&Key<S>]) {
             page,
             "| `{}` | `{}` | `{value}`{marks}{} | {default} | {} |",
             key.name,
-            variable(key.name),
+            key.variable(),
             range(key).map(|range| format!(", {range}")).unwrap_or_default(),
             key.help.replace('|', "\\|").replace('*', "\\*"),
         );

@@ -289,7 +289,7 @@ const TUNNEL: &[Key<Agent>] = &[
 /// The key that enables the admin port.
 const ADMIN: &[Key<Agent>] = &[Key {
     name: "admin.bind-addr",
-    value: "HOST:PORT",
+    value: "HOST:PORT^",
     default: "",
     help: "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
            port",
