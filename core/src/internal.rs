@@ -27,6 +27,11 @@ pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};
 }
 
+/// The endpoint rules that enable TLS passthrough.
+pub mod passthrough {
+    pub use crate::endpoints::passthrough::{enable, is_used, select};
+}
+
 /// Hashed passwords, and the messages through which a driver verifies them.
 pub mod passwords {
     pub use crate::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};

@@ -57,6 +57,9 @@ pub enum Reason {
     /// its endpoint does not serve.
     #[error("the method or transfer coding is not supported")]
     NotImplemented,
+    /// An HTTP request is for an endpoint that clients must reach by TLS passthrough.
+    #[error("this endpoint uses TLS passthrough: open a new TLS connection to its own host name")]
+    Misdirected,
     /// The token or password is missing, invalid or expired.
     #[error("a valid token, or a username and password, is required")]
     Unauthenticated,
@@ -193,7 +196,7 @@ impl Codes {
             408 | 504 => 4,
             414 | 429 | 431 => 8,
             499 => 1,
-            502 | 503 => 14,
+            421 | 502 | 503 => 14,
             _ => 13,
         }
     }
@@ -205,7 +208,7 @@ pub use crate::compat::aliases::ToldCodes as Told;
 
 impl Reason {
     /// All reasons, indexed by RPC code.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 46] = [
         Self::Closed,
         Self::Internal,
         Self::Canceled,
@@ -251,6 +254,7 @@ impl Reason {
         Self::LoopDetected,
         Self::QuotaExceeded,
         Self::Paused,
+        Self::Misdirected,
     ];
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
@@ -302,6 +306,7 @@ impl Reason {
             Self::LoopDetected => ("loop_detected", 508, 1008, 42),
             Self::QuotaExceeded => ("quota_exceeded", 429, 1013, 43),
             Self::Paused => ("paused", 503, 1013, 44),
+            Self::Misdirected => ("misdirected", 421, 1008, 45),
         };
         Codes { code, status, close, rpc }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod hashes;
 pub(crate) mod index;
+pub(crate) mod passthrough;
 pub(crate) mod passwords;
 mod paths;
 pub(crate) mod users;
@@ -15,6 +16,7 @@ use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Hosts};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -29,6 +31,8 @@ use ipnet::IpNet;
 pub struct EndpointRules {
     rules: Vec<EndpointRule>,
     index: PatternIndex,
+    /// The positions of the rules that enable TLS passthrough.
+    passthrough: BTreeSet<usize>,
     /// The custom domains of the endpoints.
     pub hosts: Hosts,
 }
@@ -72,7 +76,7 @@ impl EndpointRules {
         for rule in &rules {
             index.push(&rule.endpoint);
         }
-        Self { rules, index, hosts }
+        Self { rules, index, passthrough: BTreeSet::new(), hosts }
     }
 
     /// Returns the first rule that matches `endpoint`.

@@ -117,7 +117,15 @@ pub(crate) fn endpoint_by_host(
     public: Option<&PublicUrl>,
     head: &RequestHead,
 ) -> Result<EndpointId, Reason> {
-    let host = host_of(head)?;
+    endpoint_by_name(hosts, public, host_of(head)?)
+}
+
+/// Like [`endpoint_by_host`], for a host with an optional port.
+pub(crate) fn endpoint_by_name(
+    hosts: &Hosts,
+    public: Option<&PublicUrl>,
+    host: &[u8],
+) -> Result<EndpointId, Reason> {
     if let Some(endpoint) = hosts.find(host) {
         return Ok(endpoint.clone());
     }

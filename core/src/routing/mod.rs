@@ -20,7 +20,8 @@ pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
 pub(crate) use endpoint::{
-    endpoint_by_authority, endpoint_by_header, endpoint_by_host, host_name, host_of,
+    endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name, host_name,
+    host_of,
 };
 pub use hosts::{HostError, Hosts};
 pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};

@@ -1,9 +1,10 @@
 //! Node settings that are not part of the stable API.
 
 use crate::head::Fields;
-use crate::routing::HEADER;
+use crate::routing::{EndpointId, HEADER};
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The settings of a node that [`Settings`](super::Settings) cannot hold, because that struct is
@@ -22,7 +23,9 @@ pub struct Options {
     pub tcp_idle_timeout: Option<Duration>,
     /// The address to which the proxy port is bound. TCP services receive it as the destination of
     /// a connection for which the driver reports no other.
-    pub proxy_address: Option<core::net::SocketAddr>,
+    pub proxy_address: Option<SocketAddr>,
+    /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
+    pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
 }
 
 impl Options {

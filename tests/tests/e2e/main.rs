@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_link;
 mod cluster_local;
 mod cluster_tls;
+mod direct_tcp;
 mod duties;
 mod fields;
 mod forward;

@@ -5,7 +5,7 @@
 use crate::kit::{Agent, Rig};
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{Message, Options, ToNode, ToWorker};
 use pico_core::server::Settings;
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
@@ -17,6 +17,10 @@ fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
     let mut rig = Rig::among(2, settings).with_details();
+    let mut options = Options::default();
+    options.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
+    let first = rig.workers.remove(0).with_options(options.into());
+    rig.workers.insert(0, first);
     let mut agent = Agent::online(&mut rig, 1, "a");
     for endpoint in ["a", "none"] {
         let fields = format!("Host: x\r\nX-Pico-Endpoint: {endpoint}\r\n\r\n");

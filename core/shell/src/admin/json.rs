@@ -16,6 +16,7 @@ use pico_core::server::status::{
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
@@ -23,10 +24,11 @@ use std::time::Duration;
 pub(super) fn write(node: &str, report: &Report, details: Option<&Details>) -> Written {
     let (node, none) = (node.to_owned(), HealthDetails::default());
     let health = details.map_or(&none, |details| &details.health);
+    let ports = details.map_or(&[][..], |details| &details.fixed_ports);
     match report {
         Report::Nodes(list) => text(&Nodes::from((node, list))),
         Report::Endpoints(list) => text(&Endpoints::from((node, list, health))),
-        Report::Endpoint(report) => text(&Endpoint::from((node, report, health))),
+        Report::Endpoint(report) => text(&Endpoint::from((node, report, health, ports))),
         Report::Tunnels(list) => text(&Tunnels::from((node, list, health))),
         Report::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
         Report::Revocations(list) => match Removed::new(&list.items, details) {
@@ -128,7 +130,7 @@ object! {
 
 object! {
     /// The response body of `/status/endpoints/<id>`.
-    Endpoint from (node, report, health): (String, &EndpointReport, &HealthDetails) {
+    Endpoint from (node, report, health, ports): (String, &EndpointReport, &HealthDetails, &Ports) {
         node: String = node,
         endpoint: String = name(&report.row.endpoint),
         protocol: Option<String> = Some(protocol(&report.row.endpoint).into()),
@@ -137,6 +139,7 @@ object! {
         places: Vec<Place> = report.places.iter().map(|row| {
             Place::from((row, avoided(health, &report.row.endpoint, Some(&row.node))))
         }).collect(),
+        fixed_ports: Option<Vec<String>> = Some(fixed_ports(&report.row.endpoint, ports)),
     }
 }
 
@@ -273,6 +276,15 @@ object! {
 /// Returns the ID of the endpoint that has the routing key `key`.
 fn name(key: &EndpointId) -> String {
     key.tcp_name().unwrap_or(key.as_str()).into()
+}
+
+/// The address and the TCP endpoint of each fixed port.
+type Ports = [(SocketAddr, EndpointId)];
+
+/// Returns the addresses of the fixed ports that lead to the routing key `key`.
+fn fixed_ports(key: &EndpointId, ports: &Ports) -> Vec<String> {
+    let own = ports.iter().filter(|(_, endpoint)| key.tcp_name() == Some(endpoint.as_str()));
+    own.map(|(address, _)| address.to_string()).collect()
 }
 
 fn protocol(key: &EndpointId) -> &'static str {

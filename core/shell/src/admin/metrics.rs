@@ -53,6 +53,7 @@ impl Collector for Scrape {
         self.calls(&mut page)?;
         self.1.iter().try_for_each(|details| health(&mut page, &details.health))?;
         self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
+        self.1.iter().try_for_each(|details| fixed_ports(&mut page, details))?;
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
 }
@@ -199,6 +200,18 @@ fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {
     page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
     let help = "1 if the last write to state-dir or the revocations file failed, otherwise 0.";
     page.gauge("pico_storage_failing", help, details.storage_failing.into())
+}
+
+fn fixed_ports(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+    let help = "1 for each fixed port, with its listen address and its TCP endpoint.";
+    let mut metric = page.0.encode_descriptor("pico_fixed_port", help, None, MetricType::Gauge)?;
+    for (address, endpoint) in &details.fixed_ports {
+        let address = address.to_string();
+        // The Prometheus Operator adds a label `endpoint` of its own.
+        let labels = [("address", address.as_str()), ("tcp_endpoint", endpoint.as_str())];
+        metric.encode_family(&labels)?.encode_gauge(&1_u64)?;
+    }
+    Ok(())
 }
 
 fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {

@@ -3,7 +3,7 @@
 
 use super::networks;
 use super::users::{UsersFile, read_users_file};
-use crate::driver::mail::Post;
+use super::value::flag;
 use crate::log;
 use crate::parse::file_name;
 use crate::parse::list::{FileErrors, Items, given, list, parse_each};
@@ -13,13 +13,12 @@ use crate::sys::reload::{Change, Reloaded, read};
 use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
-use pico_core::id::WorkerId;
 use pico_core::internal::index::PatternIndex;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::passthrough;
 use pico_core::routing::{EndpointId, Hosts};
 use serde::Deserialize;
 use serde_saphyr::Spanned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -38,6 +37,8 @@ struct Parsed {
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
+    /// The indexes of the rules that enable TLS passthrough.
+    passthrough: BTreeSet<usize>,
 }
 
 /// A rule's reference to a users file.
@@ -77,15 +78,12 @@ impl EndpointsFile {
         Arc::new(self.parsed.get().with_users(&self.users()))
     }
 
-    /// Reloads the files that changed and sends the new rules to all workers. Returns the number of
+    /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
     /// invalid files.
-    pub(crate) fn reload_if_changed(&self, post: &Post<Message>, workers: u16) -> u64 {
+    pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Arc<EndpointRules>)) -> u64 {
         let change = self.parsed.reload_if_changed();
         if self.reload_users() || change == Some(Change::Applied) {
-            let rules = self.rules();
-            for worker in (0..workers).map(WorkerId) {
-                post.to_worker(worker, ToWorker::Endpoints(Arc::clone(&rules)));
-            }
+            apply(self.rules());
             if !self.parsed.is_unusable() {
                 log::endpoints_reloaded();
             }
@@ -136,7 +134,7 @@ impl Parsed {
                 rules[*index].access = Access::Basic(file.users().clone());
             }
         }
-        EndpointRules::new(rules, self.hosts.clone())
+        passthrough::enable(EndpointRules::new(rules, self.hosts.clone()), self.passthrough.clone())
     }
 }
 
@@ -165,6 +163,8 @@ struct RawRule {
     paths: Option<Spanned<Items>>,
     #[serde(default, deserialize_with = "given")]
     networks: Option<Spanned<Items>>,
+    #[serde(default, deserialize_with = "given")]
+    passthrough: Option<Spanned<String>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -188,11 +188,16 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
     let mut index = PatternIndex::default();
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = FileErrors::default();
-    let mut users_files = BTreeMap::new();
+    let (mut users_files, mut passthrough) = (BTreeMap::new(), BTreeSet::new());
     for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let only_hosts = value.only_has_hosts();
         let users_file = value.users_file.as_ref().map(|named| UsersPath::new(file, named));
+        let passes_through = value.passthrough.as_ref().and_then(|given| {
+            let enabled = value.passes_through(&given.value, requires_tokens);
+            flaws
+                .take(given.referenced.line(), enabled.map_err(|why| format!("passthrough: {why}")))
+        });
         let Some(rule) = value.read(line, requires_tokens, &mut hosts, &mut flaws) else {
             continue;
         };
@@ -211,10 +216,11 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             flaws.add(line, why);
         }
         users_files.extend(users_file.map(|it| (rules.len(), it)));
+        passthrough.extend((passes_through == Some(true)).then_some(rules.len()));
         rules.push(rule);
     }
     flaws.into_result(file)?;
-    Ok(Parsed { rules, hosts, users_files })
+    Ok(Parsed { rules, hosts, users_files, passthrough })
 }
 
 impl RawRule {
@@ -222,7 +228,27 @@ impl RawRule {
         let Self { access, methods, paths, networks, .. } = self;
         let restricts =
             access.is_some() || methods.is_some() || paths.is_some() || networks.is_some();
-        self.hosts.is_some() && !restricts
+        self.hosts.is_some() && !restricts && self.passthrough.is_none()
+    }
+
+    /// Parses the value of `passthrough`, and rejects restrictions that the node could not enforce
+    /// on encrypted requests.
+    fn passes_through(&self, text: &str, requires_tokens: bool) -> Result<bool, String> {
+        if !flag(text)? {
+            return Ok(false);
+        }
+        let access = self.access.as_ref().map(|access| access.value);
+        if access.map_or(requires_tokens, |access| access != AccessMode::Public) {
+            return Err("the node cannot read tokens or passwords in encrypted requests; set \
+                access: public, and let the service authenticate its clients"
+                .into());
+        }
+        if self.methods.is_some() || self.paths.is_some() {
+            return Err("the node cannot check methods or paths in encrypted requests; remove \
+                those keys"
+                .into());
+        }
+        Ok(true)
     }
 
     /// Validates the rule that starts at `line`. Returns `None` if its endpoint or access mode is
@@ -327,6 +353,7 @@ const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
 #[cfg(test)]
 mod tests {
     use super::*;
+    use pico_core::routing::PublicUrl;
 
     fn parsed(text: &str) -> Result<EndpointRules, String> {
         let parsed = parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))?;
@@ -366,6 +393,13 @@ mod tests {
                 "2: expected one of token, public, basic, not publik; did you mean public?",
             ),
             ("- endpoint: a\n  access: basic", "2: users-file is missing"),
+            ("- endpoint: a\n  passthrough: maybe", "2: passthrough: expected true or false"),
+            ("- endpoint: a\n  passthrough:\n", "2: "),
+            ("- endpoint: a\n  passthrough: true", "2: passthrough: the node cannot read tokens"),
+            (
+                "- endpoint: a\n  access: public\n  paths: /a\n  passthrough: true",
+                "4: passthrough: the node cannot check methods or paths",
+            ),
             ("- endpoint: a\n  users-file: x", "2: users-file has no effect"),
             ("- endpoint: a\n  networks: [10.0.0.1/8]", "2: networks: 10.0.0.1/8 has host bits"),
             ("- endpoint: a\n  methods: ['G T']", "2: methods: expected"),
@@ -388,6 +422,27 @@ mod tests {
         }
         let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false).unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not verify tokens"), "{why:?}");
+    }
+
+    #[test]
+    fn a_server_name_passes_through_if_the_first_matching_rule_enables_it() {
+        let rules = "- {endpoint: web, hosts: web.test}\n- {endpoint: db-old, passthrough: false}\n\
+                     - {endpoint: vault, hosts: '*.bank.test', access: public, passthrough: true}\n\
+                     - {endpoint: db*, access: public, passthrough: true}\n";
+        let (rules, public) = (parsed(rules).unwrap(), PublicUrl::parse("https://*.example.com"));
+        for (name, endpoint) in [
+            ("db.example.com.", Some("db")),
+            ("db.eu.example.com", Some("db.eu")),
+            ("db.eu.example.org", Some("db")),
+            ("a.bank.test", Some("vault")),
+            ("db-old.example.com", None),
+            ("web.test", None),
+            ("db", None),
+        ] {
+            let found = passthrough::select(&rules, public.as_ref(), name);
+            assert_eq!(found.as_ref().map(EndpointId::as_str), endpoint, "{name}");
+        }
+        assert!(!passthrough::is_used(&parsed("- {endpoint: a, passthrough: false}").unwrap()));
     }
 
     #[test]

@@ -132,6 +132,7 @@ mod tests {
         match value {
             "HOST:PORT" => vec!["127.0.0.1:9"],
             "HOST:PORT..." => vec!["node-9:9"],
+            "bind-addr=HOST:PORT,endpoint=NAME..." => vec!["bind-addr=:9,endpoint=db"],
             "DURATION" => vec!["7s", "7m"],
             "NUMBER" => vec!["2", "3"],
             "NUMBER|off" => vec!["2", "off"],

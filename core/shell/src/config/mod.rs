@@ -35,6 +35,7 @@ pub(crate) use kind::Kind;
 pub(crate) use layers::Setting;
 #[cfg(feature = "cli")]
 pub(crate) use reference::reference;
+pub(crate) use server::FixedPort;
 pub use server::Server;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;

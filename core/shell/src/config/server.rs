@@ -1,10 +1,12 @@
 //! Server (node) configuration.
 
 mod cluster_keys;
+mod fixed_ports;
 mod keys;
 mod quotas;
 mod warnings;
 
+pub(crate) use fixed_ports::FixedPort;
 pub(crate) use keys::KEYS;
 
 use super::auth::Auth;
@@ -69,6 +71,7 @@ pub struct Server {
     pub(crate) cluster_keys: Option<Arc<ClusterKeys>>,
     tls: Tls,
     pub(crate) proxy_protocol: ProxyProtocol,
+    pub(crate) fixed_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
     doubtful: Vec<String>,
     auth: Auth,
@@ -133,6 +136,9 @@ impl Server {
     /// descriptors for agents and operators.
     pub(crate) fn fit(&mut self, descriptors: u64) {
         let share = descriptors.saturating_sub(RESERVED_FDS) / u64::from(self.workers.max(1));
+        // Each worker holds two descriptors for each listener.
+        let listeners = u64::try_from(2 * self.fixed_ports.len()).unwrap_or(u64::MAX);
+        let share = share.saturating_sub(listeners);
         let most =
             usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
         self.limits.connections = self.limits.connections.min(most);
@@ -226,6 +232,7 @@ impl Server {
             );
         }
         self.check_proxy_protocol(errors);
+        self.check_fixed_ports(errors);
         if self.node.drain_delay > self.node.grace_period {
             errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
@@ -244,6 +251,7 @@ impl Server {
         let keys = [
             ("proxy.proxy-protocol", self.proxy_protocol.proxy),
             ("upstream.proxy-protocol", self.proxy_protocol.upstream),
+            ("proxy.tcp", self.fixed_ports.iter().any(|port| port.proxy_protocol)),
         ];
         for (key, _) in keys.iter().filter(|(_, enabled)| *enabled) {
             errors.add(format!(
@@ -280,6 +288,7 @@ impl Default for Server {
             cluster_keys: None,
             tls: Tls::default(),
             proxy_protocol: ProxyProtocol::default(),
+            fixed_ports: Vec::new(),
             doubtful: Vec::new(),
             auth: Auth::default(),
             state_dir: None,

@@ -82,7 +82,15 @@ impl<P: Platform> Connection<P> {
             return Ok(self.channel.connected());
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
-        channel.read(&mut io, room)
+        let found = channel.read(&mut io, room);
+        drop(io);
+        if let (Ok(Event::Open), Socket::Open(stream)) = (&found, &self.socket) {
+            self.channel.fill_local(|| {
+                let local = stream.socket().local_addr().ok()?.as_socket()?;
+                Some((local.ip().to_canonical(), local.port()).into())
+            });
+        }
+        found
     }
 
     /// Writes as much of `outbox` as the socket accepts in one call. Sends the FIN after the last

@@ -139,7 +139,7 @@ impl<P: Platform, L> Sockets<P, L> {
             let occupancy = Occupancy { connections, handshakes, full };
             let (stream, peer) =
                 self.listeners.accept(self.now, index, occupancy, &mut self.scheduler)?;
-            let (conn, channel) = (self.ids.issue(), self.wires.accept(port, peer));
+            let (conn, channel) = (self.ids.issue(), self.wires.accept_at(index, port, peer));
             let known = channel.is_known();
             self.handshakes.track(self.now, conn, &channel);
             self.add_connection(conn, Socket::Open(stream), channel);

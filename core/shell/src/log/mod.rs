@@ -75,6 +75,11 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
     tracing::info!(target: PROCESS, port, %address, tls, "listening");
 }
 
+/// Logs that a fixed port is listening for connections to a TCP endpoint.
+pub(crate) fn listening_for_endpoint(address: SocketAddr, endpoint: &dyn Display) {
+    tracing::info!(target: PROCESS, port = "tcp", %address, %endpoint, "listening");
+}
+
 /// Logs why a connection was closed before TLS or HTTP began. `suppressed` counts the similar
 /// rejections that were not logged.
 pub(crate) fn connection_rejected(

@@ -178,6 +178,10 @@ impl Reader<'_> {
                 continue;
             }
             match &node.value {
+                Node::Map(_) if name == FIXED_PORTS => {
+                    let why = format!("{name}: expected a list, with a dash before each port");
+                    self.document.wrong.push((node.referenced.into(), why));
+                }
                 Node::Map(pairs) => self.map(&name, pairs, entries),
                 Node::List(items) => {
                     for item in items {
@@ -200,7 +204,13 @@ impl Reader<'_> {
         entries: &mut Vec<Entry>,
     ) {
         let (key, at) = (key.referenced.into(), node.referenced.into());
-        match self.text(node, protects(name)) {
+        let text = match &node.value {
+            Node::Map(pairs) if name == FIXED_PORTS => self.flatten(pairs),
+            Node::Map(_) | Node::List(_) | Node::Null | Node::Text(_) | Node::Plain => {
+                self.text(node, protects(name))
+            }
+        };
+        match text {
             Ok(text) if text.is_empty() && restricts(name) => {
                 self.document.wrong.push((at, format!("{name}: {EMPTY_RESTRICTION}")));
             }
@@ -211,6 +221,20 @@ impl Reader<'_> {
             }
             Err(why) => self.document.wrong.push((at, format!("{name}: {why}"))),
         }
+    }
+
+    /// Writes a mapping as `key=value,key=value`, which is the form that a flag takes.
+    fn flatten(&self, pairs: &[(Spanned<String>, Spanned<Node>)]) -> Result<String, String> {
+        let mut all = Vec::new();
+        for (Spanned { value: key, .. }, node) in pairs {
+            let text = self.text(node, false).map_err(|why| format!("{key}: {why}"))?;
+            if text.contains([',', ';']) {
+                return Err(format!("{key}: expected one value, not {text:?}"));
+            }
+            all.push(format!("{key}={text}"));
+        }
+        // An empty text would clear the list.
+        if all.is_empty() { Err("expected keys and values".into()) } else { Ok(all.join(",")) }
     }
 
     fn listeners(&mut self, key: &Spanned<String>, node: &Spanned<Node>) {
@@ -328,6 +352,8 @@ const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to 
 
 /// The key whose value is the list of an agent's listeners.
 pub(crate) const LISTENERS: &str = "listeners";
+/// The key whose value is the list of a node's fixed ports, each of which is a mapping.
+const FIXED_PORTS: &str = "proxy.tcp";
 
 /// A YAML value.
 enum Node {

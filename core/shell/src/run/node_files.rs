@@ -10,10 +10,12 @@ use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, TlsPort, Urgency};
 use crate::transport::wire::Wires;
+use crate::transport::wire::preface::Passthrough;
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::io;
 use std::mem::replace;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Watches the node's files, if it has any.
@@ -24,6 +26,7 @@ pub(super) fn watch(
     server: &Server,
     wires: Wires,
     post: Post<Message>,
+    passthrough: Arc<Passthrough>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let (endpoints, workers) = (server.endpoints.clone(), server.workers);
@@ -51,7 +54,12 @@ pub(super) fn watch(
             }));
         }
         if let Some(file) = &endpoints {
-            unusable += file.reload_if_changed(&post, workers);
+            unusable += file.reload_if_changed(|rules| {
+                for worker in (0..workers).map(WorkerId) {
+                    post.to_worker(worker, ToWorker::Endpoints(Arc::clone(&rules)));
+                }
+                passthrough.set_rules(rules);
+            });
         }
         unusable += auth::reload_if_changed(&auth_ports, &post);
         if unusable != before {

@@ -14,6 +14,7 @@ use crate::sys::hangup;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
+use crate::transport::wire::preface::Passthrough;
 use crate::{admin, log};
 use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
@@ -36,6 +37,9 @@ pub struct Plan {
     seed: Seed,
     proxy: TcpListener,
     redirect: Option<TcpListener>,
+    /// The listeners of `server.fixed_ports`, in the same order.
+    fixed: Vec<TcpListener>,
+    passthrough: Arc<Passthrough>,
     upstream: TcpListener,
     admin: TcpListener,
     /// The sockets of the gossip port: a TCP listener for links and state synchronization with
@@ -81,9 +85,11 @@ impl Plan {
         // Bind the redirect port last, so that a conflict with another port is reported against
         // `proxy.redirect-addr`.
         let redirect = server.redirect.map(|at| bind("proxy.redirect-addr", at, listen::bind));
-        let redirect = redirect.transpose().map_err(report);
-        let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect)) =
-            (proxy, upstream, admin, gossip, redirect)
+        let redirect = redirect.transpose().map_err(&mut report);
+        let fixed = server.fixed_ports.iter().map(|it| bind("proxy.tcp", it.address, listen::bind));
+        let fixed: Vec<_> = fixed.filter_map(|bound| bound.map_err(&mut report).ok()).collect();
+        let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect), true) =
+            (proxy, upstream, admin, gossip, redirect, wrong.is_empty())
         else {
             return Err(Refusal(wrong.join("\n")).into());
         };
@@ -91,6 +97,9 @@ impl Plan {
             server.node.redirect = Some(proxy.local_addr()?.port());
         }
         server.options.proxy_address = Some(proxy.local_addr()?);
+        for (port, bound) in server.fixed_ports.iter().zip(&fixed) {
+            server.options.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));
+        }
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
         let post = passwords::for_node(post, clock, server.workers);
@@ -116,6 +125,7 @@ impl Plan {
         }
         Ok(Self {
             wires: Wires::of(&server.ring, &server.cluster, seed.clone()),
+            passthrough: Arc::new(Passthrough::new(&server.node)),
             server,
             clock,
             post,
@@ -123,6 +133,7 @@ impl Plan {
             seed,
             proxy,
             redirect,
+            fixed,
             upstream,
             admin,
             gossip,
@@ -131,7 +142,8 @@ impl Plan {
         })
     }
 
-    /// Returns the name and listening socket of each port, except the redirect port.
+    /// Returns the name and listening socket of each port, except the redirect port and the fixed
+    /// ports.
     pub fn ports(&self) -> [(&'static str, &TcpListener); 4] {
         [
             ("proxy", &self.proxy),
@@ -149,6 +161,9 @@ impl Plan {
         }
         if let Some(redirect) = &self.redirect {
             log::listening("redirect", redirect.local_addr()?, false);
+        }
+        for (address, endpoint) in &self.server.options.fixed_ports {
+            log::listening_for_endpoint(*address, endpoint);
         }
         self.server.warnings().iter().for_each(Warning::log);
         log::flush();
@@ -190,7 +205,8 @@ impl Plan {
         let verifier = self.verifier::<P>()?;
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
-        let watcher = node_files::watch(&self.server, self.wires.clone(), self.post.clone())?;
+        let (wires, passthrough) = (self.wires.clone(), Arc::clone(&self.passthrough));
+        let watcher = node_files::watch(&self.server, wires, self.post.clone(), passthrough)?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
             hangup::take_over(move || watcher.trigger())?;
@@ -198,8 +214,8 @@ impl Plan {
         let (post, drain) = (self.post.clone(), signals.then(|| self.drain()));
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
-        let Self { gossip, proxy, redirect, upstream, admin, .. } = self;
-        drop((proxy, redirect, upstream, admin, gossip));
+        let Self { gossip, proxy, redirect, fixed, upstream, admin, .. } = self;
+        drop((proxy, redirect, fixed, upstream, admin, gossip));
         P::block_on(async {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
@@ -273,7 +289,10 @@ impl Plan {
     fn wiring(&self, me: Address) -> io::Result<Wiring<Message>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
-            ports.push((Port::Proxy, self.proxy.try_clone()?));
+            // Fixed ports count as listeners of the proxy port, and so share its limits and drain.
+            for listener in self.fixed.iter().chain([&self.proxy]) {
+                ports.push((Port::Proxy, listener.try_clone()?));
+            }
             if let Some(redirect) = &self.redirect {
                 ports.push((Port::Redirect, redirect.try_clone()?));
             }
@@ -286,8 +305,8 @@ impl Plan {
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
         let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
-        let wires = self.wires.fork(seed);
-        let wires = prefaces::install(wires.secured(tls_ports, limits.connections), &self.server);
+        let wires = self.wires.fork(seed).secured(tls_ports, limits.connections);
+        let wires = prefaces::install(wires, &self.server, Arc::clone(&self.passthrough));
         let notes = Arc::clone(&self.notes);
         Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, &self.post, me) })
     }

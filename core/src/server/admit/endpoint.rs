@@ -5,7 +5,7 @@ use crate::auth::{EndpointPattern, Token};
 use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
     Access, EndpointRule, EndpointRules, Lookup, Refused, basic_challenge, basic_credentials,
-    look_up,
+    look_up, passthrough,
 };
 use crate::head::{Fields, RequestHead, valid_value};
 use crate::host::Port;
@@ -76,6 +76,10 @@ impl Admission {
         });
         let rule = endpoint.as_ref().ok().and_then(|endpoint| self.endpoints.of(endpoint));
         let credentials = match (&endpoint, rule) {
+            // This precedes the rule's checks, because a client repeats the request only after 421.
+            (Ok(endpoint), Some(_)) if passthrough::applies(&self.endpoints, endpoint) => {
+                Err(without_rule(Reason::Misdirected))
+            }
             (Ok(endpoint), Some(rule)) => self.by_rule(rule, endpoint, head, peer, known),
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };

@@ -8,9 +8,10 @@ use crate::routing::{AgentState, EndpointId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 
 /// The control plane's additions to the result of a query.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Details {
     /// The number of unexpired revocations.
@@ -24,6 +25,8 @@ pub struct Details {
     pub receipt: Option<Receipt>,
     /// The upstreams that load balancing avoids.
     pub health: HealthDetails,
+    /// The address and the TCP endpoint of each fixed port. The worker adds them.
+    pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
 }
 
 /// The unavailable and ejected upstreams. Only the fields that concern the query are filled in.

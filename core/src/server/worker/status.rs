@@ -191,7 +191,10 @@ impl Worker {
 
     fn finish(&mut self, ask: AskId) {
         let Some(mut pending) = self.status_queries.open.remove(&ask) else { return };
-        let (asker, details) = (pending.asker, pending.details.take());
+        let (asker, mut details) = (pending.asker, pending.details.take());
+        if !self.options.fixed_ports.is_empty() {
+            details.get_or_insert_default().fixed_ports.clone_from(&self.options.fixed_ports);
+        }
         let reply = match (self.assemble(pending), self.settings.write) {
             (Ok(report), Some(write)) => {
                 let page = Page::Report(&self.settings.node_id, &report);

@@ -1,6 +1,6 @@
 //! The configuration keys of `pico server`.
 
-use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, quotas};
+use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, fixed_ports, quotas};
 use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
@@ -99,6 +99,14 @@ const PROXY: &[Key<Server>] = &[
             s.node.redirect = Some(port.ok_or_else(wrong)?);
             Ok(())
         },
+    },
+    Key {
+        name: "proxy.tcp",
+        value: "bind-addr=HOST:PORT,endpoint=NAME...",
+        default: "",
+        help: "Fixed port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
+               require a PROXY protocol header. In a file, each port is a mapping with these keys",
+        set: fixed_ports::set,
     },
     Key {
         name: "proxy.public-url",

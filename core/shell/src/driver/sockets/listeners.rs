@@ -88,8 +88,11 @@ impl<P: Platform> Listeners<P> {
                 Poll::Pending if acceptor.closing => {
                     let port = acceptor.port;
                     *slot = None;
-                    self.closed.push(port);
-                    self.handshake_ended(port, occupancy.handshakes, queues);
+                    // Fixed ports are additional listeners of the proxy port.
+                    if self.on(port).next().is_none() {
+                        self.closed.push(port);
+                        self.handshake_ended(port, occupancy.handshakes, queues);
+                    }
                 }
                 Poll::Pending => break,
                 Poll::Ready(Ok(accepted)) => return Ok(accepted),

@@ -179,6 +179,14 @@ impl Channel {
         }
     }
 
+    /// Records the socket's own address, if the connection is for a TCP endpoint and no proxy has
+    /// supplied the address to which the client connected.
+    pub(crate) fn fill_local(&mut self, local: impl FnOnce() -> Option<SocketAddr>) {
+        if let Some(info) = self.info.as_mut().filter(|info| info.endpoint.is_some()) {
+            info.local = info.local.or_else(local);
+        }
+    }
+
     /// Takes the notice that must precede [`Input::Accepted`], if the connection has just opened
     /// and there are additional facts about it.
     pub fn take_notice(&mut self, conn: ConnId) -> Option<Notice> {

@@ -28,7 +28,7 @@ use pico_core::Seed;
 use pico_core::gossip::Ring;
 use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -126,6 +126,9 @@ pub struct Wires {
     tls: Vec<Arc<TlsPort>>,
     /// The prefaces of all ports, in the order in which they run.
     prefaces: Vec<(Port, Arc<dyn Preface>)>,
+    /// The prefaces of the listeners that do not use their port's prefaces and transport, by the
+    /// listener's position in the driver's list.
+    listeners: BTreeMap<usize, VecDeque<Arc<dyn Preface>>>,
     /// The settings for outbound connections, indexed by profile number.
     profiles: Arc<[DialProfile]>,
     /// The driver's connection limit, which includes connections that are still in their handshake.
@@ -150,6 +153,7 @@ impl Wires {
             made: 0,
             tls: Vec::new(),
             prefaces: Vec::new(),
+            listeners: BTreeMap::new(),
             profiles: Arc::default(),
             connections: 0,
         }
@@ -196,6 +200,12 @@ impl Wires {
         Self { connections, ..self }
     }
 
+    /// Makes the driver's listener at `index` use plain TCP after `prefaces`, whatever its port.
+    pub(crate) fn with_listener(mut self, index: usize, prefaces: Vec<Arc<dyn Preface>>) -> Self {
+        self.listeners.insert(index, prefaces.into());
+        self
+    }
+
     /// Sets the profiles for outbound connections. [`host::Wire::Profile`] holds an index into this
     /// list.
     #[must_use]
@@ -238,12 +248,18 @@ impl Wires {
 
     /// Creates the channel for a connection accepted on `port`.
     pub fn accept(&mut self, port: Port, peer: SocketAddr) -> Channel {
-        let own = self.prefaces.iter().filter(|(of, _)| *of == port);
+        let own = self.prefaces.iter().filter(|(of, preface)| *of == port && preface.is_enabled());
         let mut prefaces: VecDeque<_> = own.map(|(_, preface)| Arc::clone(preface)).collect();
         if self.accepts_plain(port) {
             prefaces.push_back(Arc::new(PlainHttp));
         }
         Channel::with_prefaces(Origin::Accepted(port, peer), self.transport(port), prefaces)
+    }
+
+    /// Creates the channel for a connection accepted by the driver's listener at `index`.
+    pub(crate) fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
+        let Some(prefaces) = self.listeners.get(&index) else { return self.accept(port, peer) };
+        Channel::with_prefaces(Origin::Accepted(port, peer), Wire::Plain, prefaces.clone())
     }
 
     pub(crate) fn accepts_plain(&self, port: Port) -> bool {

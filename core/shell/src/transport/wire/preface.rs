@@ -7,8 +7,12 @@
 //! timeout and the limit of TLS handshakes. Health checks and port scans routinely end in this
 //! stage, so a connection that closes without sending anything is not logged.
 
+mod fixed_port;
+mod passthrough;
 mod proxy_header;
 
+pub(crate) use fixed_port::FixedEndpoint;
+pub(crate) use passthrough::Passthrough;
 pub(crate) use proxy_header::ProxyHeader;
 
 use super::inbox::Inbox;
@@ -23,6 +27,11 @@ use std::sync::Arc;
 
 /// A parser for the first bytes of a connection. All connections of a port share it.
 pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
+    /// Returns whether the preface applies to a connection that is accepted now.
+    fn is_enabled(&self) -> bool {
+        true
+    }
+
     /// Returns the maximum number of bytes to inspect. A connection that needs more is rejected.
     fn limit(&self) -> usize;
 

@@ -1,0 +1,159 @@
+//! Parses and validates `proxy.tcp`, the fixed ports of TCP endpoints (`spec/fixed-ports.md`).
+
+use super::Server;
+use crate::config::ConfigErrors;
+use crate::config::value::{address, flag};
+use crate::parse::suggest::unknown;
+use pico_core::endpoints::Access;
+use pico_core::host::Port;
+use pico_core::routing::EndpointId;
+use std::net::{IpAddr, SocketAddr};
+
+/// A port whose connections all go to one TCP endpoint.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct FixedPort {
+    pub(crate) address: SocketAddr,
+    pub(crate) endpoint: EndpointId,
+    /// Whether connections start with a PROXY protocol header.
+    pub(crate) proxy_protocol: bool,
+    /// The port as it was configured. An error that quotes it is reported with its line.
+    text: String,
+}
+
+/// Appends ports that are separated by semicolons. An empty text clears the list.
+pub(super) fn set(server: &mut Server, text: &str) -> Result<(), String> {
+    if text.is_empty() {
+        server.fixed_ports.clear();
+    }
+    for item in text.split_terminator(';') {
+        server.fixed_ports.push(FixedPort::parse(item)?);
+    }
+    Ok(())
+}
+
+impl FixedPort {
+    /// Parses `bind-addr=:5432,endpoint=db`. A mapping in a file arrives in this form too.
+    fn parse(text: &str) -> Result<Self, String> {
+        let (mut bind_addr, mut id, mut proxy_protocol) = (None, None, None);
+        for pair in text.split(',') {
+            let wrong = || format!("expected bind-addr=:5432,endpoint=db, not {text:?}");
+            let (key, value) = pair.split_once('=').ok_or_else(wrong)?;
+            let (key, value) = (key.trim(), value.trim());
+            let is_repeated = match key {
+                "bind-addr" => address(value).map(|it| bind_addr.replace(it).is_some()),
+                "endpoint" => endpoint(value).map(|it| id.replace(it).is_some()),
+                "proxy-protocol" => flag(value).map(|it| proxy_protocol.replace(it).is_some()),
+                _ => return Err(unknown(key, KEYS.into_iter())),
+            };
+            if is_repeated.map_err(|why| format!("{key}: {why}"))? {
+                return Err(format!("duplicate key {key}; separate several ports with semicolons"));
+            }
+        }
+        Ok(Self {
+            address: bind_addr.ok_or("bind-addr is missing")?,
+            endpoint: id.ok_or("endpoint is missing")?,
+            proxy_protocol: proxy_protocol.unwrap_or(false),
+            text: text.trim().into(),
+        })
+    }
+}
+
+fn endpoint(text: &str) -> Result<EndpointId, String> {
+    text.parse().ok().filter(|id: &EndpointId| id.tcp_key().is_some()).ok_or_else(|| {
+        format!("expected 1 to 123 letters, digits, '-', '.', '_' or '~' (not first), not {text:?}")
+    })
+}
+
+impl Server {
+    /// Reports the fixed ports whose address another port already has.
+    pub(super) fn check_fixed_ports(&self, errors: &mut ConfigErrors) {
+        if self.fixed_ports.len() > PORTS_MAX {
+            return errors.add(format!("proxy.tcp: expected at most {PORTS_MAX} ports"));
+        }
+        let mut taken = vec![
+            (self.proxy, "proxy.bind-addr".to_owned()),
+            (self.upstream, "upstream.bind-addr".to_owned()),
+            (self.admin, "admin.bind-addr".to_owned()),
+            (self.gossip, "gossip.bind-addr".to_owned()),
+        ];
+        taken.extend(self.redirect.map(|address| (address, "proxy.redirect-addr".to_owned())));
+        for FixedPort { address, endpoint, text, .. } in &self.fixed_ports {
+            if let Some((_, owner)) = taken.iter().find(|(other, _)| overlap(*address, *other)) {
+                errors.add(format!(
+                    "proxy.tcp: {text}: {owner} already uses this port; choose another port"
+                ));
+            }
+            taken.push((*address, format!("endpoint {endpoint}")));
+        }
+    }
+
+    /// Describes each fixed port whose connections the current rules would all reject.
+    pub(super) fn unusable_fixed_ports(&self) -> impl Iterator<Item = String> {
+        self.fixed_ports.iter().filter_map(|FixedPort { address, endpoint, .. }| {
+            let rule = self.node.endpoints.of(endpoint);
+            let needs_credentials = match rule.map_or(&Access::Token, |rule| &rule.access) {
+                Access::Public => false,
+                Access::Token => self.node.tokens.contains(&Port::Proxy),
+                Access::Basic(_) => true,
+            };
+            let needs_http = rule.is_some_and(|it| !(it.methods.is_empty() && it.paths.is_empty()));
+            (needs_credentials || needs_http).then(|| {
+                format!(
+                    "proxy.tcp: {address} rejects all connections, because it cannot check tokens, \
+                     passwords, methods or paths; in proxy.endpoints-file, give endpoint \
+                     {endpoint} a rule with access: public, and restrict it with networks"
+                )
+            })
+        })
+    }
+}
+
+/// Returns whether two listen addresses conflict. `[::]` includes all IPv4 addresses.
+fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    let covers =
+        |all: IpAddr, one: IpAddr| all.is_unspecified() && (all.is_ipv6() || one.is_ipv4());
+    let shares_ip = a.ip() == b.ip() || covers(a.ip(), b.ip()) || covers(b.ip(), a.ip());
+    shares_ip && a.port() == b.port() && a.port() != 0
+}
+
+const KEYS: [&str; 3] = ["bind-addr", "endpoint", "proxy-protocol"];
+/// The maximum number of fixed ports. A worker scans its listeners for each new connection.
+const PORTS_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(text: &str) -> Result<Vec<FixedPort>, String> {
+        let (mut server, mut errors) = (Server::default(), ConfigErrors::default());
+        set(&mut server, text)?;
+        server.check(&mut errors);
+        errors.finish().map(|()| server.fixed_ports).map_err(|refusal| refusal.0)
+    }
+
+    #[test]
+    fn ports_can_share_a_number_on_different_addresses() {
+        let ports = load("bind-addr=127.0.0.1:22,endpoint=A; endpoint=b, bind-addr=[::1]:22");
+        let ports = ports.unwrap().into_iter().map(|it| format!("{} {}", it.address, it.endpoint));
+        assert_eq!(ports.collect::<Vec<_>>(), ["127.0.0.1:22 a", "[::1]:22 b"]);
+    }
+
+    #[test]
+    fn invalid_ports_are_reported_with_their_cause() {
+        for (text, cause) in [
+            (":5432", "expected bind-addr=:5432,endpoint=db"),
+            ("bind-addr=:5432", "endpoint is missing"),
+            ("endpoint=db", "bind-addr is missing"),
+            ("bind-addr=5432,endpoint=db", "bind-addr: expected an address"),
+            ("bind-addr=:1,endpoint=~db", "endpoint: expected"),
+            ("bind-adr=:1,endpoint=db", "did you mean bind-addr?"),
+            ("bind-addr=:1,endpoint=a,bind-addr=:2", "duplicate key bind-addr"),
+            ("bind-addr=127.0.0.1:8001,endpoint=db", "proxy.bind-addr already uses"),
+            ("bind-addr=127.0.0.1:1,endpoint=a;bind-addr=:1,endpoint=b", "endpoint a already uses"),
+            ("bind-addr=:1,endpoint=db,proxy-protocol=true", "set proxy.trusted-proxies"),
+        ] {
+            let why = load(text).unwrap_err();
+            assert!(why.contains(cause), "{text}: {why}");
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! The preface that assigns the connections of a fixed port to its TCP endpoint
+//! (`spec/fixed-ports.md`).
+
+use super::{Facts, Preface, Verdict};
+use pico_core::routing::EndpointId;
+
+/// Assigns every connection to this endpoint. It does not wait for the client, because the service
+/// may speak first.
+#[derive(Debug)]
+pub(crate) struct FixedEndpoint(pub(crate) EndpointId);
+
+impl Preface for FixedEndpoint {
+    fn limit(&self) -> usize {
+        1
+    }
+
+    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+        // A health check that only connects must not reach the service, or be logged as denied.
+        if facts.is_health_check && bytes.is_empty() {
+            return Verdict::Need(1);
+        }
+        facts.info.endpoint = Some(self.0.clone());
+        Verdict::Continue(0)
+    }
+}

@@ -1,0 +1,30 @@
+//! The `passthrough` key of endpoint rules (`spec/passthrough.md`). [`EndpointRule`] is released
+//! and cannot gain a field, so the rule set records which of its rules have the key.
+//!
+//! [`EndpointRule`]: super::EndpointRule
+
+use super::EndpointRules;
+use crate::routing::{EndpointId, PublicUrl, endpoint_by_name};
+use alloc::collections::BTreeSet;
+
+/// Enables TLS passthrough for the rules at these positions.
+pub fn enable(rules: EndpointRules, positions: BTreeSet<usize>) -> EndpointRules {
+    EndpointRules { passthrough: positions, ..rules }
+}
+
+/// Returns whether any rule enables TLS passthrough.
+pub fn is_used(rules: &EndpointRules) -> bool {
+    !rules.passthrough.is_empty()
+}
+
+/// Returns the endpoint that a TLS server name selects, if its rule enables passthrough.
+pub fn select(rules: &EndpointRules, public: Option<&PublicUrl>, name: &str) -> Option<EndpointId> {
+    let endpoint = endpoint_by_name(&rules.hosts, public, name.as_bytes()).ok();
+    endpoint.filter(|endpoint| endpoint.is_public() && applies(rules, endpoint))
+}
+
+/// Returns whether the rule of `endpoint` enables TLS passthrough.
+pub(crate) fn applies(rules: &EndpointRules, endpoint: &EndpointId) -> bool {
+    is_used(rules)
+        && rules.index.first(endpoint.as_str()).is_some_and(|at| rules.passthrough.contains(&at))
+}
