@@ -9,7 +9,7 @@ shape:
   endpoints: 1
   clients: 3
 load:
-  requests: 480
+  requests: 495
   every: 150ms
   body-bytes: 300000
   kinds: []

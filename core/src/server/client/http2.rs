@@ -178,7 +178,8 @@ impl Http2Connection {
     fn goaway_due(&self) -> Option<Instant> {
         let latest = self.goaway_by?;
         let pause = self.client.idle_since + self.client.settings.limits.linger_timeout / 8;
-        Some(if self.calls_in_flight() == 0 { latest.min(pause) } else { latest })
+        let is_idle = self.streams.is_empty() && self.awaited.len() == 0;
+        Some(if is_idle { latest.min(pause) } else { latest })
     }
 
     /// Runs the closure `act` on the request handler of one stream, and sends the resulting output
@@ -429,7 +430,7 @@ impl Connection for Http2Connection {
     }
 
     fn calls_in_flight(&self) -> usize {
-        self.streams.len() + self.awaited.len()
+        self.streams.len()
     }
 }
 
