@@ -119,6 +119,20 @@ fn a_paused_or_unhealthy_agent_is_chosen_only_if_no_other_is_available() {
 }
 
 #[test]
+fn an_unhealthy_tcp_agent_is_not_chosen() {
+    let mut c = Cluster::new(&[2]);
+    c.online(0, 0, "a/tcp");
+    c.online(0, 1, "a/tcp");
+    c.settle();
+    set_health(&mut c, 0, false);
+    for _ in 0..10 {
+        c.ask(0, 0, "CONNECT a:22 HTTP/1.0\r\n\r\n");
+        assert!(c.idle(0));
+        c.called(1);
+    }
+}
+
+#[test]
 fn a_flapping_agent_causes_few_route_changes_and_its_last_state_counts() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");

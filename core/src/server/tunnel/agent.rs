@@ -246,7 +246,7 @@ impl AgentConnection {
         if !registration.serves {
             registration.reported = ReportedState::default();
         } else if registration.reported.update(now, state) {
-            self.actions.push_back(Action::AgentState(registration.endpoint.clone(), state));
+            self.actions.push_back(Action::AgentState(registration.key.clone(), state));
         }
     }
 

@@ -43,6 +43,7 @@ struct Attempt {
     /// Whether the client is bound to its target. Such a client could provoke errors on one copy of
     /// a service alone, so its errors do not count.
     sticky: bool,
+    /// When the head or the latest part of the body was sent.
     sent: Instant,
 }
 
@@ -152,6 +153,11 @@ impl Worker {
                 let is_late = reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN;
                 if is_late { Verdict::Failure } else { Verdict::Unknown }
             });
+        } else if let Word::Data { .. } = word
+            && let Some(attempt) = self.health.attempts.get_mut(&(call.conn, call.serial))
+        {
+            // A service is not late while the upload makes progress.
+            attempt.sent = self.clock.now();
         }
     }
 
@@ -166,10 +172,10 @@ impl Worker {
         }
         if let Some((place, purpose)) = shortcut {
             outliers.record(now, &endpoint, Upstream { place, weight: 1 }, purpose, verdict);
-            // The bypassed node may have other agents that can reach their service.
-            if upstream.weight > 1 && verdict == Verdict::Unreachable {
-                verdict = Verdict::Failure;
-            }
+        }
+        // The node may have other agents that can reach their service.
+        if upstream.weight > 1 && verdict == Verdict::Unreachable {
+            verdict = Verdict::Failure;
         }
         outliers.record(now, &endpoint, upstream, purpose, verdict);
         self.report_ejections();
