@@ -167,11 +167,8 @@ impl Stream {
         self.eof |= matches!(event, Event::Eof | Event::Truncated);
         match (&mut self.framing, event) {
             (_, Event::Lost(_)) => return self.lose(),
-            // An attacker could have forged this FIN. Many TLS clients omit `close_notify` after
-            // the server has closed, so it is accepted then.
-            (Framing::Raw(_), Event::Truncated)
-                if !self.outbound_ended && self.shutdown == Shutdown::No =>
-            {
+            // An attacker could have forged this FIN. After a refusal, no data can be lost.
+            (Framing::Raw(_), Event::Truncated) if !matches!(self.state, State::Refusing(_)) => {
                 return self.lose();
             }
             (Framing::Raw(_), Event::Eof | Event::Truncated) => {

@@ -118,10 +118,12 @@ impl Worker {
     fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
         let (now, PendingCall { call, endpoint, tried, .. }) = (self.clock.now(), pending);
         let is_served = |key: &EndpointId| !self.routes.get(key).is_empty();
+        // The target of a CONNECT request can also be the host name of an HTTP endpoint.
+        let by_host = || endpoint.tcp_name()?.split_once('.')?.0.parse().ok();
         if !forwarded
             && tried.is_none()
             && !is_served(endpoint)
-            && endpoint.other_protocol().as_ref().is_some_and(is_served)
+            && endpoint.other_protocol().iter().chain(&by_host()).any(is_served)
             && let Some(entry) = self.conns.get_mut(call.conn)
         {
             entry.with_wall_clock(now, self.wall).wrong_protocol(now, call.serial);
