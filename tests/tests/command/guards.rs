@@ -66,14 +66,12 @@ fn an_empty_flag_for_a_security_setting_is_an_error(on: &'static Runtime) {
 
 fn a_blank_key_or_variable_causes_a_warning(on: &'static Runtime) {
     let folder = Folder::new(on, "blank");
-    let listener = "listeners: [{endpoint: a, addr: 'https://localhost', access.users-file: ''}]";
     for (config, rules, warning) in [
         ("upstream.auth.keys-file:", "", "1:1: upstream.auth.keys-file is empty"),
         ("upstream:\n  auth:\n", "", "2:3: upstream.auth is empty"),
         ("proxy.tls.cert: []", "", "proxy.tls.cert is empty"),
         ("proxy.endpoints-file: ${NOT_SET:}", "", "proxy.endpoints-file is empty"),
         (&format!("cluster.keys: [{KEY}, '']"), "", "cluster.keys is empty"),
-        (listener, "", "users-file is empty"),
         ("upstream.auth.rules-file: rules", &format!("{RULE}  match: {{}}\n"), "match is empty"),
         (
             "upstream.auth.rules-file: rules",

@@ -228,9 +228,6 @@ impl<S> Keys<S> {
         for (_, entries) in &mut document.listeners {
             entries.retain(|entry| {
                 let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
-                if key.is_guard() && entry.text.is_empty() {
-                    layers.blank.push((entry.name.clone(), location(entry.at)));
-                }
                 let named = |why| (entry.at, format!("{}: {why}", entry.name));
                 key.screen(&entry.text).map_err(|why| wrong.push(named(why))).is_ok()
             });

@@ -292,7 +292,7 @@ const ADMIN: &[Key<Agent>] = &[Key {
     value: "HOST:PORT^",
     default: "",
     help: "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
-           port",
+           port. Agents ignore PICO_ADMIN_BIND_ADDR, which is for nodes",
     set: |a, text| {
         let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
         let name = named.map(|(host, _)| host.to_owned());
