@@ -43,13 +43,15 @@ fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
         if message.len() >= length {
             return Ok(message);
         }
+        let total_min = offset + RECORD_HEADER + length - message.len();
+        if total_min > HELLO_MAX {
+            return Err(None);
+        }
         let size = match *bytes.get(offset..).unwrap_or_default() {
             [] if offset == 0 => return Err(Some(1)),
             [HANDSHAKE, 3, _, high, low, ..] => number(&[high, low]),
             // Wait for the whole message, so that tiny records do not each cause another pass.
-            [] | [HANDSHAKE] | [HANDSHAKE, 3, ..] => {
-                return Err(Some(offset + RECORD_HEADER + length - message.len()));
-            }
+            [] | [HANDSHAKE] | [HANDSHAKE, 3, ..] => return Err(Some(total_min)),
             [_, ..] => return Err(None),
         };
         if !(1..=RECORD_MAX).contains(&size) {
