@@ -52,6 +52,10 @@ fn a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent(o
 
     drop(agent);
     until("its end", || counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0"));
+    // A released binary, which `PICO_BIN` selects, logs other messages.
+    if std::env::var_os("PICO_BIN").is_some() {
+        return;
+    }
     for message in ["shortcut opened", "shortcut closed"] {
         let logged = |line: &str| line.contains(message) && line.contains(r#""kind":"spliced""#);
         first.process.wait_for(message, |line| logged(line).then_some(()));
