@@ -1,0 +1,153 @@
+//! The items of the `listeners` list in the configuration file.
+
+use super::health_check::ServiceHealth;
+use super::host_header::host_header_of;
+use super::{Agent, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, tcp};
+use crate::config::ConfigErrors;
+use crate::config::layers::{Layers, ListenerItem};
+use crate::config::tls::{file, name};
+use crate::config::value::flag;
+use crate::parse::address::service;
+use crate::parse::suggest::unknown;
+use crate::parse::yaml::Entry;
+use crate::transport::tls::ClientTls;
+use pico_core::agent::{HostHeader, Listener, Service};
+use pico_core::head::valid_value;
+use std::collections::BTreeMap;
+
+impl Agent {
+    /// Adds the listeners of the configuration file. If `runnable` is set, they are the listeners
+    /// that will run, so agent-wide TLS settings must apply to at least one of them.
+    pub(super) fn add_items(&mut self, layers: &Layers, runnable: bool, errors: &mut ConfigErrors) {
+        let (mut before, mut by_tls) = (BTreeMap::new(), false);
+        // An endpoint may be listed with several services, which then share its requests. Listing
+        // the same endpoint and service twice is an error.
+        let mut check_duplicate = |item: &ListenerItem, listener: &Listener| {
+            let Service { host, port } = listener.service.clone();
+            let Some(at) = before.insert((listener.endpoint.clone(), host, port), item.at) else {
+                return Ok(());
+            };
+            let place = item.location(item.at);
+            Err(format!("{place}: duplicate listener: same endpoint and addr as at {at}"))
+        };
+        for item in &layers.listeners {
+            if self.is_tcp(item) {
+                let added = self.add_tcp_item(item, errors);
+                errors.take(added.map_or(Ok(()), |listener| check_duplicate(item, &listener)));
+                continue;
+            }
+            let found = item_listener(item, self, errors);
+            let Some((listener, tls, http_version)) = found else { continue };
+            by_tls |= tls.is_some();
+            let mut access = self.access.clone();
+            if let Err((entry, why)) = access.apply_listener(&item.entries) {
+                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
+            }
+            errors.take(check_duplicate(item, &listener));
+            self.add_health_check(&item.entries, false).unwrap_or_else(|(entry, why)| {
+                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
+            });
+            match access.rule(&listener.endpoint, &mut self.users) {
+                Ok(rule) => self.settings.service_rules.push(rule),
+                Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
+            }
+            if let Err(wrong) = self.serve(listener, tls, http_version) {
+                for why in wrong {
+                    let key = format!("tls.{}", why.split([':', ' ']).next().unwrap_or_default());
+                    let own = item.entries.iter().find(|entry| entry.name == key);
+                    if own.is_none() && layers.is_given(&format!("service.{key}")) {
+                        errors.add(format!("service.tls.{why}"));
+                    } else {
+                        let place = item.location(own.map_or(item.at, |entry| entry.at));
+                        errors.add(format!("{place}: tls.{why}"));
+                    }
+                }
+            }
+        }
+        if runnable && !by_tls && self.service_tls != ClientTls::default() {
+            errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
+        }
+    }
+}
+
+/// Parses one item of the `listeners` list. Returns `None` if its endpoint or address is missing or
+/// invalid.
+fn item_listener(
+    item: &ListenerItem,
+    agent: &mut Agent,
+    errors: &mut ConfigErrors,
+) -> Option<(Listener, Option<ClientTls>, HttpVersion)> {
+    let (mut tls, mut http_version) = (agent.service_tls.clone(), agent.http_version);
+    let mut forwarding = agent.forwarding;
+    let place = |at| item.location(at);
+    let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
+    let (mut endpoint, mut addr, mut host_header) = (None, None, None);
+    for entry in &item.entries {
+        match entry.name.as_str() {
+            "endpoint" => endpoint = Some(entry),
+            "addr" => addr = Some(entry),
+            "host-header" | "protocol" | "forwarded-host" | "retry-for" if entry.unset => {}
+            "forwarded-host" => {
+                errors.take(forwarding.set_host(&entry.text).map_err(|why| locate(entry, why)));
+            }
+            "retry-for" => {
+                let result = forwarding.set_retry_for(&entry.text);
+                errors.take(result.map_err(|why| locate(entry, why)));
+            }
+            "host-header" => host_header = Some(entry),
+            "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
+            "proxy-protocol" => {
+                errors.add(format!("{}: {}: {}", place(entry.at), entry.name, tcp::ONLY_TCP));
+            }
+            "protocol" => match HttpVersion::parse(&entry.text) {
+                Ok(found) => http_version = found,
+                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+            },
+            "tls.root-cas" => drop(file(&mut tls.root_cas, &entry.text)),
+            "tls.cert" => drop(file(&mut tls.cert, &entry.text)),
+            "tls.key" => drop(file(&mut tls.key, &entry.text)),
+            "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
+            "tls.insecure-skip-verify" => match flag(&entry.text) {
+                Ok(found) => tls.insecure = found,
+                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+            },
+            name if ServiceHealth::has_key(name) => {}
+            _ => errors.add(unknown_key(item, entry)),
+        }
+    }
+    let endpoint = errors.take(endpoint.ok_or_else(|| missing_key(item, "endpoint")));
+    let addr = errors.take(addr.ok_or_else(|| missing_key(item, "addr")));
+    let (endpoint, addr) = (endpoint?, addr?);
+    let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
+    let service = errors.take(service(&addr.text).map_err(|why| locate(addr, why)));
+    let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
+        host_header_of(&entry.text).unwrap_or_else(|why| {
+            // The first configuration format (format 1) accepted any valid header value as
+            // `host-header`. To keep such files working, log a warning for these values instead of
+            // failing.
+            if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
+                errors.add(locate(entry, why));
+                return HostHeader::Keep;
+            }
+            agent.warnings.push(format!("{}; using the value as is", locate(entry, why)));
+            HostHeader::Value(entry.text.clone())
+        })
+    });
+    let (service, secure) = service?;
+    if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
+        && !secure
+    {
+        errors.add(locate(entry, format!("addr {NEEDS_HTTPS}")));
+    }
+    let listener = Listener { endpoint: id?, service, host_header };
+    agent.listener_forwarding.insert(agent.settings.listeners.len(), forwarding);
+    Some((listener, secure.then_some(tls), http_version))
+}
+
+pub(super) fn unknown_key(item: &ListenerItem, entry: &Entry) -> String {
+    format!("{}: {}", item.location(entry.key), unknown(&entry.name, KEYS.listener.iter().copied()))
+}
+
+pub(in crate::config) fn missing_key(item: &ListenerItem, name: &str) -> String {
+    format!("{}: this listener is missing the required key {name}", item.location(item.at))
+}

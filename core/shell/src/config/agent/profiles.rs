@@ -1,0 +1,120 @@
+//! The TLS and proxy profiles with which the agent connects to its server and its services.
+
+use super::Agent;
+use super::host_header::virtual_host;
+use crate::config::{ConfigErrors, Setting};
+use crate::parse::address::format_host_port;
+use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
+use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::wire::{ConnectRequest, DialProfile};
+use pico_core::agent::{Listener, Proxy, Server};
+use pico_core::host::Wire;
+use rustls::pki_types::ServerName;
+use std::sync::Arc;
+
+impl Agent {
+    /// Returns the TLS profile of a transport, or `None` if the transport is not a direct TLS
+    /// connection.
+    pub(super) fn tls_of(&self, wire: Wire) -> Option<&Profile> {
+        let Wire::Profile(number) = wire else { return None };
+        match self.profiles.get(usize::try_from(number).ok()?)? {
+            DialProfile::Tls(profile) => Some(profile),
+            DialProfile::Connect(_) => None,
+        }
+    }
+
+    /// Adds a TLS profile for a listener's service and returns the transport that refers to it.
+    pub(super) fn add_tls_profile(
+        &mut self,
+        tls: &ClientTls,
+        listener: &Listener,
+    ) -> Result<Wire, Vec<String>> {
+        let dialed = tls.name(&listener.service.host).map_err(|why| vec![why])?;
+        let profile = match virtual_host(&listener.host_header) {
+            Some(name) if tls.server_name.is_none() => {
+                Profile { config: self.tls_config(tls, Some(dialed))?, name }
+            }
+            Some(_) | None => Profile { config: self.tls_config(tls, None)?, name: dialed },
+        };
+        Ok(self.add(DialProfile::Tls(profile)))
+    }
+
+    fn profile(&self, tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
+        let name = tls.name(host).map_err(|why| vec![why])?;
+        Ok(Profile { config: self.tls_config(tls, None)?, name })
+    }
+
+    /// Returns a TLS configuration that also accepts certificates for `alias`.
+    fn tls_config(
+        &self,
+        tls: &ClientTls,
+        alias: Option<ServerName<'static>>,
+    ) -> Result<Arc<ReloadedConfig>, Vec<String>> {
+        // Reuse an identical TLS configuration: many services may share the same settings, and the
+        // system's list of root CAs is large.
+        let is_same = |config: &ReloadedConfig| config.tls == *tls && config.alias == alias;
+        let config = self.profiles.iter().find_map(|known| match known {
+            DialProfile::Tls(known) if is_same(&known.config) => Some(Arc::clone(&known.config)),
+            DialProfile::Tls(_) | DialProfile::Connect(_) => None,
+        });
+        config.map_or_else(|| ReloadedConfig::open_with_alias(tls, alias), Ok)
+    }
+
+    fn add(&mut self, profile: DialProfile) -> Wire {
+        self.profiles.push(profile);
+        Wire::Profile(u32::try_from(self.profiles.len() - 1).unwrap_or(u32::MAX))
+    }
+
+    /// Selects the HTTP proxy and the TLS settings for the connection to the server.
+    pub(super) fn check_server(&mut self, errors: &mut ConfigErrors) {
+        let Server { host, port, .. } = self.settings.server.clone();
+        self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::variable);
+        let mut report = |wrong: Vec<String>| {
+            for why in wrong {
+                errors.add(format!("connect.tls.{why}"));
+            }
+        };
+        let tls = self.secure.then(|| self.profile(&self.tls, &host).map_err(&mut report).ok());
+        let tls = tls.flatten();
+        if let Some(profile) = tls.clone() {
+            self.settings.wire = self.add(DialProfile::Tls(profile));
+        }
+        // An HTTPS proxy is verified against the same root CAs as the server.
+        let roots = ClientTls { root_cas: self.tls.root_cas.clone(), ..ClientTls::default() };
+        let mut used = self.secure;
+        if let ProxyChoice::By(proxy, _) = self.proxy.clone() {
+            let mut request =
+                ConnectRequest::new(&format_host_port(&host, port), proxy.user.as_deref(), tls);
+            if proxy.tls {
+                used |= self.tls == roots;
+                if let Ok(profile) = self.profile(&roots, &proxy.host).map_err(report) {
+                    request = request.by_tls(profile);
+                }
+            }
+            let wire = self.add(DialProfile::Connect(request));
+            self.settings.proxy = Some(Proxy { host: proxy.host, port: proxy.port, wire });
+        }
+        if !used && self.tls != ClientTls::default() {
+            errors
+                .add("connect.tls: connect.url must start with https:// to use TLS options".into());
+        }
+    }
+}
+
+/// Replaces the masked value of `connect.proxy-url` in `settings` with the effective proxy URL,
+/// without credentials.
+pub(super) fn show_proxy(choice: &ProxyChoice, url: &ProxyUrl, settings: &mut [Setting]) {
+    let Some(setting) = settings.iter_mut().find(|setting| setting.key == proxy::KEY) else {
+        return;
+    };
+    match choice {
+        ProxyChoice::By(proxy, from) => {
+            setting.value = proxy.to_string();
+            if *from != proxy::KEY {
+                (*from).clone_into(&mut setting.from);
+            }
+        }
+        ProxyChoice::Direct if *url == ProxyUrl::Off => "off".clone_into(&mut setting.value),
+        ProxyChoice::Direct | ProxyChoice::Unusable(..) => {}
+    }
+}
