@@ -48,6 +48,7 @@ pub mod proxy_protocol {
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
+    pub use crate::server::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;

@@ -316,6 +316,11 @@ impl Call {
         self.record.bytes_out = wide(body);
     }
 
+    /// Returns whether the call is in flight and has no final response yet.
+    pub(crate) fn awaits_response(&self) -> bool {
+        matches!(self.stage, Stage::Live(_)) && self.response <= Response::Interim
+    }
+
     /// Resets the call at the callee with `reason`, if the call is in flight.
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage {

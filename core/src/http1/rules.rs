@@ -207,6 +207,10 @@ pub(crate) const ADDRESSES: &str = "x-pico-addresses";
 /// request body after the end of the response.
 pub(crate) const DUPLEX: &str = "x-pico-duplex";
 
+/// The internal response header that carries the error code when an agent denies a request, so that
+/// the node can send a browser its error page instead.
+pub(crate) const ERROR: &str = "x-pico-error";
+
 /// Returns whether a field is one of the internal headers that a node sets for the agent.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
     [CONNECTION, CLIENT, ADDRESSES, DUPLEX].iter().any(|known| is(name, known.as_bytes()))

@@ -156,6 +156,9 @@ pub(super) trait Connection {
     /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
     fn set_rules(&mut self, _rules: &Arc<EndpointRules>) {}
 
+    /// Replaces the options for future requests, after the error page has changed.
+    fn set_options(&mut self, _options: &Arc<super::options::Options>) {}
+
     /// Aborts all calls in flight because the worker is dropping the connection. Returns the
     /// remaining actions, of which the worker uses only those for metrics and logging.
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {

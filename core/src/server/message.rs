@@ -250,6 +250,8 @@ pub enum ToWorker {
     Disconnect(EndpointId),
     /// The new endpoint rules for the proxy port.
     Endpoints(Arc<EndpointRules>),
+    /// The new template of the error pages.
+    ErrorPage(super::error_page::ErrorPage),
     /// A quota decision or rate limit update.
     Ruling(Ruling),
     /// For metrics, to one worker: the earliest expiry of this port's certificates, in Unix

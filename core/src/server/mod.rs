@@ -18,6 +18,7 @@ pub(crate) mod answer;
 mod client;
 mod connection;
 mod counts;
+pub(crate) mod error_page;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod options;

@@ -1,5 +1,6 @@
 //! Node settings that are not part of the stable API.
 
+use super::error_page::ErrorPage;
 use crate::head::Fields;
 use crate::routing::{EndpointId, HEADER};
 use alloc::string::String;
@@ -14,6 +15,8 @@ use core::time::Duration;
 pub struct Options {
     /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only.
     pub ignore_endpoint_header: bool,
+    /// The template of the error pages for browsers.
+    pub error_page: ErrorPage,
     /// The host names that the admin port accepts besides IP addresses and `localhost`, without
     /// trailing dots. `None` accepts every name.
     pub admin_hosts: Option<Vec<String>>,

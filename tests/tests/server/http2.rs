@@ -13,7 +13,7 @@ use std::time::Duration;
 
 type List<'a> = &'a [(&'a str, &'a str)];
 
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let len = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&len[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
@@ -25,7 +25,7 @@ fn headers(stream: u32, list: List<'_>, end: bool) -> Vec<u8> {
     frame(1, 4 | u8::from(end), stream, &list.iter().flat_map(field).collect::<Vec<u8>>())
 }
 
-fn request(stream: u32, method: &str, more: List<'_>, end: bool) -> Vec<u8> {
+pub(crate) fn request(stream: u32, method: &str, more: List<'_>, end: bool) -> Vec<u8> {
     let start = [(":method", method), (":scheme", "http"), (":authority", "a.test")];
     headers(stream, &[&start, &[(":path", "/p?secret")][..], more].concat(), end)
 }

@@ -5,6 +5,7 @@ mod calls;
 mod chunked_offers;
 mod consult;
 mod drain;
+mod error_pages;
 mod eviction;
 mod fairness;
 mod fields;

@@ -1,6 +1,7 @@
 //! Server (node) configuration.
 
 mod cluster_keys;
+mod error_page;
 mod fixed_ports;
 mod keys;
 mod quotas;
@@ -20,6 +21,7 @@ use crate::parse::cluster_keys::ring;
 use crate::state::RevocationsFile;
 use crate::transport::tls::TlsPort;
 use cluster_keys::ClusterKeys;
+use error_page::ErrorPageFile;
 use pico_core::Limits;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
@@ -86,6 +88,9 @@ pub struct Server {
     /// into `endpoints`.
     endpoints_file: Option<PathBuf>,
     pub(crate) endpoints: Option<Arc<EndpointsFile>>,
+    /// The path of the template for error pages, until the file is loaded into `error_page`.
+    error_page_file: Option<PathBuf>,
+    pub(crate) error_page: Option<Arc<ErrorPageFile>>,
     /// The ports that use TLS.
     pub(crate) tls_ports: Vec<Arc<TlsPort>>,
     /// Log levels and format.
@@ -219,6 +224,7 @@ impl Server {
             self.node.endpoints =
                 self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
         }
+        self.open_error_page(errors);
         if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
             errors.add(format!("proxy.tls.forward-client-cert: {why}"));
@@ -298,6 +304,8 @@ impl Default for Server {
             auth_ports: Vec::new(),
             endpoints_file: None,
             endpoints: None,
+            error_page_file: None,
+            error_page: None,
             logs: Logs::default(),
             node: Settings { via: false, ..Settings::default() },
             options: Options::default(),

@@ -15,6 +15,7 @@ mod host_event;
 mod levels;
 pub(crate) mod outage;
 mod pending;
+pub(crate) mod reload;
 pub(crate) mod tls;
 
 pub(crate) use access::AccessFile;

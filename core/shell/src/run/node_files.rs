@@ -1,5 +1,5 @@
-//! Reloads a node's certificates, cluster keys, token keys and rules, and endpoint rules when their
-//! files change.
+//! Reloads a node's certificates, cluster keys, token keys and rules, endpoint rules and error page
+//! when their files change.
 
 use super::watch::Watcher;
 use crate::auth;
@@ -31,7 +31,9 @@ pub(super) fn watch(
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let (endpoints, workers) = (server.endpoints.clone(), server.workers);
     let cluster_keys = server.cluster_keys.clone();
-    if ports.is_empty() && auth_ports.is_empty() && endpoints.is_none() && cluster_keys.is_none() {
+    let error_page = server.error_page.clone();
+    let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
+    if ports.is_empty() && auth_ports.is_empty() && !has_files {
         return Ok(None);
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
@@ -60,6 +62,11 @@ pub(super) fn watch(
                 }
                 passthrough.set_rules(rules);
             });
+        }
+        if let Some(file) = &error_page {
+            unusable += u64::from(file.reload_if_changed(|page| {
+                post.send_to_workers(Message::Worker(ToWorker::ErrorPage(page)));
+            }));
         }
         unusable += auth::reload_if_changed(&auth_ports, &post);
         if unusable != before {

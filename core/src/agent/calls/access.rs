@@ -66,6 +66,7 @@ pub(super) fn refusal(
     if let Some((name, value)) = hint {
         head.fields.set(name.as_bytes(), value.as_bytes());
     }
+    head.fields.push(rules::ERROR.as_bytes(), reason.told().code.as_bytes());
     (head, bytes)
 }
 

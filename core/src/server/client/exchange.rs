@@ -1,5 +1,6 @@
 //! One client request and its response, independent of the HTTP version.
 
+mod errors;
 mod passwords;
 mod tcp;
 mod tokens;
@@ -28,6 +29,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use core::fmt::Display;
 use core::net::IpAddr;
+use errors::Page;
 use http::{Method, Version};
 use tokens::Operation;
 pub(super) use tokens::PresentedToken;
@@ -49,6 +51,8 @@ pub(super) struct Exchange {
     /// Whether a gRPC response is in progress and, if interrupted, can be ended with a
     /// `grpc-status` trailer instead of a reset.
     can_end_with_status: bool,
+    /// Whether an error response is an HTML page.
+    page: Page,
     /// What the response must declare in `Vary`.
     vary: Vary,
     /// The response to send instead of proxying the request, once the request is authorized.
@@ -167,7 +171,7 @@ impl Exchange {
         }
         let Request { mut head, version, end, upgrade } = request;
         self.grpc = self.http2 && http2::is_grpc(&head.fields);
-        let vary = Vary::of(&head, &client.admission.options);
+        let (vary, page) = (Vary::of(&head, &client.admission.options), Page::of(&head.fields));
         let known = self.presented.as_ref().map(|presented| presented.token());
         let CheckedRequest { endpoint, credentials } =
             client.admission.check_request(&mut head, client.peer.ip(), known);
@@ -201,7 +205,7 @@ impl Exchange {
             head.fields.push(rules::DUPLEX.as_bytes(), b"1");
         }
         self.open(client, end, upgrade, record);
-        self.vary = vary;
+        (self.vary, self.page) = (vary, page);
         let (next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.mark_over_quota(client, Quota::ClientConnections);
@@ -404,6 +408,12 @@ impl Exchange {
         mut word: Word,
         full: bool,
     ) {
+        if let Word::Response { head, .. } = &mut word
+            && serial == self.serial
+            && self.replace_agent_error(client, head)
+        {
+            return;
+        }
         let Some(call) = self.call.as_mut().filter(|_| serial == self.serial) else { return };
         if let Word::Response { head, .. } = &mut word {
             forward::response(head, &client.settings);
@@ -446,10 +456,7 @@ impl Exchange {
         if let Some(rule) = refusal.rule_name() {
             self.refused_by(client, || rule);
         }
-        let Some(call) = &self.call else { return };
-        let mut reply = error_reply(self.grpc, refusal.reason, refusal.message(), &call.record.id);
-        refusal.hint(&mut reply.0.fields);
-        self.answer(client, reply, Some(refusal.reason));
+        self.send_error(client, (refusal.reason, refusal.message()), |fields| refusal.hint(fields));
         client.actions.extend(refusal.note(endpoint).map(Action::note));
     }
 
@@ -467,8 +474,7 @@ impl Exchange {
             let cut = Word::Reset(Reset { reason, started: true });
             return client.call_actions.push_back(call::Action::ToCaller(cut));
         }
-        let refusal = error_reply(self.grpc, reason, why, &call.record.id);
-        self.answer(client, refusal, Some(reason));
+        self.send_error(client, (reason, why), |_| ());
     }
 
     /// Sends a response that the node generated itself: an error, or the response to a request that
@@ -510,6 +516,7 @@ impl Exchange {
     /// Ends the request, and counts and logs it.
     pub(super) fn finish(&mut self, client: &mut Client) {
         self.clear_pending();
+        self.release_page(client);
         let Some(mut call) = self.call.take() else { return };
         if call.record.reason.is_none()
             && let Some(remainder) = call.take_remainder()
@@ -527,10 +534,4 @@ impl Exchange {
             client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
         }
     }
-}
-
-/// Builds an error response: a gRPC status for gRPC calls, and JSON otherwise.
-fn error_reply(grpc: bool, reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
-    let refusal = if grpc { answer::grpc } else { answer::error_with_message };
-    refusal(reason, why, request_id)
 }

@@ -20,6 +20,7 @@ use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
+use crate::server::options::Options;
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -386,6 +387,10 @@ impl Connection for Http1Connection {
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         self.exchange.token().into_iter().collect()
+    }
+
+    fn set_options(&mut self, options: &Arc<Options>) {
+        self.client.admission.options = Arc::clone(options);
     }
 
     fn set_rules(&mut self, rules: &Arc<EndpointRules>) {

@@ -19,6 +19,7 @@ use crate::rpc::Word;
 use crate::seed::Seed;
 use crate::server::access::Access;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
+use crate::server::options::Options;
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -322,6 +323,10 @@ impl Connection for Http2Connection {
 
     fn mark_over_quota(&mut self) {
         self.client.admission.mark_over_quota();
+    }
+
+    fn set_options(&mut self, options: &Arc<Options>) {
+        self.client.admission.options = Arc::clone(options);
     }
 
     fn set_rules(&mut self, rules: &Arc<EndpointRules>) {

@@ -57,6 +57,8 @@ pub(super) struct Client {
     leaving: bool,
     /// Whether a request has left a [`Remainder`], which may still be in the action queue.
     has_detached: bool,
+    /// The number of error pages that wait to be sent.
+    pages: u8,
     /// When the last request ended, or when the connection was accepted.
     idle_since: Instant,
     /// The time of the last socket event or of the last stream event from a callee.
@@ -94,6 +96,7 @@ impl Client {
             connection_auth: false,
             leaving: false,
             has_detached: false,
+            pages: 0,
             idle_since: now,
             active: now,
             call_actions: VecDeque::new(),

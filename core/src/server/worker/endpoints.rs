@@ -1,11 +1,19 @@
-//! Reloading of endpoint rules at run time.
+//! Reloading of endpoint rules and the error page at run time.
 
 use super::Worker;
 use crate::endpoints::EndpointRules;
+use crate::server::error_page::ErrorPage;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Worker {
+    /// Replaces the template of the error pages, also for open connections.
+    pub(super) fn replace_error_page(&mut self, page: ErrorPage) {
+        Arc::make_mut(&mut self.options).error_page = page;
+        let options = Arc::clone(&self.options);
+        self.each(|entry, _| entry.connection_mut().set_options(&options));
+    }
+
     /// Replaces the endpoint rules for all future requests.
     pub(super) fn replace_rules(&mut self, rules: Arc<EndpointRules>) {
         let before = core::mem::replace(&mut self.endpoints, rules);

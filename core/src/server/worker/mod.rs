@@ -461,6 +461,7 @@ impl Worker {
             ToWorker::ListIssuers(request, revocation) => self.report_issuers(request, &revocation),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
             ToWorker::Endpoints(rules) => self.replace_rules(rules),
+            ToWorker::ErrorPage(page) => self.replace_error_page(page),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }
     }

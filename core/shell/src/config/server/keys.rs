@@ -265,6 +265,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         set: |s, text| tls::file(&mut s.endpoints_file, text),
     },
     Key {
+        name: "proxy.error-page",
+        value: "FILE",
+        default: "(a built-in page)",
+        help: "HTML template of the error page for browsers, with the placeholders {{status}}, \
+               {{code}}, {{title}}, {{message}} and {{request_id}}",
+        set: |s, text| tls::file(&mut s.error_page_file, text),
+    },
+    Key {
         name: "proxy.endpoint-header",
         value: "true|false",
         default: "true",

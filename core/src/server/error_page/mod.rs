@@ -1,0 +1,124 @@
+//! HTML error pages for browsers (`spec/errors.md`).
+
+mod template;
+
+pub use template::{ErrorPage, InvalidTemplate, escape_html};
+
+use super::answer::Reply;
+use crate::head::{Fields, ResponseHead, elements};
+use crate::reason::Reason;
+use alloc::format;
+use alloc::string::String;
+use bytes::BytesMut;
+use core::fmt::Display;
+
+/// Returns whether a browser will display the response to a request as a page.
+///
+/// `Accept` alone cannot tell, because some HTTP libraries list `text/html` by default. Browsers
+/// send `Sec-Fetch-Mode` only to HTTPS and loopback origins. For other origins, they send
+/// `Upgrade-Insecure-Requests` with navigations, but not with the requests of scripts.
+pub(super) fn is_navigation(fields: &Fields) -> bool {
+    match fields.get("sec-fetch-mode") {
+        Some(mode) => mode == b"navigate",
+        None => {
+            fields.get("upgrade-insecure-requests").is_some_and(|value| value == b"1")
+                && fields.all("accept").flat_map(elements).any(accepts_html)
+        }
+    }
+}
+
+/// Returns whether an element of `Accept` names HTML, with a weight above zero.
+fn accepts_html(element: &[u8]) -> bool {
+    let mut parts = element.split(|byte| *byte == b';').map(<[u8]>::trim_ascii);
+    let is_zero_weight = |part: &[u8]| matches!(part, [b'q' | b'Q', b'=', weight @ ..] if weight.iter().all(|b| b"0.".contains(b)));
+    parts.next().is_some_and(|name| name.eq_ignore_ascii_case(b"text/html"))
+        && !parts.any(is_zero_weight)
+}
+
+/// Turns the head of a JSON error response into a complete response with an HTML page. `why` is the
+/// JSON message.
+pub(super) fn respond(
+    page: &ErrorPage,
+    mut head: ResponseHead,
+    (reason, why): (Reason, &dyn Display),
+    request_id: &str,
+) -> Reply {
+    let wants_password =
+        head.fields.get("www-authenticate").is_some_and(|value| value.starts_with(b"Basic"));
+    let (title, message) = match explain(reason, wants_password) {
+        Some((title, message)) => (title, message.into()),
+        None => (head.status.canonical_reason().unwrap_or("Error"), sentence(why)),
+    };
+    let codes = reason.told();
+    let body = page.render([&codes.status, &codes.code, &title, &message, &request_id]);
+    let fields = &mut head.fields;
+    fields.set(b"content-type", b"text/html; charset=utf-8");
+    fields.set(b"content-length", format!("{}", body.len()).as_bytes());
+    fields.set(b"cache-control", b"no-store");
+    fields.set(b"x-content-type-options", b"nosniff");
+    fields.set(b"Vary", VARY);
+    (head, BytesMut::from(body.as_bytes()))
+}
+
+/// Keeps a cache from serving a JSON error response to a browser. Other statuses than these are not
+/// cacheable by default (RFC 9110, section 15.1).
+pub(super) fn mark_json(head: &mut ResponseHead) {
+    if matches!(head.status.as_u16(), 404 | 405 | 501) {
+        head.fields.set(b"Vary", VARY);
+    }
+}
+
+/// Returns a title and a message for the errors that ordinary visitors of a site encounter.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other errors keep their JSON message")]
+fn explain(reason: Reason, wants_password: bool) -> Option<(&'static str, &'static str)> {
+    Some(match reason {
+        Reason::NoUpstream => (
+            "This site is offline",
+            "No tunnel is connected for this address. Check the address, or try again later. If \
+             this is your site, start its Pico agent.",
+        ),
+        Reason::ServiceUnreachable => (
+            "The service is down",
+            "The tunnel is connected, but the service behind it is not responding. If this is your \
+             site, check that the service is running on the port that the agent forwards to.",
+        ),
+        Reason::Paused => ("This site is paused", "Its owner has paused it. Try again later."),
+        Reason::Unauthenticated if wants_password => (
+            "Sign-in required",
+            "This site requires a valid username and password. Reload the page to enter them.",
+        ),
+        Reason::Unauthenticated => {
+            ("Authorization required", "This site requires a valid bearer token.")
+        }
+        Reason::Forbidden => (
+            "Access denied",
+            "This site does not allow access from your network or with your token.",
+        ),
+        Reason::NotFound => ("Page not found", "This site does not serve this path."),
+        Reason::MissingEndpoint | Reason::InvalidEndpoint => {
+            ("No site at this address", "This address does not name a tunnel. Check the address.")
+        }
+        Reason::QuotaExceeded => {
+            ("Too many requests", "A rate limit or quota was exceeded. Try again in a moment.")
+        }
+        Reason::Overloaded | Reason::Draining | Reason::VerifierUnavailable => {
+            ("Temporarily unavailable", "The request cannot be served now. Try again in a moment.")
+        }
+        Reason::UpstreamTimeout => {
+            ("The service timed out", "The service behind the tunnel did not respond in time.")
+        }
+        _ => return None,
+    })
+}
+
+/// Capitalizes an error message and ends it with a period.
+fn sentence(why: &dyn Display) -> String {
+    let mut text = format!("{why}.");
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
+/// The request headers that select between HTML and JSON.
+const VARY: &[u8] = b"Accept, Sec-Fetch-Mode, Upgrade-Insecure-Requests";
