@@ -36,7 +36,7 @@ pub mod passthrough {
 pub mod passwords {
     pub use crate::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};
     pub use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
-    pub use crate::endpoints::users::{Lookup, add_user, look_up};
+    pub use crate::endpoints::users::{Lookup, add_user, is_same_list, look_up};
 }
 
 /// The PROXY protocol.

@@ -47,6 +47,8 @@ pub(super) enum Timer {
     /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,
+    /// The next check whether replaced listeners can drain.
+    Handovers,
     /// The timeout of the oldest password check.
     Passwords,
     /// The longest wait of an early response for the rest of its request.

@@ -15,7 +15,7 @@ use crate::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::note::Note;
 use crate::routing::EndpointId;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -148,6 +148,19 @@ impl Listeners {
         self.ids.remove(&id)
     }
 
+    /// Gives a listener the access rule of its successor, so that a new restriction applies at once.
+    /// The rule of another service could be weaker than this service needs, and is not adopted.
+    pub(super) fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) {
+        let listener = self.all.at_mut(key);
+        if listener.name == successor.service_name() {
+            listener.rule = successor.rule.clone().map(Box::new);
+        }
+    }
+
+    pub(super) fn key_of(&self, id: ListenerId) -> Option<ListenerKey> {
+        self.ids.get(&id).copied()
+    }
+
     pub(super) fn remove(&mut self, key: ListenerKey) -> Listener {
         self.keys.release(key.0);
         self.all.remove(key)
@@ -157,9 +170,9 @@ impl Listeners {
         self.all.at(key)
     }
 
-    /// Adds the state of the listeners' services to `status`.
-    pub(super) fn count(&self, status: &mut Status) {
-        for key in self.all.keys() {
+    /// Adds the state of the listeners' services to `status`, except for `uncounted`.
+    pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
+        for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
             status.unreachable += usize::from(self.get(key).unreachable);
         }
     }

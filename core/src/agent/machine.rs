@@ -5,6 +5,7 @@
 //! | Part | Responsibility | Uses |
 //! | --- | --- | --- |
 //! | `Shortcuts` | direct tunnels to entry nodes | `Tunnels` |
+//! | `Handovers` | replaced listeners that still serve | `Tunnels`, `Listeners` |
 //! | `Tunnels` | keeping each listener online | `Uplinks` |
 //! | `Services` | connections to services, and which call uses which | `Callers` |
 //! | `Calls`, through `Callers` | requests in flight, and their responses | `Uplinks`, `Listeners` |
@@ -14,6 +15,7 @@
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
 use super::calls::{CallId, Callers, Calls};
+use super::handovers::Handovers;
 use super::health::{self, Health};
 use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
@@ -37,6 +39,7 @@ use crate::rpc;
 use crate::seed::Seed;
 use crate::time::Instant;
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -55,6 +58,7 @@ pub struct Agent {
     calls: Calls,
     services: Services,
     health: Health,
+    handovers: Handovers,
     phase: Phase,
     /// Removed listeners whose tunnels are still draining.
     removed: Vec<ListenerKey>,
@@ -95,6 +99,7 @@ impl Agent {
             services: Services::new(&io.limits, options.unresponsive_timeout),
             health: Health::new(&io.limits),
             io,
+            handovers: Handovers::default(),
             phase: Phase::Fresh,
             removed: Vec::new(),
             grace: options.grace,
@@ -126,7 +131,11 @@ impl Agent {
             Message::Token(token) => self.tunnels.replace_token(io, token),
             Message::Users(old, new) => self.listeners.replace_users(&old, &new),
             Message::AddListener(id, options) => self.add_listener(id, *options),
-            Message::RemoveListener(id) => self.remove_listener(id),
+            Message::ReplaceListener(id, options) => self.replace_listener(id, *options),
+            Message::RemoveListener(id) => {
+                let key = self.listeners.release_id(id);
+                self.remove_listeners(key.as_slice());
+            }
             Message::PasswordChecked(result) => {
                 let calls = self.calls.passwords.complete(result);
                 self.resume_calls(calls, result.decision());
@@ -148,8 +157,10 @@ impl Agent {
             unhealthy: self.tunnels.uplinks.unhealthy(),
             ..Status::default()
         });
-        self.tunnels.count(&mut status);
-        self.listeners.count(&mut status);
+        let redundant = self.handovers.redundant(&self.listeners, &self.tunnels);
+        let uncounted: BTreeSet<_> = redundant.chain(self.removed.iter().copied()).collect();
+        self.tunnels.count(&mut status, &uncounted);
+        self.listeners.count(&mut status, &uncounted);
         self.calls.count(&mut status);
         self.io.push(Action::Letter { to: Address::Node, letter: Message::Status(worker, status) });
     }
@@ -183,12 +194,21 @@ impl Agent {
         }
     }
 
-    fn remove_listener(&mut self, id: ListenerId) {
-        if let Some(key) = self.listeners.release_id(id) {
-            self.tunnels.stop(&mut self.io, &[key]);
-            self.io.timers.want(Timer::Grace(Some(key)), Some(self.io.now() + self.grace));
-            self.removed.push(key);
+    fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
+        if let Some(old) = self.listeners.release_id(id) {
+            self.listeners.adopt_rule(old, &options);
+            self.handovers.begin(&mut self.io, old, id);
         }
+        self.add_listener(id, options);
+    }
+
+    /// Starts draining listeners whose IDs have been released.
+    fn remove_listeners(&mut self, keys: &[ListenerKey]) {
+        self.tunnels.stop(&mut self.io, keys);
+        for key in keys {
+            self.io.timers.want(Timer::Grace(Some(*key)), Some(self.io.now() + self.grace));
+        }
+        self.removed.extend(keys);
     }
 
     /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if
@@ -408,6 +428,10 @@ impl Agent {
             }),
             Timer::Dials => self.tunnels.start_queued_dials(io),
             Timer::Shortcuts => self.shortcuts.on_timer(),
+            Timer::Handovers => {
+                let due = self.handovers.take_due(io, &self.listeners, &self.tunnels);
+                self.remove_listeners(&due);
+            }
             Timer::Health(key) => self.check(|health, cx| health.on_timer(cx, key)),
             Timer::Passwords => {
                 let calls = self.calls.passwords.expire(io.now());

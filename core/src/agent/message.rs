@@ -31,6 +31,11 @@ pub enum Message {
     /// graceful shutdown, or if the ID is in use. Create it with [`Message::add_listener`].
     #[non_exhaustive]
     AddListener(ListenerId, Box<ListenerOptions>),
+    /// Replace the listener with this ID, or add it if there is none. The old listener keeps serving
+    /// until the new one is online, and is then removed gracefully. Create the message with
+    /// [`Message::replace_listener`].
+    #[non_exhaustive]
+    ReplaceListener(ListenerId, Box<ListenerOptions>),
     /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID
     /// can be reused immediately. The message is ignored if no listener has this ID.
     RemoveListener(ListenerId),
@@ -51,6 +56,15 @@ impl Message {
     pub fn add_listener(id: ListenerId, options: ListenerOptions) -> Result<Self, SettingsError> {
         options.check()?;
         Ok(Self::AddListener(id, Box::new(options)))
+    }
+
+    /// Creates a [`Message::ReplaceListener`], or returns an error if the options are invalid.
+    pub fn replace_listener(
+        id: ListenerId,
+        options: ListenerOptions,
+    ) -> Result<Self, SettingsError> {
+        options.check()?;
+        Ok(Self::ReplaceListener(id, Box::new(options)))
     }
 }
 

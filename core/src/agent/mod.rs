@@ -14,6 +14,7 @@
 
 pub(crate) mod admin;
 mod calls;
+mod handovers;
 pub(crate) mod health;
 mod io;
 mod listeners;

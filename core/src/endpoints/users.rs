@@ -65,6 +65,11 @@ impl Users {
     }
 }
 
+/// Returns `true` if one list is a clone of the other, and does not merely have equal contents.
+pub fn is_same_list(one: &Users, other: &Users) -> bool {
+    one.is(other)
+}
+
 /// Looks up `user:password` credentials that were presented under the rule for `rule`.
 ///
 /// If the list has hashes, a name without one is checked against another user's hash and then

@@ -2,6 +2,8 @@
 
 use crate::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::agent::{Service, SettingsError};
+use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::internal::agent::{ListenerId, ListenerOptions, Message};
@@ -125,6 +127,64 @@ fn an_id_can_be_reused_while_its_previous_listener_drains() {
     let (stream, local) = call(&mut rig, &mut new);
     answered(&mut rig, &mut new, local, stream);
     assert!(old.closed && !new.closed);
+}
+
+fn replace(rig: &mut Rig, id: u64, options: ListenerOptions) {
+    let message = Message::replace_listener(ListenerId(id), options);
+    rig.input(Input::Letter(message.expect("valid options")));
+}
+
+#[test]
+fn a_replaced_listener_serves_until_its_successor_is_online() {
+    let mut rig = Rig::new(settings(&["a"]));
+    let mut old = rig.online();
+    replace(&mut rig, 0, options("a", "127.0.0.2"));
+    rig.pass([&mut old], 3);
+    let (stream, local) = call(&mut rig, &mut old);
+    // A second change replaces the successor, which is still connecting.
+    replace(&mut rig, 0, options("a", "127.0.0.3"));
+    rig.pass([&mut old], 1);
+    let mut new = rig.online();
+    old.pump(&mut rig);
+    assert!(!old.peer_drains);
+    rig.pass([&mut old, &mut new], 2);
+    assert!(old.peer_drains && !old.closed);
+    answered(&mut rig, &mut old, local, stream);
+    assert!(old.closed && !new.peer_drains && rig.dials.is_empty());
+}
+
+#[test]
+fn a_replaced_listener_drains_if_its_successor_is_removed_or_never_comes_online() {
+    for (is_removed, seconds) in [(true, 1), (false, 11)] {
+        let mut rig = Rig::new(settings(&["a"]));
+        let mut old = rig.online();
+        replace(&mut rig, 0, options("a", "127.0.0.2"));
+        if is_removed {
+            remove(&mut rig, 0);
+        }
+        rig.pass([&mut old], seconds);
+        assert!(old.peer_drains, "{is_removed}");
+    }
+}
+
+#[test]
+fn a_new_rule_for_the_same_service_applies_before_the_handover() {
+    for (host, is_denied) in [("127.0.0.1", true), ("127.0.0.2", false)] {
+        let mut rig = empty();
+        add(&mut rig, 0, "a", "127.0.0.1");
+        let mut old = rig.online();
+        let mut new = options("a", host);
+        new.rule = Some(EndpointRule {
+            endpoint: EndpointPattern::from(&new.endpoint),
+            access: Access::Public,
+            methods: vec![http::Method::PUT],
+            paths: Vec::new(),
+            networks: Vec::new(),
+        });
+        replace(&mut rig, 0, new);
+        let stream = old.call(&mut rig, "GET", &[], true);
+        assert_eq!(old.heard(stream).concat().contains("405"), is_denied);
+    }
 }
 
 #[test]

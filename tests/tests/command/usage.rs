@@ -44,6 +44,10 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
             "pico: unknown flag --url; did you mean --connect.url?\n",
         ),
         (&["agent", "--url", "x", "http", "80"], "pico: unexpected argument '--url' found\n"),
+        (
+            &["agent", "--config", "x"],
+            "pico: expected a subcommand; did you mean pico agent start --config FILE?\n",
+        ),
         (&["server", "--cluster.join", "x"], NO_JOIN),
         (
             &["server", "--cluster.join", "http://10.0.0.1:8004"],

@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod agent_admin;
+mod agent_watch;
 mod broken;
 mod cluster;
 mod cluster_link;

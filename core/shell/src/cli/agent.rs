@@ -3,6 +3,7 @@
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
+use super::watch::Watch;
 use crate::config::{Agent, Refusal, Server, Warning};
 use crate::driver::{Notes, process};
 use crate::log::{self, AccessFile, Level, Part};
@@ -17,7 +18,11 @@ use pico_core::note::Note;
 use std::io;
 use std::sync::Arc;
 
-pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(
+    mut agent: Agent,
+    show: Show,
+    watch: Option<Watch>,
+) -> Result<(), Failure> {
     log::start(agent.logs);
     fit_connections(&mut agent.settings)?;
     agent.warnings().iter().for_each(Warning::log);
@@ -28,8 +33,7 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
     }
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
     agent.settings.log_requests &= logged || show != Show::Nothing;
-    let (first, file) = (agent.settings.token.clone(), agent.token_file.clone());
-    PresentedToken { first, file }.explain();
+    let set_token = PresentedToken::of(&agent).explain();
     let screen = Arc::new(Screen::open(show, &agent.options().listeners, curl_target(&agent)));
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.using_proxy(&proxy.to_string(), from);
@@ -43,7 +47,10 @@ pub(super) fn run<P: Platform>(mut agent: Agent, show: Show) -> Result<(), Failu
         shown.show(&note);
         log::event(&note);
     });
-    let plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
+    let mut plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
+    if let Some(watch) = watch {
+        plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), set_token)?);
+    }
     log::on_stdout_closed(plan.drain());
     let pause = Pause::listen_for_signals(plan.mailboxes(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit

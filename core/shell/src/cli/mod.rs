@@ -22,6 +22,7 @@ mod table;
 mod tls;
 mod token;
 mod token_hint;
+mod watch;
 
 use crate::config::{self as settings, Refusal};
 use crate::driver::process;
@@ -86,7 +87,11 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
         Some(("agent", matches)) => {
             let (agent, show) = agent_settings(matches)?;
-            agent::run::<P>(agent, show)
+            agent::run::<P>(
+                agent,
+                show,
+                matches.subcommand().and_then(|(_, it)| watch::Watch::of(it)),
+            )
         }
         Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
@@ -242,6 +247,7 @@ fn agent_command() -> Command {
                 .about("Expose the services listed in a configuration file")
                 .after_help(&short)
                 .after_long_help(&long)
+                .arg(watch::Watch::flag())
                 .args(shown.clone())
                 .args(settings::AGENT_KEYS.arguments()),
         )
@@ -265,6 +271,10 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
         if argument.contains("gossip.tls.") {
             return Refusal(format!("{argument} {}", settings::UNAVAILABLE));
+        }
+        if argument == "--config" && typed_command(argument, pico).get_name() == "agent" {
+            let why = "expected a subcommand; did you mean pico agent start --config FILE?";
+            return Refusal(why.into());
         }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
@@ -315,12 +325,17 @@ fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
 /// would miss such flags.
 fn flags_ending_in(flag: &str, pico: &Command) -> Vec<String> {
     let Some(end) = flag.strip_prefix("--").map(|name| format!(".{name}")) else { return vec![] };
-    let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
-    let words = std::env::args_os().skip(1).take_while(is_other);
-    let typed = words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let typed = typed_command(flag, pico);
     let shown = typed.get_arguments().filter(|flag| !flag.is_hide_set()).filter_map(Arg::get_long);
     let is_meant = |name: &&str| name.trim_end_matches('s').ends_with(end.trim_end_matches('s'));
     shown.filter(is_meant).map(|name| format!("--{name}")).collect()
+}
+
+/// Returns the subcommand that the command line names before `flag`.
+fn typed_command<'a>(flag: &str, pico: &'a Command) -> &'a Command {
+    let is_other = |word: &OsString| !word.as_encoded_bytes().starts_with(flag.as_bytes());
+    let words = std::env::args_os().skip(1).take_while(is_other);
+    words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
 fn one_of(names: &[String]) -> String {

@@ -1,10 +1,11 @@
 //! Explains why a server refuses the agent's token.
 
 use crate::auth::token;
-use crate::config::read_token;
+use crate::config::{Agent, read_token};
 use crate::log;
 use crate::sys::clock::Clock;
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// The token that the agent presents, kept to diagnose authentication failures.
 pub(crate) struct PresentedToken {
@@ -15,9 +16,20 @@ pub(crate) struct PresentedToken {
 }
 
 impl PresentedToken {
-    /// Makes messages about a refused token inspect this token and explain the cause.
-    pub(crate) fn explain(self) {
-        log::outage::diagnose_token_with(move |status, endpoint| self.diagnose(status, endpoint));
+    /// Returns the token of an agent's configuration.
+    pub(crate) fn of(agent: &Agent) -> Self {
+        Self { first: agent.settings.token.clone(), file: agent.token_file.clone() }
+    }
+
+    /// Makes messages about a refused token inspect this token and explain the cause. Returns a
+    /// function that replaces the token.
+    pub(crate) fn explain(self) -> impl Fn(Self) + Send + Sync {
+        let current = Arc::new(Mutex::new(self));
+        let shared = Arc::clone(&current);
+        log::outage::diagnose_token_with(move |status, endpoint| {
+            shared.lock().unwrap_or_else(PoisonError::into_inner).diagnose(status, endpoint)
+        });
+        move |new| *current.lock().unwrap_or_else(PoisonError::into_inner) = new
     }
 
     fn now(&self) -> Option<String> {

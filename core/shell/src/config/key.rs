@@ -78,6 +78,11 @@ impl<S> Key<S> {
 }
 
 impl<S> Keys<S> {
+    /// Returns whether an item of `listeners` can have the key `name`.
+    pub(crate) fn is_listener_key(&self, name: &str) -> bool {
+        self.listener.contains(&name)
+    }
+
     /// Iterates over all keys in definition order.
     pub(super) fn rows(&self) -> impl Iterator<Item = &'static Key<S>> + Clone {
         self.groups.iter().flat_map(|(_, keys)| *keys)

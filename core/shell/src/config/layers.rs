@@ -33,6 +33,11 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
+    /// Returns the path of the configuration file.
+    pub(crate) fn path(&self) -> Option<&str> {
+        self.file.as_deref()
+    }
+
     /// Returns sources that consist of only a file.
     pub(super) fn file(path: &str) -> Self {
         Self { file: Some(path.to_owned()), ..Self::default() }

@@ -15,10 +15,17 @@ pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once.
 pub(crate) fn read_once(file: &Path) -> Result<String, String> {
-    static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
     let mut files = READ.lock().unwrap_or_else(PoisonError::into_inner);
     files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
+
+/// Replaces the result that [`read_once`] returns for `file`.
+pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
+    READ.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_owned(), contents);
+}
+
+/// The cache of [`read_once`].
+static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
 
 /// Strips a leading byte order mark and trailing line breaks, which remain when a value is copied
 /// from a file into an environment variable.

@@ -1,6 +1,8 @@
 //! Runs an agent's workers.
 
+use super::agent_reload::{self, Reload};
 use super::merged_notes::merged_notes;
+use super::watch::Watcher;
 use super::{Failure, agent_admin, passwords, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
@@ -8,13 +10,14 @@ use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, Notes, Wiring};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use crate::transport::wire::{DialProfile, Wires};
+use crate::transport::wire::Wires;
 use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::agent::{Agent as Machine, Message};
 use std::cell::Cell;
+use std::io;
 use std::sync::Arc;
 
 /// A configured agent that is ready to run.
@@ -25,6 +28,9 @@ pub struct Plan {
     notes: Notes,
     seed: Seed,
     admin: Option<agent_admin::Bound>,
+    /// The transport factory, of which each worker gets a clone.
+    wires: Wires,
+    reload: Option<Reload>,
 }
 
 /// The reason why an agent stopped.
@@ -43,7 +49,8 @@ impl Plan {
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
-        Ok(Self { agent, clock, post, notes, seed, admin })
+        let wires = Wires::plain().dialling(agent.profiles.clone().into());
+        Ok(Self { agent, clock, post, notes, seed, admin, wires, reload: None })
     }
 
     /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
@@ -51,6 +58,11 @@ impl Plan {
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
         Self { post: self.post.with_events(sink), ..self }
+    }
+
+    /// Makes the agent apply the changes of its configuration file.
+    pub(crate) fn with_reload(self, reload: Reload) -> Self {
+        Self { reload: Some(reload), ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running agent.
@@ -80,13 +92,9 @@ impl Plan {
         on_signals_installed: impl FnOnce(),
     ) -> Result<Ended, Failure> {
         let drain = signals.then(|| self.drain());
-        let file = self.agent.token_file.clone();
-        let token = self.agent.settings.token.clone();
-        let watch = |token| token_file::watch(file, token, self.post.clone());
-        let _watch = token.map(watch).transpose()?;
-        let _users = users_file::watch(&self.agent.users, self.post.clone())?;
         let mut workers = self.workers()?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
+        let _watchers = self.watch_files(count, signals)?;
         let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.post, count);
         let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
@@ -118,14 +126,38 @@ impl Plan {
         Ok(if all { Ended::Refused } else { Ended::Drained })
     }
 
-    /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker,
-    /// and each worker has at least one listener.
+    /// Starts the threads that reload the agent's files. If `signals` is set, SIGHUP reloads a
+    /// watched configuration file immediately.
+    #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has SIGHUP"))]
+    fn watch_files(&mut self, workers: u16, signals: bool) -> io::Result<Vec<Watcher>> {
+        let (agent, post) = (&self.agent, self.post.clone());
+        let Some(reload) = self.reload.take() else {
+            let watch = |token| token_file::watch(agent.token_file.clone(), token, post.clone());
+            let token = agent.settings.token.clone().map(watch).transpose()?.flatten();
+            return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
+        };
+        let watcher = agent_reload::watch(reload, agent, (post, self.wires.clone(), workers))?;
+        #[cfg(unix)]
+        if signals {
+            let watcher = watcher.clone();
+            crate::sys::hangup::take_over(move || watcher.trigger())?;
+        }
+        Ok(vec![watcher])
+    }
+
+    /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker.
+    /// Unless listeners can be added later, each worker has at least one listener.
     fn workers(&self) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
         let mut shared = self.agent.options();
         let listeners = std::mem::take(&mut shared.listeners);
-        let workers = self.agent.workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
+        let mut workers = self.agent.workers.max(1);
+        if self.reload.is_some() {
+            // An edit of the file can correct a rejected endpoint or token.
+            (shared.keep_running, shared.fresh_tokens) = (true, true);
+        } else {
+            workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
+        }
         let post = passwords::for_agent(self.post.clone(), self.clock, workers);
-        let profiles: Arc<[DialProfile]> = self.agent.profiles.clone().into();
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));
@@ -137,7 +169,7 @@ impl Plan {
             let machine = Machine::new(self.clock.now(), options, seed, limits)
                 .map_err(|why| Refusal(why.to_string()))?;
             let me = Address::Worker(WorkerId(me));
-            let wires = Wires::plain().dialling(Arc::clone(&profiles));
+            let wires = self.wires.clone();
             Ok((machine, Wiring { wires, notes, ..Wiring::plain(self.clock, &post, me) }))
         };
         (0..).zip(merged_notes(workers, &self.notes)).map(worker).collect()

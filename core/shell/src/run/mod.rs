@@ -2,6 +2,7 @@
 
 pub mod agent;
 mod agent_admin;
+pub(crate) mod agent_reload;
 mod merged_notes;
 mod node_files;
 mod passwords;

@@ -7,7 +7,7 @@ use pico_core::endpoints::Users;
 use pico_core::internal::agent::Message;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Sends changes of the users files to the workers.
@@ -15,20 +15,51 @@ pub(super) fn watch(
     known: &BTreeMap<PathBuf, Users>,
     post: Post<Message>,
 ) -> io::Result<Option<Watcher>> {
-    let watched = known.iter().map(|(file, users)| UsersFile::loaded(file.clone(), users.clone()));
-    let mut watched: Vec<_> = watched.collect();
-    if watched.is_empty() {
+    if known.is_empty() {
         return Ok(None);
     }
+    let mut files = UsersFiles::new(known);
     let poll = move || {
-        for file in &mut watched {
+        files.poll(&post);
+        POLL_INTERVAL
+    };
+    Watcher::spawn(Duration::ZERO, poll).map(Some)
+}
+
+/// The users files that an agent's listeners use.
+pub(super) struct UsersFiles(BTreeMap<PathBuf, UsersFile>);
+
+impl UsersFiles {
+    /// Tracks the files from which `known` was read.
+    pub(super) fn new(known: &BTreeMap<PathBuf, Users>) -> Self {
+        let mut files = Self(BTreeMap::new());
+        files.track_only(known);
+        files
+    }
+
+    /// Replaces the set of files. A file that is already tracked keeps its list, because the
+    /// workers identify the list that an update replaces by its address.
+    pub(super) fn track_only(&mut self, known: &BTreeMap<PathBuf, Users>) {
+        self.0.retain(|path, _| known.contains_key(path));
+        for (path, users) in known {
+            let loaded = || UsersFile::loaded(path.clone(), users.clone());
+            self.0.entry(path.clone()).or_insert_with(loaded);
+        }
+    }
+
+    /// Sends the changes of the files to the workers.
+    pub(super) fn poll(&mut self, post: &Post<Message>) {
+        for file in self.0.values_mut() {
             if let Some(old) = file.reload_if_changed() {
                 post.send_to_workers(Message::Users(old, file.users().clone()));
             }
         }
-        POLL_INTERVAL
-    };
-    Watcher::spawn(Duration::ZERO, poll).map(Some)
+    }
+
+    /// Returns the current users of a file. A file that is not tracked admits nobody.
+    pub(super) fn get(&self, path: &Path) -> Users {
+        self.0.get(path).map(|file| file.users().clone()).unwrap_or_default()
+    }
 }
 
 /// The polling interval of the users files.

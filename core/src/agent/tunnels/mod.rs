@@ -26,6 +26,7 @@ use crate::rpc;
 use crate::tcp;
 use crate::time::Instant;
 use crate::tunnel::Refusal;
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use attempts::Failure;
@@ -102,18 +103,25 @@ impl Tunnels {
         !keys.is_empty() && keys.iter().all(|key| self.groups.at(*key).state == State::Rejected)
     }
 
-    /// Adds the number of listeners in each state, and of their tunnels, to `status`.
-    pub(super) fn count(&self, status: &mut Status) {
-        for group in self.listeners().into_iter().map(|key| self.groups.at(key)) {
+    /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
+    /// listeners in `uncounted`, only the tunnels are added.
+    pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
+        for key in self.listeners() {
+            let group = self.groups.at(key);
             let tunnels = group.all().map(|one| one.old.len() + usize::from(one.is_online()));
             let tunnels: usize = tunnels.sum();
             status.tunnels += tunnels;
             match group.state {
+                _ if uncounted.contains(&key) => {}
                 State::Rejected => status.rejected += 1,
                 State::Active | State::Stopped if tunnels > 0 => status.online += 1,
                 State::Active | State::Stopped => status.offline += 1,
             }
         }
+    }
+
+    pub(super) fn is_online(&self, listener: ListenerKey) -> bool {
+        self.groups.at(listener).is_online()
     }
 
     /// Returns the DNS cache entry of the host that tunnels dial.

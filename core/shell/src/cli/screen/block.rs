@@ -13,6 +13,7 @@ use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
 use pico_core::note::{Note, Request};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The status block: the area at the bottom of the terminal that shows each listener's state and
@@ -39,6 +40,12 @@ struct Row {
     /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
     status: Status,
+}
+
+impl Row {
+    const fn connecting(listed: Listed) -> Self {
+        Self { listed, urls: Vec::new(), status: Status::Connecting }
+    }
 }
 
 /// A listener's connection status. Variants are in display order, with the most serious first.
@@ -68,8 +75,7 @@ impl Block {
     /// Creates a status block in which all listeners are still connecting.
     pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
         let shared = Shared::of(&listed);
-        let row = |listed| Row { listed, urls: Vec::new(), status: Status::Connecting };
-        let rows = listed.into_iter().map(row).collect();
+        let rows = listed.into_iter().map(Row::connecting).collect();
         let (stopping, paused, keys) = (false, false, false);
         Self { rows, shared, clients, served: 0, failed: 0, stopping, paused, keys }
     }
@@ -77,6 +83,15 @@ impl Block {
     /// Sets whether keyboard input is available.
     pub(super) fn with_keys(self, keys: bool) -> Self {
         Self { keys, ..self }
+    }
+
+    /// Replaces the listeners. Those that remain keep their state.
+    pub(super) fn set_listeners(&mut self, listed: Vec<Listed>) {
+        self.shared = Shared::of(&listed);
+        let mut old: BTreeMap<_, _> =
+            self.rows.drain(..).map(|row| (row.listed.clone(), row)).collect();
+        let row = |listed| old.remove(&listed).unwrap_or_else(|| Row::connecting(listed));
+        self.rows = listed.into_iter().map(row).collect();
     }
 
     /// Updates the status block for an agent event. Returns the line to print above the block, if

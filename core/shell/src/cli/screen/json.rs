@@ -1,14 +1,24 @@
 //! JSON output, with one object per event.
 
 use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
+use crate::run::agent_reload::Change;
 use crate::sys::clock::Clock;
 use pico_core::note::{Note, Request};
 use serde_json::{Value, json};
 
 /// Formats the `endpoint` event, which announces a listener.
 pub(super) fn listed(listed: &Listed) -> String {
-    let Listed { endpoint, service } = listed;
-    stamped(json!({ "event": "endpoint", "endpoint": endpoint, "service": url(service) }))
+    changed(Change::Added, listed)
+}
+
+/// Formats the event for a listener that was added, changed or removed.
+pub(super) fn changed(change: Change, Listed { endpoint, service }: &Listed) -> String {
+    let event = match change {
+        Change::Added => "endpoint",
+        Change::Changed => "endpoint_changed",
+        Change::Removed => "endpoint_removed",
+    };
+    stamped(json!({ "event": event, "endpoint": endpoint, "service": url(service) }))
 }
 
 /// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.

@@ -2,7 +2,7 @@
 //! a worker.
 
 use super::block::{Block, Viewport};
-use super::{is_foreground, keys};
+use super::{Listed, is_foreground, keys};
 use crate::log::escape;
 use crate::sys::clock::Clock;
 use console::{Term, measure_text_width, truncate_str};
@@ -27,6 +27,8 @@ enum Event {
     Note(Box<Note>),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
+    /// The listeners of a reloaded configuration.
+    Listeners(Vec<Listed>),
     /// A log line to print above the status block.
     Line(String),
     /// The process is exiting. The thread replies after drawing everything.
@@ -60,6 +62,11 @@ impl Live {
     /// Shows that the agent was paused or resumed.
     pub(super) fn paused(&self, paused: bool) {
         self.send(Event::Paused(paused));
+    }
+
+    /// Replaces the listeners in the status block.
+    pub(super) fn set_listeners(&self, listed: Vec<Listed>) {
+        self.send(Event::Listeners(listed));
     }
 
     /// Prints a timestamped line above the status block.
@@ -154,6 +161,7 @@ impl Painter {
                 }
             }
             Event::Paused(paused) => self.block.paused = paused,
+            Event::Listeners(listed) => self.block.set_listeners(listed),
             // Never truncate log lines: the screen has the only copy.
             Event::Line(line) => self.scroll(line, lines),
             Event::End(done) => return Some(done),

@@ -10,6 +10,7 @@ mod plain;
 
 use crate::log;
 use crate::log::outage::{describe_fault, describe_outage, millis, refusal};
+use crate::run::agent_reload::Change;
 use crate::sys::clock::Clock;
 use live::Live;
 use outages::Outages;
@@ -18,6 +19,7 @@ use pico_core::internal::agent::ListenerOptions;
 use pico_core::note::{Note, Request};
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
+use std::sync::{PoisonError, RwLock};
 
 /// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
 /// matches exhaustive: a new event must be added either here or to each output format.
@@ -62,7 +64,7 @@ pub(crate) enum Screen {
     /// A live screen on a terminal.
     Live(Live),
     /// Plain text, one line per event.
-    Plain(Shared, Outages),
+    Plain(RwLock<Shared>, Outages),
     /// One JSON object per line.
     Json,
     /// No output.
@@ -90,7 +92,7 @@ impl Screen {
                 // Fall back to plain lines without a suitable terminal, or if the drawing thread
                 // did not start.
                 print(listed.iter().map(|one| stamped(&plain::listed(one))));
-                Self::Plain(Shared::of(&listed), Outages::default())
+                Self::Plain(RwLock::new(Shared::of(&listed)), Outages::default())
             }
             Show::Json => {
                 print(listed.iter().map(json::listed));
@@ -108,6 +110,28 @@ impl Screen {
             Self::Live(live) => live.print_line(&line),
             Self::Plain(..) => log::print(&stamped(&line)),
             Self::Json => log::print(&json::using_proxy(proxy, from)),
+            Self::Nothing => {}
+        }
+    }
+
+    /// Shows the changes of a reloaded configuration, which has these `listeners`.
+    pub(crate) fn reloaded(
+        &self,
+        listeners: &[ListenerOptions],
+        changes: &[(Change, &ListenerOptions)],
+    ) {
+        let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
+        let changes = changes.iter().map(|(change, listener)| (*change, Listed::new(listener)));
+        match self {
+            Self::Live(live) => {
+                live.set_listeners(listed);
+                changes.for_each(|(change, one)| live.print_line(&plain::changed(change, &one)));
+            }
+            Self::Plain(shared, _) => {
+                *shared.write().unwrap_or_else(PoisonError::into_inner) = Shared::of(&listed);
+                print(changes.map(|(change, one)| stamped(&plain::changed(change, &one))));
+            }
+            Self::Json => print(changes.map(|(change, one)| json::changed(change, &one))),
             Self::Nothing => {}
         }
     }
@@ -136,10 +160,11 @@ impl Screen {
         match self {
             Self::Live(live) => live.show(note),
             Self::Plain(shared, outages) => {
+                let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
                 if let Note::Request(request) = note {
                     log::print(&plain::request(stamped(""), request, shared.many));
                 } else if let Some(line) =
-                    plain::line(note, shared).filter(|_| outages.should_print(note))
+                    plain::line(note, &shared).filter(|_| outages.should_print(note))
                 {
                     log::print(&stamped(&line));
                 }
@@ -189,7 +214,7 @@ fn print(lines: impl Iterator<Item = String>) {
 }
 
 /// A listener as the screen displays it. Several listeners may share an endpoint.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Listed {
     endpoint: String,
     /// The service's name as it appears in events.

@@ -4,12 +4,23 @@ use super::{
     Listed, Shared, append_size, describe_fault, describe_outage, millis, node_only_notes, refusal,
     url,
 };
+use crate::run::agent_reload::Change;
 use pico_core::Reason;
 use pico_core::note::{Note, Request};
 
 /// Formats the line that announces a listener.
 pub(super) fn listed(listed: &Listed) -> String {
     format!("Endpoint   {}  ->  {}", listed.endpoint, url(&listed.service))
+}
+
+/// Formats the line for a listener that a reload has added, changed or removed.
+pub(super) fn changed(change: Change, listed: &Listed) -> String {
+    let label = match change {
+        Change::Added => "Added",
+        Change::Changed => "Changed",
+        Change::Removed => "Removed",
+    };
+    format!("{label:<11}{}  ->  {}", listed.endpoint, url(&listed.service))
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.

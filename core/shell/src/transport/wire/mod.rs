@@ -129,8 +129,8 @@ pub struct Wires {
     /// The prefaces of the listeners that do not use their port's prefaces and transport, by the
     /// listener's position in the driver's list.
     listeners: BTreeMap<usize, VecDeque<Arc<dyn Preface>>>,
-    /// The settings for outbound connections, indexed by profile number.
-    profiles: Arc<[DialProfile]>,
+    /// The settings for outbound connections, indexed by profile number. Shared by all clones.
+    profiles: Arc<RwLock<Vec<DialProfile>>>,
     /// The driver's connection limit, which includes connections that are still in their handshake.
     connections: usize,
 }
@@ -210,8 +210,17 @@ impl Wires {
     /// list.
     #[must_use]
     #[doc(alias = "with_dial_profiles")]
+    #[expect(clippy::needless_pass_by_value, reason = "a released signature")]
     pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
-        Self { profiles, ..self }
+        Self { profiles: Arc::new(RwLock::new(profiles.to_vec())), ..self }
+    }
+
+    /// Adds a profile to this factory and its clones, and returns the transport that selects it.
+    pub(crate) fn add_profile(&self, profile: DialProfile) -> host::Wire {
+        let mut profiles = self.profiles.write().unwrap_or_else(PoisonError::into_inner);
+        let number = u32::try_from(profiles.len()).expect("memory bounds the number of profiles");
+        profiles.push(profile);
+        host::Wire::Profile(number)
     }
 
     /// Returns whether a port must stop accepting, given its number of pending handshakes and
@@ -232,7 +241,8 @@ impl Wires {
             host::Wire::Plain => Wire::Plain,
             host::Wire::Cluster => self.noise(Noise::dial),
             host::Wire::Profile(number) => {
-                let profile = usize::try_from(number).ok().and_then(|at| self.profiles.get(at));
+                let profiles = self.profiles.read().unwrap_or_else(PoisonError::into_inner);
+                let profile = usize::try_from(number).ok().and_then(|at| profiles.get(at));
                 match profile.expect("the state machine dials only configured profiles") {
                     DialProfile::Tls(profile) => Wire::Tls(Box::new(profile.dial())),
                     DialProfile::Connect(to) => Wire::Connect(Box::new(Connect::new(to.clone()))),

@@ -1,0 +1,49 @@
+//! The `--watch` flag of `pico agent start`.
+
+use super::screen::Screen;
+use super::token_hint::PresentedToken;
+use crate::config::{AGENT_KEYS, Agent, Refusal};
+use crate::run::agent_reload::Reload;
+use clap::{Arg, ArgMatches};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// The command line of an agent that watches its configuration file.
+pub(super) struct Watch(ArgMatches);
+
+impl Watch {
+    /// Defines the flag.
+    pub(super) fn flag() -> Arg {
+        super::flag(WATCH, "Apply changes to the file's listeners without a restart")
+    }
+
+    /// Returns `None` unless the command line has the flag.
+    pub(super) fn of(matches: &ArgMatches) -> Option<Self> {
+        let is_set = matches!(matches.try_get_one::<bool>(WATCH), Ok(Some(true)));
+        is_set.then(|| Self(matches.clone()))
+    }
+
+    /// Describes how to reload the configuration, and keeps the screen and the token hints current.
+    pub(super) fn into_reload(
+        self,
+        screen: Arc<Screen>,
+        set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
+    ) -> Result<Reload, Refusal> {
+        let file = AGENT_KEYS.sources(&self.0).path().map(PathBuf::from);
+        let Some(file) = file.filter(|file| file.is_file()) else {
+            return Err(Refusal("--watch: --config must name a regular file, not a pipe".into()));
+        };
+        let load = move || Agent::load(AGENT_KEYS.sources(&self.0), true);
+        Ok(Reload {
+            file,
+            settings: load()?.1,
+            load: Box::new(load),
+            notify: Box::new(move |agent, changes| {
+                set_token(PresentedToken::of(agent));
+                screen.reloaded(&agent.options().listeners, changes);
+            }),
+        })
+    }
+}
+
+const WATCH: &str = "watch";

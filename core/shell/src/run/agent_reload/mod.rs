@@ -1,0 +1,191 @@
+//! Applies changes of an agent's configuration file while the agent runs (`spec/agent.md`).
+
+mod file;
+mod profiles;
+mod table;
+
+use super::token_file;
+use super::users_file::UsersFiles;
+use super::watch::Watcher;
+use crate::config::{AGENT_KEYS, Agent, Refusal, Setting, Warning};
+use crate::driver::mail::Post;
+use crate::log;
+use crate::transport::wire::Wires;
+use file::WatchedFile;
+use pico_core::endpoints::{Access, Users};
+use pico_core::host::Address;
+use pico_core::internal::agent::{ListenerOptions, Message, Token};
+use pico_core::internal::passwords::is_same_list;
+use profiles::Profiles;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+use table::{Difference, Entry, Table};
+
+/// How to reload an agent's configuration.
+pub(crate) struct Reload {
+    /// The configuration file.
+    pub(crate) file: PathBuf,
+    /// The effective value of each key at startup.
+    pub(crate) settings: Vec<Setting>,
+    /// Loads the configuration as it was loaded at startup.
+    pub(crate) load: Box<dyn Fn() -> Loaded + Send + Sync>,
+    /// Receives each new configuration and its changed listeners, before the workers do.
+    pub(crate) notify: Box<Notify>,
+}
+
+type Loaded = Result<(Agent, Vec<Setting>), Refusal>;
+type Notify = dyn Fn(&Agent, &[(Change, &ListenerOptions)]) + Send + Sync;
+
+/// What a reload does to a listener.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    Added,
+    Changed,
+    Removed,
+}
+
+/// The state of a running agent that follows its configuration file.
+struct Reloader {
+    reload: Reload,
+    post: Post<Message>,
+    table: Table,
+    profiles: Profiles,
+    users: UsersFiles,
+    token: TokenSource,
+}
+
+/// The agent's token, or the file from which it is read.
+struct TokenSource {
+    token: Option<String>,
+    file: Option<PathBuf>,
+    _watcher: Option<Watcher>,
+}
+
+/// Watches the configuration file, the token file and the users files of an agent whose `workers`
+/// workers use clones of `wires`.
+pub(super) fn watch(
+    reload: Reload,
+    agent: &Agent,
+    (post, wires, workers): (Post<Message>, Wires, u16),
+) -> io::Result<Watcher> {
+    let mut file = WatchedFile::new(reload.file.clone());
+    let mut profiles = Profiles::new(wires, &agent.profiles);
+    let mut reloader = Reloader {
+        table: Table::new(entries(agent, &mut profiles), workers),
+        users: UsersFiles::new(&agent.users),
+        token: TokenSource::watch(agent, &post)?,
+        reload,
+        post,
+        profiles,
+    };
+    Watcher::spawn(Duration::ZERO, move || {
+        reloader.users.poll(&reloader.post);
+        file.poll(|| reloader.reload())
+    })
+}
+
+impl Reloader {
+    /// Loads the configuration and applies it. Applies nothing if it is invalid.
+    fn reload(&mut self) -> Result<(), String> {
+        let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
+        let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
+        let entries = entries(&agent, &mut self.profiles);
+        // A token for another server must not be sent to this one.
+        if fixed.contains(&"connect.url") || agent.settings.token.is_none() {
+            if self.token.differs(&agent) {
+                let has_file = self.token.file.is_some() || agent.token_file.is_some();
+                fixed.push(if has_file { TOKEN_FILE } else { TOKEN });
+            }
+            agent.settings.token.clone_from(&self.token.token);
+            agent.token_file.clone_from(&self.token.file);
+        } else if self.token.differs(&agent) {
+            self.token = TokenSource::watch(&agent, &self.post).map_err(|why| why.to_string())?;
+            if let Some(token) = self.token.token.clone() {
+                self.post.send_to_workers(Message::Token(Token(token)));
+            }
+        }
+        self.users.track_only(&agent.users);
+        let differences = self.table.update(entries);
+        let changes: Vec<_> =
+            differences.iter().map(|(_, difference)| change(difference)).collect();
+        (self.reload.notify)(&agent, &changes);
+        let count = |kind| changes.iter().filter(|(change, _)| *change == kind).count();
+        log::reload::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));
+        agent.warnings().iter().for_each(Warning::log);
+        if !fixed.is_empty() {
+            log::reload::restart_required(&fixed.join(", "));
+        }
+        for ((worker, id), difference) in differences {
+            let message = match difference {
+                Difference::Added(entry) => Message::add_listener(id, self.with_users(entry)),
+                Difference::Changed(entry) => Message::replace_listener(id, self.with_users(entry)),
+                Difference::Removed(_) => Ok(Message::RemoveListener(id)),
+            };
+            self.post.send(Address::Worker(worker), message.expect("loading checks the listeners"));
+        }
+        Ok(())
+    }
+
+    /// Returns a listener's options with the current users of its users file.
+    fn with_users(&self, Entry { mut options, users_file }: Entry) -> ListenerOptions {
+        if let Some((rule, file)) = options.rule.as_mut().zip(users_file) {
+            rule.access = Access::Basic(self.users.get(&file));
+        }
+        options
+    }
+}
+
+impl TokenSource {
+    fn watch(agent: &Agent, post: &Post<Message>) -> io::Result<Self> {
+        let (token, file) = (agent.settings.token.clone(), agent.token_file.clone());
+        let watch = |token| token_file::watch(file.clone(), token, post.clone());
+        let watcher = token.clone().map(watch).transpose()?.flatten();
+        Ok(Self { token, file, _watcher: watcher })
+    }
+
+    /// Returns whether `agent` has another source. A token file's watcher follows its contents.
+    fn differs(&self, agent: &Agent) -> bool {
+        agent.token_file != self.file || self.file.is_none() && agent.settings.token != self.token
+    }
+}
+
+/// Returns the listeners of a configuration in comparable form.
+fn entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
+    let entry = |mut options: ListenerOptions| {
+        profiles.translate(&mut options, &agent.profiles);
+        let mut users_file = None;
+        if let Some(Access::Basic(users)) = options.rule.as_mut().map(|rule| &mut rule.access)
+            && let Some((file, _)) = agent.users.iter().find(|(_, it)| is_same_list(it, users))
+        {
+            (*users, users_file) = (Users::default(), Some(file.clone()));
+        }
+        Entry { options, users_file }
+    };
+    agent.options().listeners.into_iter().map(entry).collect()
+}
+
+const fn change(difference: &Difference) -> (Change, &ListenerOptions) {
+    match difference {
+        Difference::Added(entry) => (Change::Added, &entry.options),
+        Difference::Changed(entry) => (Change::Changed, &entry.options),
+        Difference::Removed(entry) => (Change::Removed, &entry.options),
+    }
+}
+
+/// Returns the keys that cannot change at run time, and whose values differ from those at startup.
+fn changed_fixed_keys<'a>(startup: &[Setting], new: &'a [Setting]) -> Vec<&'a str> {
+    let is_fixed = |setting: &&Setting| {
+        let key = setting.key.as_str();
+        let is_default =
+            key.strip_prefix("service.").is_some_and(|name| AGENT_KEYS.is_listener_key(name));
+        !(is_default || key.starts_with("listeners[") || key == TOKEN || key == TOKEN_FILE)
+    };
+    let before: BTreeMap<_, _> = startup.iter().map(|it| (&it.key, &it.value)).collect();
+    let changed = new.iter().filter(is_fixed).filter(|it| before.get(&it.key) != Some(&&it.value));
+    changed.map(|it| it.key.as_str()).collect()
+}
+
+const TOKEN: &str = "connect.token";
+const TOKEN_FILE: &str = "connect.token-file";
