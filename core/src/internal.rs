@@ -1,5 +1,13 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
+/// The ACME client.
+pub mod acme {
+    pub use crate::acme::{
+        Action, Certificate, Challenge, Counters, Crypto, Event, ExternalAccount, Input, Leaf,
+        Manager, Method, Options, Request, Response, Status, Wanted,
+    };
+}
+
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client};

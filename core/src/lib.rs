@@ -298,6 +298,7 @@
 
 extern crate alloc;
 
+mod acme;
 pub mod agent;
 #[doc(hidden)]
 pub mod auth;

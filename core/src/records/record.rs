@@ -15,6 +15,8 @@ pub struct Kind(u8);
 impl Kind {
     /// Revocations of tokens and tunnels.
     pub const REVOCATION: Self = Self(0);
+    /// The ACME account, certificates and orders.
+    pub const ACME: Self = Self(8);
 
     /// Returns the kind with this number, or `None` if the number is 16 or more.
     pub const fn new(number: u8) -> Option<Self> {

@@ -1,0 +1,74 @@
+//! Why an order failed, which determines who waits, and for how long, before the next attempt.
+
+use super::http::Response;
+use super::objects::Problem;
+use alloc::format;
+use alloc::string::String;
+
+/// The longest error text, in bytes. Errors are replicated, and the CA chooses their length.
+const TEXT_MAX: usize = 1_000;
+
+pub(super) struct Failure {
+    pub(super) text: String,
+    pub(super) cause: Cause,
+    /// The CA's `Retry-After`, in seconds.
+    pub(super) retry_after: Option<u64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The CA is unreachable or faulty, or this node is. The order can be resumed, by another node
+    /// too, without counting against a rate limit.
+    Temporary,
+    /// The CA asks all its clients, or this account, to wait.
+    Overloaded,
+    /// The CA asks for this name to wait. The order can be resumed afterwards.
+    Deferred,
+    /// The CA refused the request or could not validate the name. The order is abandoned.
+    Rejected,
+}
+
+impl Failure {
+    pub(super) fn new(cause: Cause, text: impl Into<String>) -> Self {
+        let mut text = text.into();
+        text.truncate(text.floor_char_boundary(TEXT_MAX));
+        Self { text, cause, retry_after: None }
+    }
+
+    pub(super) fn temporary(text: impl Into<String>) -> Self {
+        Self::new(Cause::Temporary, text)
+    }
+
+    pub(super) fn rejected(text: impl Into<String>) -> Self {
+        Self::new(Cause::Rejected, text)
+    }
+
+    /// Classifies an error response. `is_for_name` is whether the request concerned one name.
+    pub(super) fn of(response: &Response, is_for_name: bool, now: u64) -> Self {
+        let problem = Problem::of(response);
+        let retry_after = response.retry_after(now);
+        let is_limited = response.status == 429 || problem.kind() == "rateLimited";
+        let cause = match response.status {
+            _ if is_limited && is_for_name => Cause::Deferred,
+            _ if is_limited => Cause::Overloaded,
+            500.. if retry_after.is_some() => Cause::Overloaded,
+            // Without a problem document, the response is probably from a proxy.
+            400..500 if !matches!(problem.kind(), "" | "badNonce") => Cause::Rejected,
+            _ => Cause::Temporary,
+        };
+        let text = format!("the CA responded with status {}: {problem}", response.status);
+        Self { retry_after, ..Self::new(cause, text) }
+    }
+
+    /// Returns whether the node backs off for all names, instead of all nodes for one name.
+    pub(super) const fn is_local(&self) -> bool {
+        matches!(self.cause, Cause::Temporary | Cause::Overloaded)
+    }
+}
+
+/// An error of the host's cryptography.
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self::temporary(text)
+    }
+}

@@ -1,0 +1,147 @@
+//! The state that all parts of a manager use: the clocks, the records and the action queue.
+
+use super::crypto::Crypto;
+use super::message::{Action, Event};
+use super::options::Options;
+use super::peers::Peers;
+use super::schedule::Schedule;
+use super::session::Context;
+use super::store::{Change, Store};
+use crate::seed::Dice;
+use crate::time::{Instant, Monotonic};
+use crate::wall::Wall;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::string::String;
+use bytes::Bytes;
+use core::time::Duration;
+
+/// The number of this node's writes that are remembered until the host reports them back.
+const UNCONFIRMED_MAX: usize = 256;
+
+pub(super) struct Local {
+    pub(super) options: Options,
+    pub(super) crypto: Box<dyn Crypto + Send + Sync>,
+    pub(super) rng: Dice,
+    pub(super) clock: Monotonic,
+    pub(super) store: Store,
+    /// The other live nodes.
+    pub(super) others: BTreeSet<String>,
+    pub(super) actions: VecDeque<Action>,
+    /// The latest reading of the wall clock, and when it was received.
+    reading: Option<(Wall, Instant)>,
+    started: Instant,
+    unconfirmed: VecDeque<(Bytes, Option<Bytes>)>,
+    last_id: u64,
+}
+
+impl Local {
+    pub(super) fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, rng: Dice) -> Self {
+        Self {
+            store: Store::new(&options.directory, &options.node),
+            options,
+            crypto,
+            rng,
+            clock: Monotonic::default(),
+            others: BTreeSet::new(),
+            actions: VecDeque::new(),
+            reading: None,
+            started: Instant::ZERO,
+            unconfirmed: VecDeque::new(),
+            last_id: 0,
+        }
+    }
+
+    /// Sets the wall clock. Returns false if the reading only confirms the extrapolated time.
+    pub(super) fn set_wall(&mut self, wall: Wall) -> bool {
+        if self.reading.is_none() {
+            self.started = self.clock.now();
+        } else if self.wall().abs_diff(wall.as_unix()) <= 1 {
+            return false;
+        }
+        self.reading = Some((wall, self.clock.now()));
+        true
+    }
+
+    /// Applies a record from the host.
+    pub(super) fn receive(&mut self, key: Bytes, value: Option<Bytes>) {
+        let record = (key, value);
+        if let Some(position) = self.unconfirmed.iter().position(|own| *own == record) {
+            self.unconfirmed.remove(position);
+            // The echo of a write must not undo a later write to the same key.
+            if self.unconfirmed.iter().skip(position).any(|(key, _)| *key == record.0) {
+                return;
+            }
+        }
+        self.apply(&record.0, record.1.as_deref());
+    }
+
+    /// Applies a change of this node, and asks the host to replicate it.
+    pub(super) fn write(&mut self, change: &Change<'_>) {
+        let (key, value, expires) = self.store.encode(change, self.wall());
+        if self.unconfirmed.len() == UNCONFIRMED_MAX {
+            self.unconfirmed.pop_front();
+        }
+        self.unconfirmed.push_back((key.clone(), value.clone()));
+        self.actions.push_back(Action::Write { key: key.clone(), value: value.clone(), expires });
+        self.apply(&key, value.as_deref());
+    }
+
+    pub(super) fn certificates_changed(&mut self) {
+        if !self.actions.contains(&Action::CertificatesChanged) {
+            self.actions.push_back(Action::CertificatesChanged);
+        }
+    }
+
+    pub(super) fn log(&mut self, event: Event) {
+        self.actions.push_back(Action::Event(event));
+    }
+
+    /// Returns an ID for a request or a command.
+    pub(super) const fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    pub(super) fn context(&mut self) -> Context<'_> {
+        let now = self.wall();
+        Context { options: &self.options, crypto: &mut *self.crypto, now }
+    }
+
+    pub(super) const fn has_wall(&self) -> bool {
+        self.reading.is_some()
+    }
+
+    /// Returns the time in Unix seconds.
+    pub(super) fn wall(&self) -> u64 {
+        self.wall_at(self.clock.now())
+    }
+
+    /// Converts an instant to Unix seconds.
+    pub(super) fn wall_at(&self, at: Instant) -> u64 {
+        let (wall, read) = self.reading.unwrap_or((Wall::from_unix(0), Instant::ZERO));
+        (wall.as_unix() + (at - read).as_secs()).saturating_sub((read - at).as_secs())
+    }
+
+    /// Converts Unix seconds to an instant. Times before the latest reading become the time of that
+    /// reading.
+    pub(super) fn instant_of(&self, time: u64) -> Instant {
+        let (wall, read) = self.reading.unwrap_or((Wall::from_unix(0), Instant::ZERO));
+        read + Duration::from_secs(time.saturating_sub(wall.as_unix()))
+    }
+
+    pub(super) fn schedule(&self) -> Schedule<'_> {
+        Schedule { store: &self.store, now: self.wall(), started: self.wall_at(self.started) }
+    }
+
+    pub(super) fn peers(&self) -> Peers<'_> {
+        let (store, node, others) = (&self.store, &self.options.node, &self.others);
+        Peers { store, node, others, now: self.clock.now() }
+    }
+
+    fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if self.store.apply(&*self.crypto, self.clock.now(), key, value) {
+            self.certificates_changed();
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The inputs and outputs of the ACME manager.
+
+use super::http::{Request, Response};
+use super::options::{Method, Wanted};
+use crate::wall::Wall;
+use alloc::string::String;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::fmt;
+use serde::{Deserialize, Serialize};
+
+/// An input of a [`Manager`](super::Manager).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Input {
+    /// The wall-clock time. The manager extrapolates between readings.
+    Wall(Wall),
+    /// All names that need a certificate.
+    Wanted(Vec<Wanted>),
+    /// The IDs of the live nodes. Nothing is ordered before the first list, so the host sends it
+    /// only after it has loaded its stored records and caught up with the cluster.
+    Members(Vec<String>),
+    /// A stored or changed record of the ACME kind, including those that this manager wrote.
+    Record {
+        /// The record's key.
+        key: Bytes,
+        /// The value, or `None` if the record was deleted.
+        value: Option<Bytes>,
+    },
+    /// The result of an [`Action::Request`].
+    Response {
+        /// The request's ID.
+        id: u64,
+        /// The response, or why none was received.
+        result: Result<Response, String>,
+    },
+    /// The result of an [`Action::Command`].
+    CommandDone {
+        /// The command's ID.
+        id: u64,
+        /// Why the command failed, if it did.
+        result: Result<(), String>,
+    },
+}
+
+/// An operation that a [`Manager`](super::Manager) requests.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// Sends an HTTPS request to the CA, without following redirects.
+    Request {
+        /// The ID for [`Input::Response`].
+        id: u64,
+        /// The request.
+        request: Request,
+    },
+    /// Writes or deletes a record of the ACME kind.
+    Write {
+        /// The record's key.
+        key: Bytes,
+        /// The value, which can contain private keys, or `None` to delete the record.
+        value: Option<Bytes>,
+        /// When the record expires.
+        expires: Wall,
+    },
+    /// Runs the command that creates or removes a TXT record.
+    Command {
+        /// The ID for [`Input::CommandDone`].
+        id: u64,
+        /// Whether to create the record.
+        present: bool,
+        /// The record's name, such as `_acme-challenge.example.com`.
+        name: String,
+        /// The record's text.
+        value: String,
+    },
+    /// Replaces the set of challenges that this node answers. It must be in effect before the host
+    /// performs the next action.
+    Challenges(Vec<Challenge>),
+    /// [`Manager::certificates`](super::Manager::certificates) has changed.
+    CertificatesChanged,
+    /// Logs an event.
+    Event(Event),
+}
+
+/// The answer to a challenge of the CA.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Challenge {
+    /// An HTTP-01 challenge.
+    Http {
+        /// The name that the CA validates.
+        host: String,
+        /// The last segment of the path.
+        token: String,
+        /// The response body.
+        response: String,
+    },
+    /// A DNS-01 challenge.
+    Dns {
+        /// The name of the TXT record.
+        name: String,
+        /// The record's text.
+        value: String,
+    },
+}
+
+/// An event for the log. Error texts come from the CA and must be escaped.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Event {
+    /// This node started or resumed an order.
+    Ordering {
+        /// The certificate's name.
+        name: String,
+    },
+    /// This node obtained a certificate.
+    Issued {
+        /// The certificate's name.
+        name: String,
+        /// When the certificate expires.
+        not_after: Wall,
+    },
+    /// An order failed. An existing certificate remains in use.
+    OrderFailed {
+        /// The certificate's name.
+        name: String,
+        /// The cause.
+        error: String,
+        /// When this node will try again.
+        retry_at: Wall,
+    },
+    /// The CA's suggested renewal time is unavailable.
+    RenewalInfoFailed {
+        /// The certificate's name.
+        name: String,
+        /// The cause.
+        error: String,
+    },
+}
+
+impl Event {
+    /// Returns the name of the certificate that the event concerns.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Ordering { name }
+            | Self::Issued { name, .. }
+            | Self::OrderFailed { name, .. }
+            | Self::RenewalInfoFailed { name, .. } => name,
+        }
+    }
+
+    /// Returns whether the event deserves a warning.
+    pub const fn is_failure(&self) -> bool {
+        matches!(self, Self::OrderFailed { .. } | Self::RenewalInfoFailed { .. })
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ordering { name } => write!(f, "ordering a certificate for {name}"),
+            Self::Issued { name, not_after } => {
+                write!(f, "obtained a certificate for {name}, valid until {not_after}")
+            }
+            Self::OrderFailed { name, error, retry_at } => write!(
+                f,
+                "failed to obtain a certificate for {name}: {error}; retrying on {retry_at}"
+            ),
+            Self::RenewalInfoFailed { name, error } => {
+                write!(f, "failed to fetch the renewal information for {name}: {error}")
+            }
+        }
+    }
+}
+
+/// The state of one name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// The name.
+    pub name: String,
+    /// The challenge type.
+    pub method: Method,
+    /// The validity period of the certificate in use.
+    pub validity: Option<(Wall, Wall)>,
+    /// When the next order is due, or `None` while an order is in progress.
+    pub next_attempt: Option<Wall>,
+    /// The node that is ordering a certificate for the name.
+    pub ordering_node: Option<String>,
+    /// The number of orders that have failed since the last success.
+    pub failures: u32,
+    /// Why the last of those orders failed.
+    pub last_error: Option<String>,
+}
+
+/// The results of this node's orders.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Counters {
+    /// The number of certificates obtained.
+    pub issued: u64,
+    /// The number of failed orders.
+    pub failed: u64,
+}

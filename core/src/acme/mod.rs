@@ -1,0 +1,31 @@
+//! Automatic certificates: an ACME client (RFC 8555) for a cluster (`spec/acme.md`).
+//!
+//! Each node runs one [`Manager`]. The managers share the account, the certificates and the state
+//! of every order as replicated records, so any node can continue an order that another node
+//! started. The host performs HTTPS requests, replicates the records, answers the challenges and
+//! supplies the [`Crypto`] implementation.
+
+mod crypto;
+mod dates;
+mod failure;
+mod http;
+mod job;
+mod jws;
+mod local;
+mod manager;
+mod message;
+mod objects;
+mod options;
+mod order;
+mod peers;
+mod schedule;
+mod session;
+mod store;
+mod task;
+
+pub use crypto::{Crypto, Leaf};
+pub use http::{Request, Response};
+pub use manager::Manager;
+pub use message::{Action, Challenge, Counters, Event, Input, Status};
+pub use options::{ExternalAccount, Method, Options, Wanted};
+pub use store::Certificate;

@@ -1,0 +1,67 @@
+//! Coordination between nodes without a lock: ranks, claims and acknowledgments
+//! (`spec/acme.md#coordination`).
+
+use super::message::Challenge;
+use super::store::{Claim, Store};
+use crate::time::Instant;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// How long a claim is valid, which also limits the duration of an order.
+pub(super) const CLAIM_LIFETIME: Duration = Duration::from_mins(15);
+/// How much longer each node waits than the node ranked before it.
+const RANK_DELAY: Duration = Duration::from_secs(10);
+
+/// A view of the other nodes at one time.
+pub(super) struct Peers<'a> {
+    pub(super) store: &'a Store,
+    pub(super) node: &'a str,
+    /// The other live nodes.
+    pub(super) others: &'a BTreeSet<String>,
+    pub(super) now: Instant,
+}
+
+impl<'a> Peers<'a> {
+    /// Returns how long this node leaves due work to the nodes ranked before it.
+    pub(super) fn delay(&self) -> Duration {
+        let rank = self.others.iter().take_while(|other| other.as_str() < self.node).count();
+        RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX))
+    }
+
+    /// Returns the live nodes that are ordering, in the order of their rank, and their claims.
+    pub(super) fn ordering(&self) -> impl Iterator<Item = (&'a str, &'a Claim)> {
+        self.claims().filter(|(node, _)| *node == self.node || self.others.contains(*node))
+    }
+
+    /// Returns the challenges to answer. They include those of dead nodes, which the CA may still
+    /// be validating.
+    pub(super) fn challenges(&self) -> Vec<Challenge> {
+        self.claims().filter_map(|(_, claim)| claim.challenge.clone()).collect()
+    }
+
+    /// Returns the claims to acknowledge, or `None` if all of them have been acknowledged.
+    pub(super) fn to_acknowledge(&self) -> Option<Vec<u32>> {
+        let foreign = self.claims().filter(|(node, _)| *node != self.node);
+        let ids: Vec<u32> = foreign.map(|(_, claim)| claim.id).collect();
+        ids.iter().any(|id| !self.store.has_acknowledged(self.node, *id)).then_some(ids)
+    }
+
+    /// Returns whether all other live nodes have acknowledged a claim.
+    pub(super) fn have_acknowledged(&self, claim: u32) -> bool {
+        self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
+    }
+
+    /// Returns when the next claim expires.
+    pub(super) fn next_expiry(&self) -> Option<Instant> {
+        let expiries = self.store.claims().map(|(.., received)| received + CLAIM_LIFETIME);
+        expiries.filter(|expiry| *expiry > self.now).min()
+    }
+
+    fn claims(&self) -> impl Iterator<Item = (&'a str, &'a Claim)> {
+        let valid =
+            self.store.claims().filter(|(.., received)| self.now - *received < CLAIM_LIFETIME);
+        valid.map(|(node, claim, _)| (node, claim))
+    }
+}

@@ -1,0 +1,128 @@
+//! When a name is due for an order or for a check of its renewal information. All times are Unix
+//! seconds.
+//!
+//! The constants keep a cluster below the rate limits of Let's Encrypt: 5 failed validations per
+//! name and hour, and 300 orders per account in 3 hours.
+
+use super::dates::{DAY, HOUR, MINUTE};
+use super::store::{Attempts, Budget, Certificate, Store};
+use crate::seed::{fnv1a, splitmix64};
+
+/// The largest tolerated difference between two clocks. Times that a node wrote while its clock
+/// was further ahead are ignored, because they could otherwise block all orders.
+pub(super) const SKEW_MAX: u64 = HOUR;
+/// The longest time between two checks of a certificate's renewal information.
+pub(super) const CHECK_INTERVAL_MAX: u64 = DAY;
+/// The longest `Retry-After` that is obeyed. The longest rate limit of Let's Encrypt is a week.
+pub(super) const RETRY_AFTER_MAX: u64 = 7 * DAY;
+
+/// The first delays after rejections for a name without a certificate. They are short because the
+/// operator is probably waiting for new DNS records to take effect.
+const FIRST_DELAYS: [u64; 2] = [MINUTE, 4 * MINUTE];
+/// The first delay of the exponential backoff after rejections.
+const DELAY_MIN: u64 = 15 * MINUTE;
+/// The token bucket for orders: its size, and the time in which it regains one order.
+const ORDER_BURST: u64 = 140;
+const ORDER_INTERVAL: u64 = 40;
+
+/// A view of the records at one time.
+pub(super) struct Schedule<'a> {
+    pub(super) store: &'a Store,
+    pub(super) now: u64,
+    /// When this node started.
+    pub(super) started: u64,
+}
+
+impl Schedule<'_> {
+    /// Returns when `name` is due for an order.
+    pub(super) fn order_at(&self, name: &str) -> u64 {
+        let certificate = self.store.certificate(name);
+        let renew_at = certificate.map_or(0, |certificate| self.renew_at(certificate));
+        let attempts = self.store.attempts(name).filter(|it| self.is_plausible(it.rejected_at));
+        let retry_at = attempts.map_or(0, |attempts| self.retry_at(attempts, certificate));
+        let budget = self.budget();
+        let allowed_at = budget.full_at.saturating_sub((ORDER_BURST - 1) * ORDER_INTERVAL);
+        renew_at.max(retry_at).max(allowed_at).max(budget.retry_after)
+    }
+
+    /// Returns when the renewal information for `name` is due for a check, if it can have any.
+    pub(super) fn check_at(&self, name: &str) -> Option<u64> {
+        let certificate = self.store.certificate(name).filter(|it| it.ari_id.is_some())?;
+        let check_at = self.store.renewal(name).map(|renewal| renewal.check_at);
+        let check_at =
+            check_at.filter(|at| self.is_plausible(at.saturating_sub(CHECK_INTERVAL_MAX)));
+        let check_at = check_at.unwrap_or(0).max(self.budget().retry_after);
+        (check_at.max(self.now) < self.renew_at(certificate)).then_some(check_at)
+    }
+
+    /// Returns the key by which due names are ordered. Renewals come before new names, and a name
+    /// that keeps failing cannot starve the others.
+    pub(super) fn priority(&self, name: &str) -> (u32, u64) {
+        let failures = self.store.attempts(name).map_or(0, |attempts| attempts.failures);
+        (failures, self.store.served(name).map_or(u64::MAX, |it| it.not_after.as_unix()))
+    }
+
+    pub(super) fn budget(&self) -> Budget {
+        let budget = Some(self.store.budget()).filter(|it| self.is_plausible(it.updated_at));
+        Budget { updated_at: self.now, ..budget.unwrap_or_default() }
+    }
+
+    /// Returns the budget that remains after one more order.
+    pub(super) fn spend(&self) -> Budget {
+        let budget = self.budget();
+        Budget { full_at: budget.full_at.max(self.now).saturating_add(ORDER_INTERVAL), ..budget }
+    }
+
+    /// Returns the time before which a certificate obtained now is not renewed. This prevents a
+    /// loop of orders if the CA's certificates or windows are due immediately.
+    pub(super) fn keep_until(&self, not_after: u64) -> u64 {
+        self.now + (not_after.saturating_sub(self.now) / 3).min(6 * HOUR)
+    }
+
+    fn renew_at(&self, certificate: &Certificate) -> u64 {
+        let (end, lifetime) = (certificate.not_after.as_unix(), lifetime(certificate));
+        let window = self.store.renewal(&certificate.name).and_then(|renewal| renewal.window);
+        let at = match window {
+            // A random point in the window, on which all nodes agree.
+            Some((from, to)) => {
+                let random = splitmix64(fnv1a(certificate.serial.as_bytes()));
+                let at = from.saturating_add(random % to.saturating_sub(from).max(1));
+                at.min(end - lifetime / 6)
+            }
+            None if lifetime < 10 * DAY => end - lifetime / 2,
+            None => end - lifetime / 3,
+        };
+        at.max(certificate.keep_until.min(end))
+    }
+
+    fn retry_at(&self, attempts: &Attempts, certificate: Option<&Certificate>) -> u64 {
+        let Some(earlier) = attempts.rejections.checked_sub(1) else { return 0 };
+        let backoff = |earlier: u32| (DELAY_MIN << earlier.min(7)).min(DAY);
+        let mut delay = match (certificate, earlier) {
+            (None, 0) => FIRST_DELAYS[0],
+            (None, 1) => FIRST_DELAYS[1],
+            (None, _) => backoff(earlier - 2),
+            (Some(certificate), _) => {
+                match certificate.not_after.as_unix().checked_sub(attempts.rejected_at) {
+                    // Attempts become more frequent as the expiry approaches.
+                    Some(left) => backoff(earlier)
+                        .min((left / 4).max(DELAY_MIN.min(lifetime(certificate) / 20 + 1))),
+                    None => backoff(earlier),
+                }
+            }
+        };
+        // An operator who restarts a node has probably fixed the cause.
+        if self.started > attempts.rejected_at {
+            delay = delay.min(DELAY_MIN);
+        }
+        attempts.rejected_at.saturating_add(delay).max(attempts.retry_after)
+    }
+
+    fn is_plausible(&self, written_at: u64) -> bool {
+        written_at <= self.now + SKEW_MAX
+    }
+}
+
+fn lifetime(certificate: &Certificate) -> u64 {
+    certificate.not_after.as_unix().saturating_sub(certificate.not_before.as_unix())
+}

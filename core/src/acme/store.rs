@@ -1,0 +1,327 @@
+//! This node's copy of the ACME records, decoded (`spec/acme.md#records`).
+
+use super::crypto::{Crypto, Leaf};
+use super::dates::DAY;
+use super::jws;
+use super::message::Challenge;
+use super::objects::Url;
+use crate::records::NEVER;
+use crate::seed::fnv1a;
+use crate::time::Instant;
+use crate::wall::Wall;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::fmt;
+use data_encoding::BASE64URL_NOPAD;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// How long a record about a name is kept after it was written or its certificate expired.
+const RETENTION: u64 = 90 * DAY;
+
+/// A private key.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(super) struct Key(pub(super) Vec<u8>);
+
+impl TryFrom<String> for Key {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        BASE64URL_NOPAD.decode(text.as_bytes()).map(Self).map_err(|_| "invalid base64url")
+    }
+}
+
+impl From<Key> for String {
+    fn from(key: Key) -> Self {
+        jws::base64(key.0)
+    }
+}
+
+/// An account key, and its URL once it is registered.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Account {
+    pub(super) key: Key,
+    pub(super) url: Option<Url>,
+}
+
+/// An order that exists at the CA, and the key for its certificate.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OpenOrder {
+    pub(super) url: Url,
+    pub(super) key: Key,
+}
+
+/// The attempts to replace one certificate, or to obtain the first.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Attempts {
+    /// The certificate's serial number. The record is void once the certificate is replaced.
+    pub(super) serial: String,
+    pub(super) order: Option<OpenOrder>,
+    pub(super) failures: u32,
+    /// The failures that delay all nodes.
+    pub(super) rejections: u32,
+    pub(super) error: Option<String>,
+    pub(super) rejected_at: u64,
+    /// The time until which the CA asked for this name not to be ordered.
+    pub(super) retry_after: u64,
+}
+
+/// The CA's renewal information for one certificate.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Renewal {
+    pub(super) serial: String,
+    pub(super) window: Option<(u64, u64)>,
+    pub(super) check_at: u64,
+}
+
+/// The limits on all orders of the account.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Budget {
+    pub(super) updated_at: u64,
+    /// When the bucket of orders will be full again.
+    pub(super) full_at: u64,
+    /// The time until which the CA asked for no requests.
+    pub(super) retry_after: u64,
+}
+
+/// A node's announcement that it is ordering.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Claim {
+    /// A random ID, which changes with the challenge, for other nodes to acknowledge.
+    pub(super) id: u32,
+    pub(super) name: String,
+    pub(super) challenge: Option<Challenge>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Issued {
+    pub(super) chain: String,
+    pub(super) key: Key,
+    /// The certificate is not renewed before this time, whatever the CA suggests.
+    pub(super) keep_until: u64,
+}
+
+/// A certificate with its private key.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Certificate {
+    /// The name that the certificate was ordered for.
+    pub name: String,
+    /// The chain, in PEM.
+    pub chain: String,
+    /// The private key, in PKCS #8 DER.
+    pub key: Vec<u8>,
+    /// The start of the validity period.
+    pub not_before: Wall,
+    /// The end of the validity period.
+    pub not_after: Wall,
+    pub(super) serial: String,
+    /// The identifier for renewal information (RFC 9773, section 4.1).
+    pub(super) ari_id: Option<String>,
+    pub(super) keep_until: u64,
+}
+
+impl Certificate {
+    /// Checks that a chain matches its key and `name`.
+    pub(super) fn new(crypto: &dyn Crypto, name: &str, issued: Issued) -> Result<Self, String> {
+        let Leaf { names, not_before, not_after, authority_key_id, serial } =
+            crypto.inspect(&issued.chain, &issued.key.0)?;
+        if !names.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+            return Err(format!("the certificate is not valid for {name}"));
+        }
+        let serial = jws::base64(serial);
+        let ari_id = authority_key_id.map(|id| format!("{}.{serial}", jws::base64(id)));
+        let Issued { chain, key: Key(key), keep_until } = issued;
+        Ok(Self {
+            name: name.into(),
+            chain,
+            key,
+            not_before,
+            not_after,
+            serial,
+            ari_id,
+            keep_until,
+        })
+    }
+}
+
+/// Omits the key, which is a secret.
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Certificate");
+        fields.field("name", &self.name).field("not_after", &self.not_after).finish_non_exhaustive()
+    }
+}
+
+/// A change that this node makes.
+pub(super) enum Change<'a> {
+    Account(&'a Account),
+    Budget(Budget),
+    Certificate { name: &'a str, issued: &'a Issued, not_after: Wall },
+    Attempts(&'a str, &'a Attempts),
+    Renewal(&'a str, &'a Renewal),
+    Claim(Option<&'a Claim>),
+    Acknowledge(&'a [u32]),
+}
+
+/// The decoded records. Those of other CAs are ignored, except for certificates.
+pub(super) struct Store {
+    /// Identifies the CA in keys, so that nodes with different CAs do not replace each other's
+    /// certificates during a rolling change.
+    ca: String,
+    node: String,
+    /// A registered account has its own record, so an unregistered key can never replace it.
+    account: Option<Account>,
+    account_key: Option<Account>,
+    budget: Budget,
+    /// Certificates by name and CA.
+    certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
+    attempts: BTreeMap<String, Attempts>,
+    renewals: BTreeMap<String, Renewal>,
+    /// Claims by node, with the time at which they were received.
+    claims: BTreeMap<String, (Claim, Instant)>,
+    acknowledgments: BTreeMap<String, Vec<u32>>,
+}
+
+impl Store {
+    pub(super) fn new(directory: &str, node: &str) -> Self {
+        Self {
+            ca: format!("{:016x}", fnv1a(directory.as_bytes())),
+            node: node.into(),
+            account: None,
+            account_key: None,
+            budget: Budget::default(),
+            certificates: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+            renewals: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            acknowledgments: BTreeMap::new(),
+        }
+    }
+
+    /// Applies a record, and returns whether it changed a certificate. A malformed value counts as
+    /// a deletion.
+    pub(super) fn apply(
+        &mut self,
+        crypto: &dyn Crypto,
+        now: Instant,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> bool {
+        let mut parts = str::from_utf8(key).unwrap_or_default().splitn(3, '/');
+        let [kind, ca, name] = core::array::from_fn(|_| parts.next().unwrap_or_default());
+        match kind {
+            "certificate" => {
+                let new = decode(value).and_then(|it| Certificate::new(crypto, name, it).ok());
+                let by_ca = self.certificates.entry(name.into()).or_default();
+                let is_changed = by_ca.get(ca) != new.as_ref();
+                set(by_ca, ca, new);
+                return is_changed;
+            }
+            // Challenges are answered for every CA.
+            "claim" => set(&mut self.claims, name, decode(value).map(|claim| (claim, now))),
+            "acknowledged" => set(&mut self.acknowledgments, name, decode(value)),
+            _ if ca != self.ca => {}
+            "account" => self.account = decode(value),
+            "account-key" => self.account_key = decode(value),
+            "budget" => self.budget = decode(value).unwrap_or_default(),
+            "attempts" => set(&mut self.attempts, name, decode(value)),
+            "renewal" => set(&mut self.renewals, name, decode(value)),
+            _ => {}
+        }
+        false
+    }
+
+    /// Returns the key, value and expiry time of the record for a change.
+    pub(super) fn encode(&self, change: &Change<'_>, now: u64) -> (Bytes, Option<Bytes>, Wall) {
+        let (ca, node) = (&self.ca, &self.node);
+        let after = |start: u64, span: u64| Wall::from_unix(start.saturating_add(span));
+        let retained = after(now, RETENTION);
+        let (key, value, expires) = match change {
+            Change::Account(account) if account.url.is_some() => {
+                (format!("account/{ca}"), encode(account), NEVER)
+            }
+            Change::Account(account) => (format!("account-key/{ca}"), encode(account), NEVER),
+            Change::Budget(budget) => (format!("budget/{ca}"), encode(budget), retained),
+            Change::Certificate { name, issued, not_after } => {
+                let expires = after(not_after.as_unix(), RETENTION);
+                (format!("certificate/{ca}/{name}"), encode(issued), expires)
+            }
+            Change::Attempts(name, it) => (format!("attempts/{ca}/{name}"), encode(it), retained),
+            Change::Renewal(name, it) => (format!("renewal/{ca}/{name}"), encode(it), retained),
+            Change::Claim(it) => (format!("claim//{node}"), it.and_then(encode), after(now, DAY)),
+            Change::Acknowledge(ids) => {
+                (format!("acknowledged//{node}"), encode(ids), after(now, DAY))
+            }
+        };
+        (key.into(), value, expires)
+    }
+
+    pub(super) fn account(&self) -> Option<&Account> {
+        self.account.as_ref().or(self.account_key.as_ref())
+    }
+
+    pub(super) const fn budget(&self) -> Budget {
+        self.budget
+    }
+
+    /// Returns the certificate from the configured CA.
+    pub(super) fn certificate(&self, name: &str) -> Option<&Certificate> {
+        self.certificates.get(name)?.get(&self.ca)
+    }
+
+    /// Returns the certificate to serve. After a change of CA, that is the old CA's certificate
+    /// until the new CA has issued one.
+    pub(super) fn served(&self, name: &str) -> Option<&Certificate> {
+        let others = || self.certificates.get(name)?.values().max_by_key(|it| it.not_after);
+        self.certificate(name).or_else(others)
+    }
+
+    /// Returns the attempts to replace the current certificate.
+    pub(super) fn attempts(&self, name: &str) -> Option<&Attempts> {
+        self.attempts.get(name).filter(|attempts| attempts.serial == self.serial(name))
+    }
+
+    /// Returns a copy of [`Self::attempts`] to change and write.
+    pub(super) fn edit_attempts(&self, name: &str) -> Attempts {
+        let first = || Attempts { serial: self.serial(name).to_string(), ..Attempts::default() };
+        self.attempts(name).cloned().unwrap_or_else(first)
+    }
+
+    /// Returns the renewal information for the current certificate.
+    pub(super) fn renewal(&self, name: &str) -> Option<&Renewal> {
+        self.renewals.get(name).filter(|renewal| renewal.serial == self.serial(name))
+    }
+
+    pub(super) fn claims(&self) -> impl Iterator<Item = (&str, &Claim, Instant)> {
+        self.claims.iter().map(|(node, (claim, received))| (node.as_str(), claim, *received))
+    }
+
+    pub(super) fn has_acknowledged(&self, node: &str, claim: u32) -> bool {
+        self.acknowledgments.get(node).is_some_and(|ids| ids.contains(&claim))
+    }
+
+    fn serial(&self, name: &str) -> &str {
+        self.certificate(name).map_or("", |certificate| &certificate.serial)
+    }
+}
+
+fn decode<T: DeserializeOwned>(value: Option<&[u8]>) -> Option<T> {
+    serde_json::from_slice(value?).ok()
+}
+
+fn encode<T: Serialize>(value: &T) -> Option<Bytes> {
+    serde_json::to_vec(value).ok().map(Bytes::from)
+}
+
+fn set<T>(map: &mut BTreeMap<String, T>, key: &str, value: Option<T>) {
+    match value {
+        Some(value) => map.insert(key.into(), value),
+        None => map.remove(key),
+    };
+}
