@@ -35,8 +35,8 @@ pub(crate) use kind::Kind;
 pub(crate) use layers::Setting;
 #[cfg(feature = "cli")]
 pub(crate) use reference::reference;
-pub(crate) use server::FixedPort;
 pub use server::Server;
+pub(crate) use server::{Acme, FixedPort};
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
 #[cfg(feature = "cli")]

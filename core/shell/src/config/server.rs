@@ -1,5 +1,6 @@
 //! Server (node) configuration.
 
+mod acme;
 mod cluster_keys;
 mod error_page;
 mod fixed_ports;
@@ -7,6 +8,7 @@ mod keys;
 mod quotas;
 mod warnings;
 
+pub(crate) use acme::Acme;
 pub(crate) use fixed_ports::FixedPort;
 pub(crate) use keys::KEYS;
 
@@ -72,6 +74,9 @@ pub struct Server {
     /// The source of later keys, if `cluster.keys-file` is set.
     pub(crate) cluster_keys: Option<Arc<ClusterKeys>>,
     tls: Tls,
+    acme_keys: acme::Unchecked,
+    /// The settings for automatic certificates, if they are enabled.
+    pub(crate) acme: Option<Acme>,
     pub(crate) proxy_protocol: ProxyProtocol,
     pub(crate) fixed_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
@@ -192,7 +197,8 @@ impl Server {
             ));
         }
         self.tls.proxy.http2 = self.node.http2;
-        self.tls_ports = self.tls.open(errors);
+        self.check_acme(errors);
+        self.tls_ports = self.tls.open(self.acme.as_ref(), errors);
         self.auth_ports = self.auth.open(errors);
         if let Some(read) = self.revocations_file.take().map(RevocationsFile::read) {
             let read = read.map_err(|why| format!("cluster.revocations-file: {why}"));
@@ -233,7 +239,7 @@ impl Server {
         if self.redirect.is_some() && !https && !errors.mentions("proxy.tls.") {
             errors.add(
                 "proxy.redirect-addr: proxy.tls.cert is missing; redirecting to HTTPS requires a \
-                 certificate on the proxy port"
+                 certificate on the proxy port, from a file or from acme.domains"
                     .into(),
             );
         }
@@ -293,6 +299,8 @@ impl Default for Server {
             keys_file: None,
             cluster_keys: None,
             tls: Tls::default(),
+            acme_keys: acme::Unchecked::default(),
+            acme: None,
             proxy_protocol: ProxyProtocol::default(),
             fixed_ports: Vec::new(),
             doubtful: Vec::new(),

@@ -1,7 +1,7 @@
 //! TLS configuration keys, shared by all ports and by all outbound connections.
 
 use super::key::{Key, Keys};
-use super::{ConfigErrors, tls};
+use super::{Acme, ConfigErrors, tls};
 use crate::sys::clock::Clock;
 use crate::transport::tls::{ClientAuth, ClientTls, Files, TlsPort};
 use pico_core::host::Port;
@@ -38,10 +38,12 @@ impl Tls {
 
     /// Loads the TLS files and returns the ports that use TLS. Files that cannot be loaded are
     /// reported as configuration errors.
-    pub(super) fn open(&self, errors: &mut ConfigErrors) -> Vec<Arc<TlsPort>> {
+    pub(super) fn open(&self, acme: Option<&Acme>, errors: &mut ConfigErrors) -> Vec<Arc<TlsPort>> {
         let mut found = Vec::new();
         for (name, port, files) in self.ports() {
-            match TlsPort::open(name, port, files) {
+            let acme = acme.filter(|acme| acme.ports.contains(&port));
+            let managed = acme.map(|acme| Arc::clone(&acme.certificates));
+            match TlsPort::open_with_managed(name, port, files, managed) {
                 Ok(port) => found.extend(port),
                 Err(wrong) => {
                     for why in wrong {

@@ -172,7 +172,7 @@ pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Splits a comma-separated list, allowing a trailing comma.
-fn items(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
     text.trim_end().strip_suffix(',').unwrap_or(text).split(',').map(str::trim)
 }
 

@@ -1,6 +1,6 @@
 //! The configuration keys of `pico server`.
 
-use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, fixed_ports, quotas};
+use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, acme, fixed_ports, quotas};
 use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
@@ -23,15 +23,18 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("Proxy port", PROXY_FORWARDING),
         ("Proxy TLS", port_tls!("proxy.tls", tls.proxy)),
         ("Proxy TLS", CLIENT_CERT),
+        ("Automatic certificates (ACME)", acme::KEYS),
         ("Proxy authentication", port_auth!("proxy.auth", auth.proxy)),
         ("Proxy quotas and rate limits", quotas::PROXY),
         ("Upstream port", UPSTREAM),
         ("Rebalancing", REBALANCE),
         ("Upstream TLS", port_tls!("upstream.tls", tls.upstream)),
+        ("Upstream TLS", acme::UPSTREAM),
         ("Upstream authentication", port_auth!("upstream.auth", auth.upstream)),
         ("Upstream quotas", quotas::UPSTREAM),
         ("Admin port", ADMIN),
         ("Admin TLS", port_tls!("admin.tls", tls.admin)),
+        ("Admin TLS", acme::ADMIN),
         ("Admin authentication", port_auth!("admin.auth", auth.admin)),
         ("Cluster", GOSSIP),
         ("Cluster", CLUSTER),
@@ -42,6 +45,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
     common: &[
         ("proxy.bind-addr", "Listen address for clients"),
         ("proxy.public-url", "Public URL of endpoints; * is the endpoint name"),
+        ("acme.domains", "Names that get automatic certificates"),
         ("proxy.tls.cert", "TLS certificate chain for the proxy port"),
         ("proxy.tls.key", "TLS private key for the proxy port"),
         ("proxy.auth.keys-file", "Require client tokens signed with these keys"),
@@ -49,7 +53,6 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("proxy.quota.address.requests", "Rate limit per IP, in requests/s"),
         ("upstream.bind-addr", "Listen address for agents"),
         ("upstream.tls.cert", "TLS certificate chain for the upstream port"),
-        ("upstream.tls.key", "TLS private key for the upstream port"),
         ("upstream.auth.keys-file", "Require agent tokens signed with these keys"),
         ("admin.bind-addr", "Health, metrics, status"),
         ("admin.auth.keys-file", "Require admin tokens signed with these keys"),
@@ -58,7 +61,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("cluster.keys-file", "Keys that encrypt traffic between nodes"),
         ("log.level", "off, error, warn, info or debug"),
     ],
-    secret: &["cluster.keys"],
+    secret: &["cluster.keys", "acme.eab.hmac-key"],
     listener: &[],
     unsupported: &[
         "gossip.tls",
@@ -81,7 +84,8 @@ const PROXY: &[Key<Server>] = &[
         name: "proxy.redirect-addr",
         value: "HOST:PORT",
         default: "",
-        help: "Address of an additional plain HTTP port that only redirects clients to HTTPS",
+        help: "Address of an additional plain HTTP port that redirects clients to HTTPS and \
+               answers ACME HTTP challenges",
         set: |s, text| {
             s.redirect = if text.is_empty() { None } else { Some(address(text)?) };
             Ok(())
@@ -568,8 +572,9 @@ const STATE: &[Key<Server>] = &[Key {
     name: "state-dir",
     value: "DIR!",
     default: "",
-    help: "Directory in which the node keeps cluster state, such as token revocations, across \
-           restarts. It is created if necessary. Each node needs its own",
+    help: "Directory in which the node keeps cluster state, such as token revocations and \
+           certificates, across restarts. It is created if necessary. Each node needs its \
+           own",
     set: |s, text| tls::file(&mut s.state_dir, text),
 }];
 

@@ -12,6 +12,7 @@ impl Server {
         all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
         all.extend(self.plain_text_tokens().map(Warning::Setting));
         all.extend(self.unusable_fixed_ports().map(Warning::Setting));
+        all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
         all.extend(plain.map(|port| Warning::AcceptsPlain(port.name())));
         if self.insecure && self.ring.is_empty() && !self.auth_ports.is_empty() {

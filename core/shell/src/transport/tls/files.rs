@@ -5,7 +5,7 @@ use super::client_verifier::ClientVerifier;
 use super::crl::Crls;
 use super::pair::{self, Pair};
 use super::pem::Pem;
-use super::provider;
+use super::{ManagedCertificates, provider};
 use crate::sys::reload::{Reloaded, read};
 use rustls::crypto::aws_lc_rs::Ticketer;
 use rustls::server::NoServerSessionStorage;
@@ -42,6 +42,9 @@ pub enum ClientAuth {
     Required,
 }
 
+/// The automatic certificates, if a port serves them.
+pub(super) type Managed = Option<Arc<ManagedCertificates>>;
+
 /// The result of loading a port's TLS files.
 pub(super) struct Loaded {
     pub(super) config: Arc<ServerConfig>,
@@ -58,7 +61,7 @@ impl Loaded {
 
 impl Files {
     /// Returns whether TLS is enabled, or an error if the settings are incomplete or inconsistent.
-    pub(super) fn enabled(&self) -> Result<bool, &'static str> {
+    pub(super) fn enabled(&self, is_managed: bool) -> Result<bool, &'static str> {
         let clients = self.client_auth.is_some() || self.crl.is_some();
         if clients && self.client_ca.is_none() {
             return Err(
@@ -72,6 +75,9 @@ impl Files {
             );
         }
         let any = clients || self.accept_plain || self.client_ca.is_some() || !self.key.is_empty();
+        if is_managed && self.key.is_empty() {
+            return Ok(true);
+        }
         if any && self.cert.is_empty() {
             return Err("cert is missing: the port's other TLS settings require a certificate");
         }
@@ -97,12 +103,12 @@ impl Files {
     }
 
     /// Loads the files into a reloadable configuration, or returns all errors.
-    pub(super) fn open(&self) -> Result<Reloaded<Arc<Loaded>>, Vec<String>> {
+    pub(super) fn open(&self, managed: Managed) -> Result<Reloaded<Arc<Loaded>>, Vec<String>> {
         let (files, all) = (self.clone(), self.all().map(|(_, file)| file.clone()));
-        Reloaded::open(all.collect(), move || files.load().map(Arc::new))
+        Reloaded::open(all.collect(), move || files.load(managed.clone()).map(Arc::new))
     }
 
-    fn load(&self) -> Result<Loaded, Vec<String>> {
+    fn load(&self, managed: Managed) -> Result<Loaded, Vec<String>> {
         let mut wrong = Vec::new();
         let mut pems = Vec::new();
         for (key, file) in self.all() {
@@ -117,10 +123,14 @@ impl Files {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        self.build(pems)
+        self.build(pems, managed)
     }
 
-    fn build(&self, pems: Vec<(&'static str, &PathBuf, Pem)>) -> Result<Loaded, Vec<String>> {
+    fn build(
+        &self,
+        pems: Vec<(&'static str, &PathBuf, Pem)>,
+        managed: Managed,
+    ) -> Result<Loaded, Vec<String>> {
         let provider = provider();
         let (mut chains, mut keys) = (Vec::new(), Vec::new());
         let (mut cas, mut roots, mut crls) = (Vec::new(), RootCertStore::empty(), Crls::default());
@@ -180,14 +190,14 @@ impl Files {
             ClientVerifier::new(cas, crls, self.client_auth == OPTIONAL)
                 .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
         });
-        self.config(pairs, verifier.transpose()?)
+        self.config(SniResolver { files: pairs, managed }, verifier.transpose()?)
             .map(|config| Loaded { config: Arc::new(config), expiry })
             .map_err(|why| vec![why])
     }
 
     fn config(
         &self,
-        pairs: Vec<Pair>,
+        resolver: SniResolver,
         verifier: Option<ClientVerifier>,
     ) -> Result<ServerConfig, String> {
         let provider = provider();
@@ -199,7 +209,7 @@ impl Files {
             Some(verifier) => builder.with_client_cert_verifier(Arc::new(verifier)),
             None => builder.with_no_client_auth(),
         };
-        let mut config = builder.with_cert_resolver(Arc::new(SniResolver(pairs)));
+        let mut config = builder.with_cert_resolver(Arc::new(resolver));
         let known = self.http2.then_some("h2").into_iter().chain(["http/1.1", "http/1.0"]);
         config.alpn_protocols = known.map(Vec::from).collect();
         if clients {

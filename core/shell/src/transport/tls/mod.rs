@@ -8,6 +8,7 @@ mod client_verifier;
 mod crl;
 mod expiry;
 mod files;
+mod managed;
 mod pair;
 mod pem;
 mod rejection;
@@ -20,6 +21,7 @@ pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
 pub(crate) use expiry::{Expiry, Urgency};
 pub use files::{ClientAuth, Files};
+pub(crate) use managed::ManagedCertificates;
 pub(crate) use pair::certificate_expiry;
 pub(crate) use rejection::Rejection;
 
@@ -62,10 +64,20 @@ impl TlsPort {
         port: Port,
         files: &Files,
     ) -> Result<Option<Arc<Self>>, Vec<String>> {
-        if !files.enabled().map_err(|why| vec![why.to_owned()])? {
+        Self::open_with_managed(name, port, files, None)
+    }
+
+    /// Like [`open`](Self::open), but also serves `managed` for names that no file covers.
+    pub(crate) fn open_with_managed(
+        name: &'static str,
+        port: Port,
+        files: &Files,
+        managed: Option<Arc<ManagedCertificates>>,
+    ) -> Result<Option<Arc<Self>>, Vec<String>> {
+        if !files.enabled(managed.is_some()).map_err(|why| vec![why.to_owned()])? {
             return Ok(None);
         }
-        let (accept_plain, loaded) = (files.accept_plain, files.open()?);
+        let (accept_plain, loaded) = (files.accept_plain, files.open(managed)?);
         Ok(Some(Arc::new(Self { name, port, accept_plain, loaded })))
     }
 

@@ -100,7 +100,12 @@ fn handshake(
     let server = server.unwrap().with_no_client_auth();
     let mut ends = [
         Tls::dial(client.with_no_client_auth().into(), "pico.test".try_into().unwrap()).unwrap(),
-        Tls::accept(server.with_cert_resolver(Arc::new(SniResolver(vec![pair]))).into()).unwrap(),
+        Tls::accept(
+            server
+                .with_cert_resolver(Arc::new(SniResolver { files: vec![pair], managed: None }))
+                .into(),
+        )
+        .unwrap(),
     ];
     for from in [0, 1].repeat(4) {
         let bytes: BytesMut = ends[from].outbox().pieces().flatten().collect();

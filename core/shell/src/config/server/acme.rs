@@ -1,0 +1,423 @@
+//! The `acme.*` keys, which configure automatic certificates (`spec/acme-node.md`).
+#![expect(dead_code, reason = "the node does not run the ACME client yet")]
+
+use super::Server;
+use crate::config::ConfigErrors;
+use crate::config::key::Key;
+use crate::config::tls;
+use crate::config::value::{address, flag, host_name, items};
+use crate::http_client::Url;
+use crate::parse::certificate_name::{certificate_name, is_private};
+use crate::parse::secret::read_secret_line;
+use crate::transport::tls::{ClientTls, ManagedCertificates};
+use data_encoding::BASE64URL_NOPAD;
+use pico_core::host::Port;
+use pico_core::routing::PublicUrl;
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The validated settings of a node that obtains certificates from an ACME CA.
+#[derive(Clone, Debug)]
+pub(crate) struct Acme {
+    /// The names in `acme.domains`, in lowercase and without repetitions.
+    pub(crate) domains: Vec<String>,
+    pub(crate) email: Option<String>,
+    pub(crate) directory: String,
+    pub(crate) root_cas: Option<PathBuf>,
+    pub(crate) profile: Option<String>,
+    /// The key ID and the HMAC key for external account binding.
+    pub(crate) external_account: Option<(String, Secret)>,
+    /// The listen address of the DNS responder.
+    pub(crate) dns_address: Option<SocketAddr>,
+    pub(crate) name_server: Option<String>,
+    /// The program that publishes DNS records, and its first arguments. Empty if there is none.
+    pub(crate) dns_command: Vec<String>,
+    /// The ports that serve the certificates.
+    pub(crate) ports: Vec<Port>,
+    pub(crate) certificates: Arc<ManagedCertificates>,
+}
+
+/// Bytes that `Debug` omits.
+#[derive(Clone)]
+pub(crate) struct Secret(pub(crate) Vec<u8>);
+
+/// The values of the keys, before they are validated together.
+#[derive(Clone, Default, Debug)]
+pub(super) struct Unchecked {
+    domains: Vec<String>,
+    accept_terms: bool,
+    email: Option<String>,
+    /// `None` stands for Let's Encrypt.
+    directory: Option<String>,
+    root_cas: Option<PathBuf>,
+    profile: Option<String>,
+    key_id: Option<String>,
+    hmac_key: Option<Secret>,
+    hmac_key_file: Option<PathBuf>,
+    dns_address: Option<SocketAddr>,
+    name_server: Option<String>,
+    dns_command: Vec<String>,
+    upstream: bool,
+    admin: bool,
+}
+
+pub(super) const KEYS: &[Key<Server>] = &[
+    Key {
+        name: "acme.domains",
+        value: "NAME...!",
+        default: "",
+        help: "Obtain and renew a certificate for this name, such as example.com or \
+               *.example.com, and enable HTTPS on the proxy port",
+        set: |s, text| {
+            let domains = &mut s.acme_keys.domains;
+            if text.is_empty() {
+                domains.clear();
+                return Ok(());
+            }
+            for name in items(text).map(certificate_name) {
+                let name = name?;
+                if !domains.contains(&name) {
+                    domains.push(name);
+                }
+            }
+            Ok(())
+        },
+    },
+    Key {
+        name: "acme.accept-terms",
+        value: "true|false",
+        default: "false",
+        help: "Agree to the CA's terms of service, which is required. Exact hosts in endpoint \
+               rules then get certificates too",
+        set: |s, text| flag(text).map(|found| s.acme_keys.accept_terms = found),
+    },
+    Key {
+        name: "acme.email",
+        value: "EMAIL",
+        default: "",
+        help: "Contact address for the account at the CA",
+        set: |s, text| optional(text, email).map(|found| s.acme_keys.email = found),
+    },
+    Key {
+        name: "acme.directory",
+        value: "URL",
+        default: LETS_ENCRYPT,
+        help: "Directory URL of the ACME CA",
+        set: |s, text| {
+            tls::name(&mut s.acme_keys.directory, if text == LETS_ENCRYPT { "" } else { text })
+        },
+    },
+    Key {
+        name: "acme.root-cas",
+        value: "FILE",
+        default: "",
+        help: "CA certificates to trust for acme.directory, in addition to the system's root CAs",
+        set: |s, text| tls::file(&mut s.acme_keys.root_cas, text),
+    },
+    Key {
+        name: "acme.profile",
+        value: "NAME",
+        default: "",
+        help: "Certificate profile to request, such as shortlived. If not set, the CA chooses",
+        set: |s, text| tls::name(&mut s.acme_keys.profile, text),
+    },
+    Key {
+        name: "acme.eab.key-id",
+        value: "NAME",
+        default: "",
+        help: "Key ID for external account binding (EAB), if the CA requires it",
+        set: |s, text| tls::name(&mut s.acme_keys.key_id, text),
+    },
+    Key {
+        name: "acme.eab.hmac-key",
+        value: "KEY",
+        default: "",
+        help: "HMAC key for external account binding, in base64url as the CA provides it",
+        set: |s, text| {
+            s.acme_keys.hmac_key = (!text.is_empty()).then(|| Secret(text.into()));
+            Ok(())
+        },
+    },
+    Key {
+        name: "acme.eab.hmac-key-file",
+        value: "FILE",
+        default: "",
+        help: "File with the HMAC key, instead of acme.eab.hmac-key",
+        set: |s, text| tls::file(&mut s.acme_keys.hmac_key_file, text),
+    },
+    Key {
+        name: "acme.dns.bind-addr",
+        value: "HOST:PORT",
+        default: "",
+        help: "Address on which to answer DNS challenges (UDP and TCP), usually :53. Delegate \
+               _acme-challenge.DOMAIN to the nodes with an NS record",
+        set: |s, text| optional(text, address).map(|found| s.acme_keys.dns_address = found),
+    },
+    Key {
+        name: "acme.dns.name-server",
+        value: "NAME",
+        default: "(the domain itself)",
+        help: "Host name to which that NS record points",
+        set: |s, text| optional(text, name_server).map(|found| s.acme_keys.name_server = found),
+    },
+    Key {
+        name: "acme.dns.command",
+        value: "COMMAND",
+        default: "",
+        help: "Program that publishes DNS challenges, instead of acme.dns.bind-addr. It receives \
+               the arguments present or cleanup, the name of the TXT record, and its value",
+        set: |s, text| command(text).map(|found| s.acme_keys.dns_command = found),
+    },
+];
+
+pub(super) const UPSTREAM: &[Key<Server>] = &[Key {
+    name: "upstream.tls.acme",
+    value: "true|false",
+    default: "false",
+    help: "Enable TLS with the automatic certificates of acme.domains",
+    set: |s, text| flag(text).map(|found| s.acme_keys.upstream = found),
+}];
+
+pub(super) const ADMIN: &[Key<Server>] = &[Key {
+    name: "admin.tls.acme",
+    value: "true|false",
+    default: "false",
+    help: "Enable TLS with the automatic certificates of acme.domains",
+    set: |s, text| flag(text).map(|found| s.acme_keys.admin = found),
+}];
+
+impl Server {
+    /// Validates the ACME keys, and sets `acme` if they enable automatic certificates.
+    pub(super) fn check_acme(&mut self, errors: &mut ConfigErrors) {
+        let keys = std::mem::take(&mut self.acme_keys);
+        let for_rules = keys.accept_terms && self.endpoints_file.is_some();
+        // An invalid name was already reported, and must not cause errors about a missing one.
+        if keys.domains.is_empty() && !for_rules && !errors.mentions("acme.domains") {
+            if let Some(key) = keys.first_given() {
+                errors.add(format!(
+                    "{key}: acme.domains is missing; list the names that need certificates, or \
+                     remove this key"
+                ));
+            }
+            return;
+        }
+        let key = if keys.domains.is_empty() { "acme.accept-terms" } else { "acme.domains" };
+        if self.state_dir.is_none() && !errors.mentions("state-dir") {
+            errors.add(format!(
+                "{key}: state-dir is missing; without it, every restart would order new \
+                 certificates and soon reach the CA's rate limits"
+            ));
+        }
+        let is_clustered = !self.join.is_empty() || !self.gossip.ip().to_canonical().is_loopback();
+        if is_clustered && self.ring.is_empty() && !errors.mentions("cluster.keys") {
+            errors.add(format!(
+                "{key}: cluster.keys is missing; nodes share certificates and their private keys \
+                 only over encrypted connections (see pico keygen)"
+            ));
+        }
+        keys.check_ca(errors);
+        keys.check_challenges(self.redirect.is_some(), errors);
+        let others = [(Port::Upstream, keys.upstream), (Port::Admin, keys.admin)];
+        let others = others.into_iter().filter_map(|(port, enabled)| enabled.then_some(port));
+        self.acme = Some(Acme {
+            external_account: errors.take(keys.external_account()).flatten(),
+            ports: [Port::Proxy].into_iter().chain(others).collect(),
+            certificates: Arc::new(ManagedCertificates::new(keys.domains.clone())),
+            domains: keys.domains,
+            email: keys.email,
+            directory: keys.directory.unwrap_or_else(|| LETS_ENCRYPT.into()),
+            root_cas: keys.root_cas,
+            profile: keys.profile,
+            dns_address: keys.dns_address,
+            name_server: keys.name_server,
+            dns_command: keys.dns_command,
+        });
+    }
+
+    /// Describes the ACME settings that are valid but probably mistakes.
+    pub(super) fn acme_warnings(&self) -> Vec<String> {
+        let Some(acme) = &self.acme else { return Vec::new() };
+        let private = acme.domains.iter().filter(|name| !acme.can_issue(name)).map(|name| {
+            format!(
+                "acme.domains: Let's Encrypt issues no certificate for {name}, which is not a \
+                 public name; set acme.directory to a private CA, or use pico cert"
+            )
+        });
+        let example = "a".parse().ok().and_then(|id| self.node.public_url.as_ref()?.of(&id));
+        let plain = example.filter(|url| url.starts_with("http://")).map(|_| {
+            "proxy.public-url: the URL starts with http://, but the proxy port serves HTTPS; \
+             change it to https://"
+                .to_owned()
+        });
+        private.chain(plain).collect()
+    }
+}
+
+impl Acme {
+    /// Returns `false` if the CA is known to refuse this valid name.
+    pub(crate) fn can_issue(&self, name: &str) -> bool {
+        self.directory != LETS_ENCRYPT || !is_private(name)
+    }
+
+    /// Returns the public URL that the first wildcard implies, if clients connect to `port`.
+    pub(crate) fn public_url(&self, port: u16) -> Option<PublicUrl> {
+        let wildcard = self.domains.iter().find(|name| name.starts_with("*."))?;
+        let port = if port == 443 { String::new() } else { format!(":{port}") };
+        PublicUrl::parse(&format!("https://{wildcard}{port}"))
+    }
+}
+
+impl Unchecked {
+    /// Returns the name of a key that has no effect without names to order.
+    fn first_given(&self) -> Option<&'static str> {
+        let keys = [
+            ("upstream.tls.acme", self.upstream),
+            ("admin.tls.acme", self.admin),
+            ("acme.accept-terms", self.accept_terms),
+            ("acme.email", self.email.is_some()),
+            ("acme.directory", self.directory.is_some()),
+            ("acme.dns.bind-addr", self.dns_address.is_some()),
+            ("acme.dns.command", !self.dns_command.is_empty()),
+        ];
+        keys.into_iter().find_map(|(key, is_given)| is_given.then_some(key))
+    }
+
+    fn check_ca(&self, errors: &mut ConfigErrors) {
+        if !self.accept_terms && !errors.mentions("acme.accept-terms") {
+            let terms = match self.directory {
+                None => {
+                    "Let's Encrypt's subscriber agreement (https://letsencrypt.org/repository/)"
+                }
+                Some(_) => "the terms of service of the CA in acme.directory",
+            };
+            errors.add(format!(
+                "acme.accept-terms: certificates require your agreement to {terms}; set this key \
+                 to true if you agree"
+            ));
+        }
+        match self.directory.as_deref().map(Url::parse) {
+            Some(Ok(url)) if !url.to_string().starts_with("https://") => {
+                errors.add(format!("acme.directory: expected an https:// URL like {LETS_ENCRYPT}"));
+            }
+            Some(Err(why)) => errors.add(format!("acme.directory: {why}")),
+            Some(Ok(_)) | None => {}
+        }
+        if self.root_cas.is_some() {
+            let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
+            for why in tls.open().err().into_iter().flatten() {
+                errors.add(format!("acme.{why}"));
+            }
+        }
+    }
+
+    /// Checks that the CA can validate every name.
+    fn check_challenges(&self, has_http: bool, errors: &mut ConfigErrors) {
+        let program = self.dns_command.first().map(Path::new);
+        if let Some(program) = program {
+            if self.dns_address.is_some() {
+                let why = "acme.dns.bind-addr is also set; remove one of the two";
+                errors.add(format!("acme.dns.command: {why}"));
+            }
+            // A bare name is searched in `PATH` when the command runs.
+            if program.components().count() > 1 && !program.is_file() {
+                let program = program.display();
+                errors.add(format!("acme.dns.command: {program} is not a file; check the path"));
+            }
+        }
+        if self.dns_address.is_some() || program.is_some() || errors.mentions("acme.dns.") {
+            return;
+        }
+        if let Some(name) = self.domains.iter().find(|name| name.starts_with("*.")) {
+            errors.add(format!(
+                "acme.domains: the wildcard {name} requires a DNS challenge; set \
+                 acme.dns.bind-addr (usually :53) or acme.dns.command"
+            ));
+        } else if !has_http && !errors.mentions("proxy.redirect-addr") {
+            let (key, name) = match self.domains.first() {
+                Some(name) => ("acme.domains", name.as_str()),
+                None => ("acme.accept-terms", "the hosts of endpoint rules"),
+            };
+            errors.add(format!(
+                "{key}: the CA cannot validate {name}; set proxy.redirect-addr (usually :80) for \
+                 HTTP challenges, or acme.dns.bind-addr or acme.dns.command for DNS challenges"
+            ));
+        }
+    }
+
+    fn external_account(&self) -> Result<Option<(String, Secret)>, String> {
+        let (key, text) = match (&self.hmac_key, &self.hmac_key_file) {
+            (Some(_), Some(_)) => {
+                let why = "acme.eab.hmac-key is also set; remove one of the two";
+                return Err(format!("acme.eab.hmac-key-file: {why}"));
+            }
+            (Some(text), None) => ("acme.eab.hmac-key", String::from_utf8_lossy(&text.0).into()),
+            (None, Some(file)) => {
+                let key = "acme.eab.hmac-key-file";
+                (key, read_secret_line(key, file)?)
+            }
+            (None, None) if self.key_id.is_none() => return Ok(None),
+            (None, None) => {
+                let why =
+                    "the HMAC key is missing; set acme.eab.hmac-key-file or acme.eab.hmac-key";
+                return Err(format!("acme.eab.key-id: {why}"));
+            }
+        };
+        let missing = || format!("{key}: acme.eab.key-id is missing; the CA provides both values");
+        let id = self.key_id.clone().ok_or_else(missing)?;
+        // Some CAs provide the key in standard base64, or with padding.
+        let text = text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+        match BASE64URL_NOPAD.decode(text.as_bytes()) {
+            Ok(bytes) if !bytes.is_empty() => Ok(Some((id, Secret(bytes)))),
+            Ok(_) | Err(_) => {
+                Err(format!("{key}: expected a key in base64url, as the CA provides it"))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+/// Parses a value, unless it is empty.
+fn optional<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+    (!text.is_empty()).then(|| parse(text)).transpose()
+}
+
+/// Accepts one address that needs no escaping in a `mailto:` URL.
+fn email(text: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"!$'*+-._~=".contains(&byte);
+    match text.split_once('@') {
+        Some((user, host))
+            if !user.is_empty() && user.bytes().all(is_plain) && host_name(host).is_ok() =>
+        {
+            Ok(text.into())
+        }
+        Some(_) | None => Err(format!("expected one address like you@example.com, not {text:?}")),
+    }
+}
+
+fn name_server(text: &str) -> Result<String, String> {
+    let name = certificate_name(text).ok().filter(|name| !name.starts_with('*'));
+    name.ok_or_else(|| format!("expected a host name like ns.example.com, not {text:?}"))
+}
+
+/// Splits a command at spaces, unless all of it names a file. No shell is involved.
+fn command(text: &str) -> Result<Vec<String>, String> {
+    if Path::new(text).is_file() {
+        // Without a directory, the program would be searched in `PATH`.
+        return Ok(vec![Path::new(".").join(text).to_string_lossy().into()]);
+    }
+    if text.contains(['"', '\'', '|', ';', '$', '&', '<', '>']) {
+        return Err("expected a program and its arguments, without quotes or other shell syntax; \
+            put the commands in a script"
+            .into());
+    }
+    Ok(text.split_whitespace().map(Into::into).collect())
+}
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
