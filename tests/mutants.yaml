@@ -1066,3 +1066,15 @@
   find: (better || !self.is_healthy(place))
   replace: better
   killed-by: { tests: [server::shortcuts] }
+
+# ACME
+- name: an-open-order-is-not-resumed
+  file: core/src/acme/job.rs
+  find: open.take(), replaces.take()
+  replace: open.take().filter(|_| false), replaces.take()
+  killed-by: { tests: [simulator::acme] }
+- name: a-challenge-is-validated-before-all-nodes-answer-it
+  file: core/src/acme/peers.rs
+  find: self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
+  replace: self.others.iter().any(|node| !self.store.has_acknowledged(node, claim))
+  killed-by: { tests: [simulator::acme] }

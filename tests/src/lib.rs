@@ -2,6 +2,7 @@
 //! (property tests for state machines), reference models, fuzz targets, and helpers for end-to-end
 //! tests of the real binaries.
 
+pub mod acme;
 pub mod actors;
 pub mod bench;
 pub mod case;

@@ -2,6 +2,7 @@
 //! panics if a [law](crate::laws) or another invariant is violated. A regular test replays the
 //! corpora in `fuzz/corpus`.
 
+mod acme;
 mod chain;
 mod endpoint;
 mod gossip;
@@ -29,7 +30,8 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 31] = [
+pub const TARGETS: [(&str, Target); 32] = [
+    ("acme", acme),
     ("agent", agent),
     ("bench", bench),
     ("chain", chain),
@@ -62,6 +64,11 @@ pub const TARGETS: [(&str, Target); 31] = [
     ("ws_client", ws_client),
     ("ws_server", ws_server),
 ];
+
+/// Fuzzes the ACME client with corrupted responses and records.
+pub fn acme(data: &[u8]) {
+    acme::play(data);
+}
 
 /// Fuzzes an agent against a simulated server and services.
 pub fn agent(data: &[u8]) {

@@ -1,5 +1,6 @@
 //! Tests of the simulator's kernel, actors and invariant checkers, and of Pico running in it.
 
+mod acme;
 mod actors;
 mod cases;
 mod command;
