@@ -9,11 +9,12 @@ mod cluster;
 mod completions;
 mod config;
 mod demo;
+mod endpoint_name;
+mod expose;
 mod forward;
 pub mod load_balancer;
 mod man;
 mod pause;
-mod random_name;
 mod revoke;
 mod screen;
 mod server;
@@ -26,7 +27,7 @@ mod watch;
 
 use crate::config::{self as settings, Refusal};
 use crate::driver::process;
-use crate::log::{self, Logs, Part};
+use crate::log::{self, Logs};
 use crate::parse::address::place;
 use crate::parse::file_name::{self, looks_secret};
 use crate::run::Failure;
@@ -36,7 +37,6 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::gossip::Key;
-use screen::Show;
 use std::error::Error as _;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -85,14 +85,8 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         }
         #[cfg(unix)]
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
-        Some(("agent", matches)) => {
-            let (agent, show) = agent_settings(matches)?;
-            agent::run::<P>(
-                agent,
-                show,
-                matches.subcommand().and_then(|(_, it)| watch::Watch::of(it)),
-            )
-        }
+        Some(("agent", matches)) => expose::run_agent::<P>(matches),
+        Some((name @ ("http" | "tcp"), matches)) => expose::run_short::<P>(name, matches),
         Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
         Some(("cert", matches)) => cert::run(matches),
@@ -111,58 +105,16 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-fn agent_settings(matches: &ArgMatches) -> Result<(settings::Agent, Show), Refusal> {
-    let Some((name, matches)) = matches.subcommand() else {
-        return Err(Refusal("expected pico agent http, pico agent tcp or pico agent start".into()));
-    };
-    if name == "start" && !matches.contains_id("config") {
-        return Err(Refusal(
-            "pico agent start requires --config FILE with a list of listeners".into(),
-        ));
-    }
-    let word = |name: &str| matches.try_get_one::<String>(name).ok().flatten();
-    let loaded = settings::Agent::load(settings::AGENT_KEYS.sources(matches), name == "start");
-    let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
-    let named = word("addr").map(|addr| {
-        let endpoint = word("endpoint").cloned().map_or_else(|| random_name::generate(token), Ok);
-        let endpoint = endpoint.map_err(|why| Refusal(why.to_string()))?;
-        if name == "tcp" {
-            return Ok((settings::tcp_listener(&endpoint, addr)?, false));
-        }
-        settings::listener(&endpoint, addr)
-    });
-    let named = named.transpose();
-    let ((mut agent, effective), named) = match (loaded, named) {
-        (Ok(loaded), Ok(named)) => (loaded, named),
-        (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
-        (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
-    };
-    match named {
-        Some((listener, _)) if name == "tcp" => agent.set_only_tcp_listener(listener)?,
-        Some((listener, tls)) => agent.set_only_listener(listener, tls)?,
-        None => {}
-    }
-    let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
-        (true, _) => Show::Nothing,
-        (_, true) => Show::Json,
-        (false, false) => Show::Auto,
-    };
-    // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
-    let asked = effective.iter().any(|row| row.key == "log.level" && row.from != "default");
-    if show != Show::Nothing && !asked {
-        agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
-    }
-    Ok((agent, show))
-}
-
 fn command(runtime: &'static str) -> Command {
     let pico = Command::new("pico")
         .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
         .about("A clustered reverse tunnel for HTTP and TCP services behind NAT or a firewall")
         .propagate_version(true)
-        .after_help(EXAMPLES)
+        .after_help("Use --help for examples.")
+        .after_long_help(EXAMPLES)
         .styles(Styles::plain())
         .subcommand_required(true)
+        .subcommands(expose::short_commands())
         .subcommand(
             Command::new("server")
                 .about("Run a server node that accepts connections from clients and agents")
@@ -170,7 +122,7 @@ fn command(runtime: &'static str) -> Command {
                 .after_long_help(format!("{SERVER_NOTES}\n\n{SERVER_EXAMPLES}"))
                 .args(settings::SERVER_KEYS.arguments()),
         )
-        .subcommand(agent_command())
+        .subcommand(expose::agent_command())
         .subcommand(forward::command())
         .subcommand(status::command())
         .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
@@ -203,54 +155,6 @@ fn command(runtime: &'static str) -> Command {
 fn notes_in_long_help(command: Command) -> Command {
     let notes = command.get_after_help().cloned().unwrap_or_default();
     command.after_long_help(notes).after_help("Use --help for details and examples.")
-}
-
-fn agent_command() -> Command {
-    let word = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).value_name(shown).help(help)
-    };
-    let shown = [
-        flag(JSON, "Print events as JSON, one object per line"),
-        flag(QUIET, "Print only the log").conflicts_with(JSON),
-    ];
-    let short = settings::AGENT_KEYS.summary() + AGENT_EXAMPLES;
-    let long = format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}");
-    let single = |command: Command, service: &'static str| {
-        let endpoint =
-            "Endpoint name that clients use to reach the service [default: a random name]";
-        command
-            .after_help(&short)
-            .after_long_help(&long)
-            .allow_missing_positional(true)
-            .arg(word("endpoint", "ENDPOINT", endpoint))
-            .arg(word("addr", "SERVICE", service).required(true))
-            .args(shown.clone())
-            .args(settings::AGENT_KEYS.arguments())
-    };
-    Command::new("agent")
-        .about("Run an agent that exposes local services through a server")
-        .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
-        .subcommand_required(true)
-        .subcommand(single(
-            Command::new("http").about("Expose one HTTP service as an endpoint"),
-            "Address of the service: a port, HOST:PORT, or an http:// or https:// URL",
-        ))
-        .subcommand(
-            single(
-                Command::new("tcp").about("Expose one TCP service, such as SSH or a database"),
-                "Address of the service: a port or HOST:PORT",
-            )
-            .after_help(TCP_EXAMPLES),
-        )
-        .subcommand(
-            Command::new("start")
-                .about("Expose the services listed in a configuration file")
-                .after_help(&short)
-                .after_long_help(&long)
-                .arg(watch::Watch::flag())
-                .args(shown.clone())
-                .args(settings::AGENT_KEYS.arguments()),
-        )
 }
 
 /// Defines a boolean flag that takes no value.
@@ -358,9 +262,6 @@ fn missing_command(error: &clap::Error) -> String {
     "expected a command; see pico --help".into()
 }
 
-const JSON: &str = "json";
-const QUIET: &str = "quiet";
-
 const EXAMPLES: &str = "\
 Examples:
   pico server
@@ -382,30 +283,6 @@ Examples:
   pico server
   pico server --proxy.bind-addr :80 --upstream.bind-addr 10.0.0.1:8002
   pico server --config pico.yaml --log.format json";
-
-const AGENT_NOTES: &str = "\
-Every key can be set in a YAML file (nested at the dots), as an environment variable
-(connect.url is PICO_CONNECT_URL) or as a flag. Flags override variables, and variables override
-the file. In the file, `listeners` lists the services to expose. Each has an `endpoint`, an `addr`
-and optional keys such as `host-header`; see pico config reference.
-
-On a terminal, the agent shows a live status screen. Otherwise it prints plain lines.";
-
-const AGENT_EXAMPLES: &str = "\
-Examples:
-  pico agent http my-endpoint 3000
-  pico agent http 3000
-  pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
-  pico agent start --config agent.yaml
-  pico agent http my-endpoint 3000 --json | jq .event";
-
-const TCP_EXAMPLES: &str = "\
-Examples:
-  pico agent tcp db 5432
-  pico agent tcp ssh 10.0.0.7:22 --connect.url https://pico.example.com:8002
-  pico agent tcp mail 25 --service.proxy-protocol v2
-
-Use --help to list all options.";
 
 const KEYGEN: &str = "\
 A key is 32 random bytes in base64. Keep it secret: anyone with a key from cluster.keys can join

@@ -1,5 +1,6 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
+use super::Agent;
 use crate::config::endpoints::{add_method, path, unrestricted};
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
@@ -9,6 +10,7 @@ use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, PathPattern, Users};
+use pico_core::internal::passwords::add_user;
 use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -20,6 +22,25 @@ pub(crate) struct ServiceAccess {
     paths: Vec<PathPattern>,
     networks: Vec<IpNet>,
     users_file: Option<PathBuf>,
+    /// The users from the command line, which exclude `users_file`.
+    users: Option<Users>,
+}
+
+impl Agent {
+    /// Requires HTTP Basic authentication for the listener that is set next, and accepts
+    /// `credentials`, as `user:password`. The error never quotes them.
+    pub(crate) fn add_user(&mut self, credentials: &str) -> Result<(), String> {
+        if self.access.users_file.is_some() {
+            return Err("conflicts with service.access.users-file; set only one of them".into());
+        }
+        let pair = credentials.split_once(':').filter(|_| !credentials.contains(char::is_control));
+        let (name, password) = pair
+            .filter(|(name, password)| !name.is_empty() && !password.is_empty())
+            .ok_or("expected a user name and a password, as USER:PASSWORD")?;
+        // The prefix keeps a password that starts with `$` from being read as a hash.
+        let line = format!("{name}:{{PLAIN}}{password}");
+        add_user(self.access.users.get_or_insert_default(), &line).map_err(|why| why.to_string())
+    }
 }
 
 impl ServiceAccess {
@@ -80,7 +101,7 @@ impl ServiceAccess {
         }
         let users = self.users_file.as_ref().and_then(|file| known.get(file)).cloned();
         let Self { methods, paths, networks, .. } = self.clone();
-        let access = users.map_or(Access::Public, Access::Basic);
+        let access = users.or_else(|| self.users.clone()).map_or(Access::Public, Access::Basic);
         let all = unrestricted(EndpointPattern::from(endpoint));
         Ok(Some(EndpointRule { access, methods, paths, networks, ..all }))
     }

@@ -1,0 +1,176 @@
+//! Generates endpoint names that the agent's token allows (`spec/profiles.md`).
+
+use crate::auth::token;
+use crate::driver::process;
+use crate::parse::address::{format_host_port, service};
+use aws_lc_rs::digest::{SHA256, digest};
+use pico_core::auth::EndpointPattern;
+use pico_core::routing::EndpointId;
+use serde_json::Value;
+use std::net::IpAddr;
+use std::{env, io};
+
+/// Generates an unguessable endpoint name. If the agent's token lists endpoints, returns the first
+/// one, with any `*` replaced by a random name.
+pub(super) fn random(token: Option<&str>) -> io::Result<String> {
+    let words = words()?;
+    let pattern = patterns(token).into_iter().next();
+    Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
+}
+
+/// Generates a name that depends only on the user and on `key`, which identifies the service.
+///
+/// Webhooks store the resulting URL, so the result must be the same in every version.
+pub(super) fn stable(token: Option<&str>, key: &str) -> String {
+    let claims = token.and_then(token::claims).unwrap_or_default();
+    let subject = claims.get("sub").and_then(Value::as_str).map(str::to_owned);
+    let account = ["USER", "USERNAME"].iter().find_map(|name| env::var(name).ok());
+    let user = subject.clone().or(account).unwrap_or_default();
+    // Unlike a subject, an account name such as `root` is not unique among a server's users.
+    let identity =
+        subject.unwrap_or_else(|| format!("{user}@{}", process::host_name().unwrap_or_default()));
+    let hash = digest(&SHA256, format!("{identity}\n{key}").as_bytes());
+    let letter = |byte: &u8| char::from(SUFFIX_LETTERS[usize::from(*byte) % SUFFIX_LETTERS.len()]);
+    let suffix: String = hash.as_ref().iter().take(4).map(letter).collect();
+    let patterns = patterns(token);
+    match patterns.iter().find(|pattern| !pattern.is_single()).or(patterns.first()) {
+        Some(pattern) if pattern.as_str() != "*" => pattern.as_str().replace('*', &suffix),
+        Some(_) | None => {
+            let user: String = user.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+            format!("{}-{suffix}", if user.is_empty() { "pico" } else { &user }).to_lowercase()
+        }
+    }
+}
+
+/// Identifies the service at `addr` for [`stable`]. All spellings of a local port are equal.
+pub(super) fn service_key(protocol: &str, addr: &str) -> String {
+    let Ok((service, _)) = service(addr) else { return format!("{protocol} {addr}") };
+    let host = service.host.to_ascii_lowercase();
+    if host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
+        return format!("{protocol} {}", service.port);
+    }
+    format!("{protocol} {}", format_host_port(&host, service.port))
+}
+
+/// Returns `name` if the token allows it. Otherwise inserts `name` into the token's first pattern,
+/// so that `shop` becomes `alice-shop`.
+pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> {
+    let is_label = |label: &str| {
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        (1..=LABEL_MAX).contains(&label.len()) && label.bytes().all(is_valid)
+    };
+    let check = |name: &str| {
+        let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
+        id.ok_or_else(|| {
+            format!("expected 1 to {LABEL_MAX} letters, digits, '-' or '_', not {name:?}")
+        })
+    };
+    let (id, patterns) = (check(name)?, patterns(token));
+    match patterns.iter().find(|pattern| !pattern.is_single()) {
+        Some(first) if !patterns.iter().any(|pattern| pattern.fits(&id)) => {
+            Ok(check(&first.as_str().replace('*', name))?.to_string())
+        }
+        Some(_) | None => Ok(id.to_string()),
+    }
+}
+
+/// Returns the endpoint patterns in the `endpoints` claim of a token that Pico issued.
+pub(super) fn patterns(token: Option<&str>) -> Vec<EndpointPattern> {
+    let claims = token.and_then(token::claims).unwrap_or_default();
+    let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
+    listed.filter_map(|text| EndpointPattern::parse(text.as_str()?).ok()).collect()
+}
+
+/// Returns three pronounceable words (proquints) of 16 random bits each. See D. Wilkerson, "A
+/// Proposal for Proquints".
+fn words() -> io::Result<String> {
+    let random = process::random()?;
+    let (pairs, _) = random.as_chunks();
+    let words = pairs.iter().take(3).map(|bits| word(u16::from_be_bytes(*bits)));
+    Ok(words.collect::<Vec<_>>().join("-"))
+}
+
+/// Encodes 16 bits as a proquint: four bits per consonant and two per vowel.
+fn word(bits: u16) -> String {
+    let letter = |letters: &str, shift: u16| {
+        let place = usize::from(bits >> shift) % letters.len();
+        char::from(letters.as_bytes()[place])
+    };
+    let (consonants, vowels) = ("bdfghjklmnprstvz", "aiou");
+    [(consonants, 12), (vowels, 10), (consonants, 6), (vowels, 4), (consonants, 0)]
+        .map(|(letters, shift)| letter(letters, shift))
+        .iter()
+        .collect()
+}
+
+/// Crockford's base32 alphabet, which omits letters that are easily confused.
+const SUFFIX_LETTERS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
+/// Maximum length of a label of a host name (RFC 1035, section 2.3.4).
+const LABEL_MAX: usize = 63;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::gossip::Key;
+    use serde_json::json;
+
+    #[test]
+    fn words_are_those_of_the_proposal_and_names_differ() {
+        // The proquint proposal encodes 127.0.0.1 as lusab-babad.
+        assert_eq!([0x7f00, 0x0001].map(word), ["lusab", "babad"]);
+        assert_ne!(random(None).unwrap(), random(None).unwrap());
+    }
+
+    #[test]
+    fn a_name_is_one_that_the_token_is_for() {
+        let generated = |endpoints: &[&str]| {
+            let token = token::sign(&Key::new([1; 32]), &json!({ "endpoints": endpoints }));
+            random(Some(&token.unwrap())).unwrap()
+        };
+        assert_eq!(generated(&["Shop", "other"]), "shop");
+        let (name, plain) = (generated(&["team-*-dev"]), generated(&["*"]));
+        assert_eq!(name.len(), plain.len() + "team--dev".len());
+        assert!(name.starts_with("team-") && name.ends_with("-dev"), "{name}");
+        for other in [generated(&[]), random(Some("secret")).unwrap()] {
+            assert_eq!(other.len(), plain.len(), "{other}");
+        }
+    }
+
+    fn token(key: u8, subject: &str, endpoints: &[&str]) -> String {
+        let claims = json!({ "sub": subject, "endpoints": endpoints });
+        token::sign(&Key::new([key; 32]), &claims).unwrap()
+    }
+
+    #[test]
+    fn a_stable_name_depends_only_on_the_user_and_the_service() {
+        let name = |token: &str, protocol, addr| stable(Some(token), &service_key(protocol, addr));
+        let (alice, renewed) =
+            (token(1, "alice", &["alice", "alice-*"]), token(2, "alice", &["*"]));
+        for addr in ["3000", ":3000", "localhost:3000", "http://127.0.0.1:3000", "[::1]:3000"] {
+            assert_eq!(name(&alice, "http", addr), "alice-0ff2");
+            assert_eq!(name(&renewed, "http", addr), "alice-0ff2");
+        }
+        for (protocol, addr) in [("http", "3001"), ("tcp", "3000"), ("http", "web:3000")] {
+            assert_ne!(name(&alice, protocol, addr), "alice-0ff2");
+        }
+        let [ann, bob] =
+            ["ann", "bob"].map(|user| name(&token(1, user, &["team-*"]), "http", "80"));
+        assert!(ann != bob && ann.starts_with("team-"), "{ann}");
+        assert_eq!(name(&token(1, "ci", &["shop"]), "http", "80"), "shop");
+        assert_eq!(stable(None, "http 80"), stable(Some("opaque"), "http 80"));
+    }
+
+    #[test]
+    fn a_chosen_name_gets_the_prefix_that_the_token_requires() {
+        let alice = token(1, "alice", &["alice-*", "alice", "docs"]);
+        for (name, endpoint) in
+            [("Shop", "alice-shop"), ("alice-x", "alice-x"), ("alice", "alice"), ("docs", "docs")]
+        {
+            assert_eq!(chosen(Some(&alice), name).unwrap(), endpoint);
+        }
+        assert_eq!(chosen(None, "shop").unwrap(), "shop");
+        for wrong in ["", "a b", "a*", "a..b", "~a", &"x".repeat(60)] {
+            assert!(chosen(Some(&alice), wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! The command lines that start an agent: `pico agent`, and its short forms `pico http` and
+//! `pico tcp`.
+
+use super::screen::Show;
+use super::watch::Watch;
+use super::{agent, endpoint_name, flag};
+use crate::config::{self, AGENT_KEYS, Agent, Refusal};
+use crate::log::Part;
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+
+/// How a command line names its endpoint.
+#[derive(Clone, Copy)]
+enum Form {
+    /// `pico agent`: an optional argument, or else a random name.
+    Long,
+    /// `pico http` and `pico tcp`: `--name`, or else a name that is the same in every run.
+    Short,
+}
+
+/// Defines `pico agent`.
+pub(super) fn agent_command() -> Command {
+    let help = |command: Command| {
+        command
+            .after_help(AGENT_KEYS.summary() + AGENT_EXAMPLES)
+            .after_long_help(format!("{AGENT_NOTES}\n\n{AGENT_EXAMPLES}"))
+    };
+    let start = Command::new(START).about("Expose the services listed in a configuration file");
+    Command::new("agent")
+        .about("Run an agent that exposes local services through a server")
+        .after_help(format!("{AGENT_EXAMPLES}\n\nUse pico agent http --help to list all options."))
+        .subcommand_required(true)
+        .subcommand(help(single(HTTP, Form::Long)).about("Expose one HTTP service as an endpoint"))
+        .subcommand(
+            help(single(TCP, Form::Long))
+                .about("Expose one TCP service, such as SSH or a database")
+                .after_help(TCP_EXAMPLES),
+        )
+        .subcommand(help(start).arg(Watch::flag()).args(options()))
+}
+
+/// Defines `pico http` and `pico tcp`.
+pub(super) fn short_commands() -> [Command; 2] {
+    [
+        (HTTP, "Expose a local HTTP service at a public URL", SHORT_HTTP_EXAMPLES),
+        (TCP, "Expose a local TCP service, such as SSH or a database", SHORT_TCP_EXAMPLES),
+    ]
+    .map(|(name, about, examples)| {
+        single(name, Form::Short)
+            .about(about)
+            .after_help(format!("{examples}\n\nUse --help to list all options."))
+            .after_long_help(format!("{SHORT_NOTES}\n\n{examples}"))
+    })
+}
+
+/// Defines a command that exposes one service. `protocol` is `http` or `tcp`.
+fn single(protocol: &'static str, form: Form) -> Command {
+    let endpoint = Arg::new(ENDPOINT);
+    let endpoint = match form {
+        Form::Long => endpoint
+            .value_name("ENDPOINT")
+            .help("Endpoint name that clients use to reach the service [default: a random name]"),
+        Form::Short => endpoint
+            .long("name")
+            .value_name("NAME")
+            .help("Endpoint name [default: your user name and a suffix derived from the port]"),
+    };
+    let service = Arg::new(ADDR).value_name("SERVICE").required(true).help(if protocol == TCP {
+        "Address of the service: a port or HOST:PORT"
+    } else {
+        "Address of the service: a port, HOST:PORT, or an http:// or https:// URL"
+    });
+    let basic_auth = Arg::new(BASIC_AUTH)
+        .long(BASIC_AUTH)
+        .value_name("USER:PASSWORD")
+        .action(ArgAction::Append)
+        .env("PICO_BASIC_AUTH")
+        .hide_env_values(true)
+        .help("Require HTTP Basic authentication");
+    Command::new(protocol)
+        .allow_missing_positional(true)
+        .args([endpoint, service])
+        .args((protocol == HTTP).then_some(basic_auth))
+        .args(options())
+}
+
+/// Returns the flags of every command that starts an agent.
+fn options() -> Vec<Arg> {
+    let mut all = vec![
+        flag(JSON, "Print events as JSON, one object per line"),
+        flag(QUIET, "Print only the log").conflicts_with(JSON),
+    ];
+    all.extend(AGENT_KEYS.arguments());
+    all
+}
+
+/// Runs `pico agent`.
+pub(super) fn run_agent<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let Some((name, matches)) = matches.subcommand() else {
+        let why = "expected pico agent http, pico agent tcp or pico agent start";
+        return Err(Refusal(why.into()).into());
+    };
+    if name == START && !matches.contains_id("config") {
+        let why = "pico agent start requires --config FILE with a list of listeners";
+        return Err(Refusal(why.into()).into());
+    }
+    run::<P>(name, Form::Long, matches)
+}
+
+/// Runs `pico http` or `pico tcp`.
+pub(super) fn run_short<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), Failure> {
+    run::<P>(name, Form::Short, matches)
+}
+
+fn run<P: Platform>(name: &str, form: Form, matches: &ArgMatches) -> Result<(), Failure> {
+    let (agent, show) = settings(name, form, matches)?;
+    agent::run::<P>(agent, show, Watch::of(matches))
+}
+
+/// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
+fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show), Refusal> {
+    let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START);
+    let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
+    let named = matches.try_get_one::<String>(ADDR).ok().flatten().map(|addr| {
+        let endpoint = endpoint(name, form, matches, addr, token)?;
+        if name == TCP {
+            return Ok((config::tcp_listener(&endpoint, addr)?, false));
+        }
+        config::listener(&endpoint, addr)
+    });
+    let ((mut agent, effective), named) = match (loaded, named.transpose()) {
+        (Ok(loaded), Ok(named)) => (loaded, named),
+        (Err(Refusal(other)), Err(Refusal(one))) => return Err(Refusal(format!("{one}\n{other}"))),
+        (Err(one), Ok(_)) | (Ok(_), Err(one)) => return Err(one),
+    };
+    for credentials in matches.try_get_many::<String>(BASIC_AUTH).ok().flatten().unwrap_or_default()
+    {
+        agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH}: {why}")))?;
+    }
+    match named {
+        Some((listener, _)) if name == TCP => agent.set_only_tcp_listener(listener)?,
+        Some((listener, tls)) => agent.set_only_listener(listener, tls)?,
+        None => {}
+    }
+    let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
+        (true, _) => Show::Nothing,
+        (_, true) => Show::Json,
+        (false, false) => Show::Auto,
+    };
+    // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
+    let asked = effective.iter().any(|row| row.key == "log.level" && row.from != "default");
+    if show != Show::Nothing && !asked {
+        agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
+    }
+    Ok((agent, show))
+}
+
+/// Returns the endpoint name for the service at `addr`.
+fn endpoint(
+    protocol: &str,
+    form: Form,
+    matches: &ArgMatches,
+    addr: &str,
+    token: Option<&str>,
+) -> Result<String, Refusal> {
+    match (form, matches.get_one::<String>(ENDPOINT)) {
+        (Form::Long, Some(name)) => Ok(name.clone()),
+        (Form::Long, None) => endpoint_name::random(token).map_err(|why| Refusal(why.to_string())),
+        (Form::Short, Some(name)) => {
+            endpoint_name::chosen(token, name).map_err(|why| Refusal(format!("--name: {why}")))
+        }
+        (Form::Short, None) => {
+            Ok(endpoint_name::stable(token, &endpoint_name::service_key(protocol, addr)))
+        }
+    }
+}
+
+const HTTP: &str = "http";
+const TCP: &str = "tcp";
+const START: &str = "start";
+const ADDR: &str = "addr";
+const BASIC_AUTH: &str = "basic-auth";
+const ENDPOINT: &str = "endpoint";
+const JSON: &str = "json";
+const QUIET: &str = "quiet";
+
+const SHORT_NOTES: &str = "\
+Connects to the server of the current profile (see pico login), unless connect.url is set. The
+generated name, such as alice-7f3k, is the same in every run for the same user and port. It is not
+a secret. If the token allows only names such as alice-*, --name shop selects alice-shop.
+
+This is a short form of pico agent, and accepts the same configuration keys.";
+
+const SHORT_HTTP_EXAMPLES: &str = "\
+Examples:
+  pico http 3000
+  pico http 3000 --name shop --basic-auth guest:s3cret
+  pico http 5173 --service.host-header rewrite";
+
+const SHORT_TCP_EXAMPLES: &str = "\
+Examples:
+  pico tcp 22
+  pico tcp 5432 --name db
+      Clients connect with pico forward, as in pico forward alice-db 15432";
+
+const AGENT_NOTES: &str = "\
+Every key can be set in a YAML file (nested at the dots), as an environment variable
+(connect.url is PICO_CONNECT_URL) or as a flag. Flags override variables, and variables override
+the file. In the file, `listeners` lists the services to expose. Each has an `endpoint`, an `addr`
+and optional keys such as `host-header`; see pico config reference.
+
+On a terminal, the agent shows a live status screen. Otherwise it prints plain lines.";
+
+const AGENT_EXAMPLES: &str = "\
+Examples:
+  pico agent http my-endpoint 3000
+  pico agent http 3000
+  pico agent http my-endpoint 10.0.0.7:8080 --connect.url http://pico.example.com:8002
+  pico agent start --config agent.yaml
+  pico agent http my-endpoint 3000 --json | jq .event";
+
+const TCP_EXAMPLES: &str = "\
+Examples:
+  pico agent tcp db 5432
+  pico agent tcp ssh 10.0.0.7:22 --connect.url https://pico.example.com:8002
+  pico agent tcp mail 25 --service.proxy-protocol v2
+
+Use --help to list all options.";
