@@ -5,6 +5,7 @@
 //! its handle is dropped. The tests are therefore reliable on a busy machine and leave no processes
 //! behind.
 
+mod browser;
 mod isolation;
 mod load;
 mod local;
@@ -16,6 +17,7 @@ mod relay;
 mod service;
 mod wire;
 
+pub use browser::Browser;
 pub use isolation::isolated;
 pub use load::{Load, Pace, Tally};
 pub use local::{Local, Row};
