@@ -63,6 +63,17 @@ impl State {
         }
     }
 
+    /// Returns the state's name in the status API and in metric labels.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Alive => "alive",
+            Self::Leaving => "leaving",
+            Self::Suspect => "suspect",
+            Self::Dead => "dead",
+            Self::Left => "left",
+        }
+    }
+
     /// Returns `true` for the live states: `Alive`, `Leaving` and `Suspect`. Only live nodes are
     /// probed and have their endpoints in the directory.
     pub const fn is_live(self) -> bool {

@@ -3,6 +3,7 @@
 use super::access::Access;
 use super::admit::Admission;
 use super::answer::{self, Reply};
+use super::cluster_query::Origin;
 use super::connection::{Action, Connection, Inactivity, Role, Step};
 use super::settings::Settings;
 use super::status::{Format, Page, Query, Revoke, Route, methods, route};
@@ -99,7 +100,7 @@ impl AdminConnection {
             return self.answer(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
         }
         let (is_protected, modifies) = match route(&head) {
-            Ok(Route::Metrics(_) | Route::Status(..)) => (true, false),
+            Ok(Route::Metrics(_) | Route::Status(..) | Route::ClusterQuery(_)) => (true, false),
             Ok(Route::Revoke(_) | Route::Unrevoke(..) | Route::TokenAsName) => (true, true),
             Ok(_) | Err(_) => (false, false),
         };
@@ -124,6 +125,9 @@ impl AdminConnection {
             Ok(Route::Metrics(format)) => return self.inquire(Query::Metrics, None, format),
             Ok(Route::Status(query, node)) => {
                 return self.inquire(query, node, Format::Prometheus);
+            }
+            Ok(Route::ClusterQuery(target)) => {
+                return self.wait_for(Action::ClusterQuery(Origin::Operator, target));
             }
             Ok(Route::Revoke(request)) => return self.revoke(request),
             Ok(Route::Unrevoke(of, name)) => return self.wait_for(Action::Unrevoke(of, name)),
@@ -154,6 +158,7 @@ impl AdminConnection {
                 | Route::Description
                 | Route::Metrics(_)
                 | Route::Status(..)
+                | Route::ClusterQuery(_)
                 | Route::Revoke(_)
                 | Route::Unrevoke(..)
                 | Route::TokenAsName,

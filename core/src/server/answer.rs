@@ -79,11 +79,12 @@ pub(crate) fn page(written: &Written) -> Reply {
     sized(StatusCode::OK, fields, &written.bytes)
 }
 
-/// Builds a JSON response that relays another node's reply to an admin request.
+/// Builds the response to an admin request from JSON that the control plane or another node wrote.
 pub(super) fn json(status: u16, bytes: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(3, 96);
     fields.push(b"content-type", b"application/json");
     fields.push(b"cache-control", b"no-store");
+    fields.push(b"x-content-type-options", b"nosniff");
     sized(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), fields, bytes)
 }
 

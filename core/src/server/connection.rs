@@ -4,6 +4,7 @@ use super::access::Access;
 use super::admin::AdminConnection;
 use super::answer::Reply;
 use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
+use super::cluster_query::Origin;
 use super::message::{CallId, PendingCall};
 use super::shortcuts::{self, splice::SpliceHalf};
 use super::status::{Format, Query};
@@ -236,6 +237,9 @@ pub(super) enum Action {
     /// Run this status query, on another node if one is named, and deliver the response with
     /// [`Connection::replied`].
     Inquire(Query, Option<String>, Format),
+    /// Run the cluster-wide query with this request target. The response is delivered to
+    /// [`Connection::replied`].
+    ClusterQuery(Origin, String),
     /// Like [`Inquire`](Self::Inquire) for this revocation, but refuse it if it would close the
     /// tunnels of several issuers.
     RevokeIfUnambiguous(Revocation),

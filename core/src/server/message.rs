@@ -1,5 +1,6 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
+use super::cluster_query::{Job, Request};
 use super::status::details::Details;
 use super::status::{Inquiry, Part};
 use crate::auth::index::Update;
@@ -146,6 +147,10 @@ pub enum ToNode {
     Usage(Usage),
     /// An operator's status query.
     StatusQuery(Box<Inquiry>),
+    /// A status query for the whole cluster, or another node's request for this node's part.
+    ClusterQuery(Box<Request>),
+    /// The response to the [`ToWorker::Gather`] with this ID.
+    Gathered(u64, Job),
     /// Start a graceful shutdown.
     Drain,
     /// The number of calls in flight when a worker started draining.
@@ -266,6 +271,8 @@ pub enum ToWorker {
     StatusPart(AskId, Box<Part>),
     /// Additions to the result of a status query, sent before the control plane's part.
     StatusDetails(AskId, Box<Details>),
+    /// Requests the worker's part of a cluster-wide query: an ID, the Unix time and the query.
+    Gather(u64, u64, Job),
     /// The readiness that the admin port reports.
     Ready(bool),
     /// Start a graceful shutdown.

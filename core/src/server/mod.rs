@@ -16,6 +16,7 @@ mod admin;
 pub(crate) mod admit;
 pub(crate) mod answer;
 mod client;
+mod cluster_query;
 mod connection;
 mod counts;
 pub(crate) mod error_page;

@@ -190,6 +190,7 @@ fn faults(name: &str, answer: &Value) -> Vec<String> {
 fn answers_are_what_the_description_says() {
     let mut rig = rig();
     let cases = [
+        ("/status/cluster", "Cluster"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),
         ("/status/endpoints/a", "Endpoint"),

@@ -3,6 +3,7 @@
 mod busy;
 mod calls;
 mod chunked_offers;
+mod cluster_queries;
 mod consult;
 mod drain;
 mod error_pages;

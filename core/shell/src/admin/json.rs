@@ -5,7 +5,7 @@
 use super::receipt::{Ended, Removed};
 use pico_core::auth;
 use pico_core::event::AgentState;
-use pico_core::gossip::{Counts, Lag, State};
+use pico_core::gossip::{Counts, Lag};
 use pico_core::id::Boot;
 use pico_core::internal::server::{AvoidedUpstreams, Details, HealthDetails};
 use pico_core::routing::{EndpointId, PeerHealth};
@@ -85,7 +85,7 @@ object! {
     Node from row: &NodeRow {
         id: String = row.id.clone(),
         boot: String = hex(row.boot),
-        state: String = state(row.state).into(),
+        state: String = row.state.name().into(),
         address: Option<String> = row.addr.map(|addr| addr.to_string()),
         version: Option<String> = row.version.clone(),
         this: bool = row.this,
@@ -233,11 +233,11 @@ object! {
         boot: String = hex(gossip.me.boot),
         generation: u64 = gossip.me.generation,
         incarnation: u64 = gossip.me.incarnation,
-        state: String = state(gossip.me.state).into(),
+        state: String = gossip.me.state.name().into(),
         address: String = gossip.me.addr.to_string(),
         health: u32 = gossip.health,
         states: BTreeMap<String, usize> =
-            gossip.states.iter().map(|(of, count)| (state(*of).into(), *count)).collect(),
+            gossip.states.iter().map(|(of, count)| (of.name().into(), *count)).collect(),
         behind: Behind = gossip.lag.into(),
         sent: Traffic = (gossip.counts.sent, gossip.counts.sent_bytes).into(),
         received: Traffic = (gossip.counts.received, gossip.counts.received_bytes).into(),
@@ -309,17 +309,6 @@ fn tunnel_state(row: &TunnelRow, health: &HealthDetails) -> &'static str {
         Some(AgentState::Unhealthy) => AgentState::Unhealthy.name(),
         _ if health.ejected_tunnels.contains(&row.id) => "ejected",
         _ => AgentState::Available.name(),
-    }
-}
-
-/// Returns the name of a membership state, as used in JSON and in metric labels.
-pub(super) const fn state(state: State) -> &'static str {
-    match state {
-        State::Alive => "alive",
-        State::Leaving => "leaving",
-        State::Suspect => "suspect",
-        State::Dead => "dead",
-        State::Left => "left",
     }
 }
 

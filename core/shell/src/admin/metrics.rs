@@ -3,7 +3,6 @@
 
 pub(crate) mod agent;
 
-use super::json::state;
 use pico_core::Reason;
 use pico_core::event::AgentState;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
@@ -217,7 +216,7 @@ fn fixed_ports(page: &mut MetricWriter<'_>, details: &Details) -> Result {
 fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {
     let GossipNumbers { counts, states, health, lag, .. } = gossip;
     let help = "Known cluster members, including this node, by state.";
-    let states = states.map(|(of, count)| (state(of), to_u64(count)));
+    let states = states.map(|(of, count)| (of.name(), to_u64(count)));
     page.gauges("pico_cluster_nodes", help, "state", states)?;
     let help = "Lifeguard local health score, from 0 (healthy) to 8 (most degraded).";
     page.gauge("pico_gossip_health", help, (*health).into())?;

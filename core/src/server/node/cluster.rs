@@ -26,6 +26,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The settings with which a node joins a cluster.
@@ -55,7 +56,7 @@ pub(super) struct Cluster {
     /// Responses to status queries on other nodes, waiting to be delivered to the requesting
     /// workers.
     reports: VecDeque<Action<Message>>,
-    /// The results of requests for records, waiting to be returned from `pump`.
+    /// The results of requests for records and parts, waiting to be returned from `pump`.
     pulled: Vec<Event>,
     /// Whether any other node has advertised records.
     peers_have_records: bool,
@@ -83,6 +84,8 @@ pub(super) enum Event {
     Revoked(Revocation),
     /// An input for the node's records.
     Records(records::Input),
+    /// The result of asking the named node for its part of a cluster-wide query.
+    Part(u64, String, Result<(u16, Bytes), Reason>),
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
@@ -163,6 +166,18 @@ impl Cluster {
         let due = now + self.limits.status_remote_timeout;
         self.dial(PeerRequest::new(purpose, peer.addr, due));
         None
+    }
+
+    /// Requests another node's part of a cluster-wide query. [`Event::Part`] always follows.
+    pub(super) fn request_part(
+        &mut self,
+        round: u64,
+        node: String,
+        target: String,
+        addr: SocketAddr,
+        due: Instant,
+    ) {
+        self.dial(PeerRequest::new(Purpose::Part(round, node, target), addr, due));
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
@@ -256,6 +271,7 @@ impl Cluster {
                 let body = answer.ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
                 self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
             }
+            Purpose::Part(round, node, _) => self.pulled.push(Event::Part(round, node, answer)),
             Purpose::Status(worker, ask, _) => {
                 let part = match answer {
                     Ok((status, bytes)) => Part::Other(status, bytes),

@@ -2,6 +2,7 @@
 
 mod balance;
 mod cluster;
+mod cluster_queries;
 mod health;
 mod legacy_revocations;
 mod peer_request;
@@ -36,6 +37,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use cluster::{Cluster, Event};
+use cluster_queries::ClusterQueries;
 use health::Health;
 use pending_calls::PendingCalls;
 use quotas::PendingClaim;
@@ -68,6 +70,7 @@ pub struct Node {
     records: records::Machine,
     revocations: Revocations,
     revoke_requests: RevokeRequests,
+    cluster_queries: ClusterQueries,
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
     pending_claims: VecDeque<PendingClaim>,
@@ -164,6 +167,7 @@ impl Node {
             records: records::Machine::new(records),
             revocations: Revocations::default(),
             revoke_requests: RevokeRequests::default(),
+            cluster_queries: ClusterQueries::default(),
             holdings: Holdings::default(),
             pending_claims: VecDeque::new(),
             rates: Rates::default(),
@@ -218,6 +222,8 @@ impl Node {
                 }
             }
             ToNode::StatusQuery(inquiry) => self.handle_inquiry(&inquiry),
+            ToNode::ClusterQuery(request) => self.start_cluster_query(*request),
+            ToNode::Gathered(round, job) => self.add_worker_part(round, job),
             ToNode::CertificateRenewal(port, at) => {
                 self.renew_by.insert(port, at);
             }
@@ -361,6 +367,7 @@ impl Node {
             }
             Event::Revoked(revocation) => self.import_revocation(&revocation),
             Event::Records(input) => self.send_to_records(input),
+            Event::Part(round, node, result) => self.add_peer_part(round, node, result),
             Event::Ready => self.ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
             // exit anyway, so let its calls finish.
@@ -506,6 +513,7 @@ impl Machine for Node {
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
         if !matches!(self.lifecycle, Lifecycle::Over) {
             self.finish_surveys();
+            self.advance_cluster_queries();
             self.records.tick(now);
             self.pump_records();
             self.pump();
@@ -544,7 +552,7 @@ impl Machine for Node {
         let balance = self.balance.deadline().filter(|_| balances);
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
         let own = own.into_iter().chain(waiting).chain(self.records.deadline());
-        let own = own.chain(self.revoke_requests.deadline());
+        let own = own.chain(self.revoke_requests.deadline()).chain(self.cluster_queries.deadline());
         own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
     }
 }

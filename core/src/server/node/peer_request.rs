@@ -43,6 +43,8 @@ pub(super) enum Purpose {
     Records(Boot, Bytes),
     /// An operator's status query: the requesting worker, the query ID and the request target.
     Status(WorkerId, AskId, String),
+    /// A request for a part of a cluster-wide query: the round, the node and the request target.
+    Part(u64, String, String),
 }
 
 /// The result of advancing a request to another node: still waiting, ready to send FIN, or
@@ -84,7 +86,7 @@ impl PeerRequest {
                 http.handle(now, client::Input::Data { bytes, end: true });
                 CONSULT_MAX
             }
-            Purpose::Status(.., target) => {
+            Purpose::Status(.., target) | Purpose::Part(.., target) => {
                 let head = RequestHead::new(Method::GET, target.as_bytes(), fields);
                 http.handle(now, client::Input::Request { head, end: true, upgrade: false });
                 STATUS_MAX

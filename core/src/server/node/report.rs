@@ -5,6 +5,7 @@ use crate::gossip::{NOTE_PROGRAM, State, View};
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, PeerHealth, Place, Upstream};
+use crate::server::cluster_query::overview::Health;
 use crate::server::message::ToWorker;
 use crate::server::status::{
     EndpointReport, EndpointRow, GossipNumbers, Inquiry, Listing, NODES_NAMED, NodePart, NodeRow,
@@ -89,12 +90,24 @@ impl Node {
         }
     }
 
+    /// Adds the control plane's values to the health that the workers have reported.
+    pub(in crate::server) fn report_health(&self, health: &mut Health) {
+        let Numbers { ready, draining, .. } = self.numbers();
+        (health.ready, health.draining) = (ready, draining);
+        health.started = self.settings.about.started_ms / 1_000;
+        health.workers = self.workers;
+        health.storage_failing = self.records.is_failing();
+        for certificate in &mut health.certificates {
+            certificate.renew_by = self.renew_by.get(certificate.port.as_str()).copied();
+        }
+    }
+
     fn local_endpoint_count(&self) -> usize {
         let own = self.gossip().and_then(|gossip| gossip.directory(gossip.me().boot));
         own.map_or(self.routes.len(), crate::gossip::directory::Replica::endpoints)
     }
 
-    fn nodes(&self, paging: &Paging) -> Listing<NodeRow> {
+    pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeRow> {
         let me = self.settings.node_id.as_str();
         let others = self.gossip().into_iter().flat_map(crate::gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));

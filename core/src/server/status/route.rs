@@ -7,6 +7,7 @@ use crate::head::{RequestHead, elements};
 use crate::id::WorkerId;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
+use crate::server::cluster_query;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -31,6 +32,8 @@ pub(in crate::server) enum Route {
     Metrics(Format),
     /// A status query, and the name of the node to query if one was given.
     Status(Query, Option<String>),
+    /// A cluster-wide query, with its request target.
+    ClusterQuery(String),
     /// A request to revoke tokens or close tunnels.
     Revoke(Revoke),
     /// A request to remove the revocations of this kind and name.
@@ -67,6 +70,7 @@ pub(in crate::server) fn route(head: &RequestHead) -> Result<Route, Reason> {
             return Err(Reason::MethodNotAllowed);
         }
         REVOCATIONS | DISCONNECT => return revoke(target, false),
+        _ if cluster_query::is_known(path) => Route::ClusterQuery(target.into()),
         _ => {
             let (query, node) = inquiry(target)?;
             Route::Status(query, node)
@@ -139,7 +143,7 @@ pub fn contains_jwt(text: &str) -> bool {
 }
 
 /// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
-fn percent_decoded(value: &str) -> Option<String> {
+pub(in crate::server) fn percent_decoded(value: &str) -> Option<String> {
     let mut parts = value.split('%');
     let mut bytes: Vec<u8> = parts.next()?.into();
     for part in parts {

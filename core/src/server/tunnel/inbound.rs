@@ -16,6 +16,7 @@ use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::answer::{self, Reply};
+use crate::server::cluster_query::{Origin, PART_PREFIX};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::settings::Settings;
@@ -26,6 +27,7 @@ use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -157,6 +159,10 @@ impl InboundLink {
             PeerQuery::Status(target) => target,
         };
         let text = core::str::from_utf8(&target).map_err(|_| Reason::NotFound);
+        if let Some(rest) = text.ok().and_then(|text| text.strip_prefix(PART_PREFIX)) {
+            let target = format!("/status/{rest}");
+            return self.actions.push_back(Action::ClusterQuery(Origin::Peer, target));
+        }
         let refusal = match text.and_then(inquiry) {
             Ok((query, None)) => {
                 let format = Format::Prometheus;

@@ -248,6 +248,7 @@ impl Worker {
                 | connection::Action::Avoid(_)
                 | connection::Action::Busy(_)
                 | connection::Action::Inquire(..)
+                | connection::Action::ClusterQuery(..)
                 | connection::Action::RevokeIfUnambiguous(_)
                 | connection::Action::Unrevoke(..)
                 | connection::Action::Consult(_)

@@ -2,6 +2,7 @@
 
 mod agents;
 mod calls;
+mod cluster_queries;
 mod count;
 mod drain;
 mod endpoints;
@@ -342,6 +343,9 @@ impl Worker {
             connection::Action::Inquire(query, node, format) => {
                 self.inquire(conn, query, node, format);
             }
+            connection::Action::ClusterQuery(origin, target) => {
+                self.start_cluster_query(conn, origin, target);
+            }
             connection::Action::RevokeIfUnambiguous(revocation) => {
                 self.revoke_if_unambiguous(conn, revocation);
             }
@@ -430,6 +434,7 @@ impl Worker {
             ToWorker::StatusQuery(inquiry) => self.report_part(&inquiry),
             ToWorker::StatusPart(ask, part) => self.reported(ask, *part),
             ToWorker::StatusDetails(ask, details) => self.add_details(ask, details),
+            ToWorker::Gather(round, unix, job) => self.gather(round, unix, job),
             ToWorker::Ready(ready) => {
                 self.ready = ready;
                 self.each(|entry, _| {

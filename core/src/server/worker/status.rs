@@ -103,6 +103,23 @@ impl Worker {
         }
     }
 
+    /// Registers a cluster-wide query, for which the control plane sends the complete response.
+    /// Returns `None` if the query has been refused.
+    pub(super) fn await_control_plane(&mut self, asker: ConnId) -> Option<AskId> {
+        // Without a renderer for details, the node uses the released messages, which have no such
+        // queries.
+        if self.status_queries.render.is_none() {
+            self.reply(asker, answer::error_response(Reason::NotFound, ""));
+            return None;
+        }
+        // Any query that needs no parts from workers results in the same timeout response.
+        let ask = self.open_query(asker, Query::Gossip, None, Format::Prometheus)?.ask;
+        let pending = self.status_queries.open.get_mut(&ask)?;
+        // A query can take two rounds.
+        pending.due = pending.due + self.settings.limits.status_remote_timeout * 2;
+        Some(ask)
+    }
+
     /// Registers a query that waits for its parts, or refuses it if too many are in progress.
     fn open_query(
         &mut self,

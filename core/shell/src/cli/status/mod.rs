@@ -1,5 +1,6 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
+pub(crate) mod missing;
 mod view;
 
 use super::admin::{self, Session};

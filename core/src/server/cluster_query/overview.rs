@@ -1,0 +1,141 @@
+//! `/status/cluster`: the health of each node, as that node reports it.
+
+use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::gossip::State;
+use crate::server::node::Node;
+use crate::server::status::{NodeRow, Paging};
+use crate::server::worker::Worker;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use serde::{Deserialize, Serialize};
+
+/// The query for the health of all nodes.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Overview {
+    /// The maximum number of nodes to list.
+    limit: usize,
+}
+
+/// What a node reports about itself.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::server) struct Health {
+    pub(in crate::server) ready: bool,
+    pub(in crate::server) draining: bool,
+    pub(in crate::server) started: u64,
+    pub(in crate::server) workers: u16,
+    pub(in crate::server) storage_failing: bool,
+    tunnels: u64,
+    requests: u64,
+    requests_failed: u64,
+    requests_in_flight: u64,
+    unusable_files: u64,
+    pub(in crate::server) certificates: Vec<Certificate>,
+}
+
+/// The certificate of a port that expires first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::server) struct Certificate {
+    pub(in crate::server) port: String,
+    expires: u64,
+    pub(in crate::server) renew_by: Option<u64>,
+}
+
+#[derive(Serialize)]
+struct Fields<'a> {
+    cluster: Option<&'a str>,
+    endpoints: usize,
+    total: usize,
+    nodes: Vec<Row>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    id: String,
+    state: &'static str,
+    age_seconds: Option<u64>,
+    address: Option<SocketAddr>,
+    version: Option<String>,
+    endpoints: usize,
+    health: Option<Health>,
+}
+
+impl ClusterQuery for Overview {
+    const PATH: &'static str = "/status/cluster";
+
+    type Part = BTreeMap<String, Health>;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        Ok(Self { limit: parameters.limit()? })
+    }
+
+    fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Self::Part {
+        let tally = worker.tally();
+        let ports = tally.ports.each().into_iter().filter(|(_, port)| port.certificate_ends > 0);
+        let certificates = ports.map(|(name, port)| Certificate {
+            port: name.into(),
+            expires: port.certificate_ends,
+            renew_by: None,
+        });
+        let health = Health {
+            tunnels: tally.tunnels.serving,
+            requests: tally.requests.accepted,
+            requests_failed: tally.requests.failed.total(),
+            requests_in_flight: tally.requests.in_flight,
+            unusable_files: tally.unusable_files,
+            certificates: certificates.collect(),
+            ..Health::default()
+        };
+        BTreeMap::from([(cx.node.into(), health)])
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
+        node.report_health(part.entry(cx.node.into()).or_default());
+    }
+
+    fn merge(&self, part: &mut Self::Part, other: Self::Part) {
+        // A worker or node reports only on its own node.
+        let Some((name, mut other)) = other.into_iter().next() else { return };
+        let Some(health) = part.get_mut(&name) else { return drop(part.insert(name, other)) };
+        health.tunnels = health.tunnels.saturating_add(other.tunnels);
+        health.requests = health.requests.saturating_add(other.requests);
+        health.requests_failed = health.requests_failed.saturating_add(other.requests_failed);
+        health.requests_in_flight =
+            health.requests_in_flight.saturating_add(other.requests_in_flight);
+        health.unusable_files = health.unusable_files.saturating_add(other.unusable_files);
+        // Only one worker keeps the expiry of certificates.
+        if health.certificates.is_empty() {
+            health.certificates.append(&mut other.certificates);
+        }
+    }
+
+    fn finish(
+        &self,
+        node: &Node,
+        _cx: &Context<'_>,
+        mut part: Self::Part,
+    ) -> Result<impl Serialize, Refusal> {
+        let mut members = node.nodes(&Paging { after: None, limit: usize::MAX }).items;
+        let total = members.len();
+        // Nodes that left are kept for a day, and must not displace the others.
+        members.sort_by_key(|member| member.state == State::Left);
+        let row = |member: NodeRow| Row {
+            health: part.remove(&member.id),
+            id: member.id,
+            state: member.state.name(),
+            age_seconds: member.age.map(|age| age.as_secs()),
+            address: member.addr,
+            version: member.version,
+            endpoints: member.endpoints,
+        };
+        Ok(Fields {
+            cluster: node.gossip().map(crate::gossip::Machine::cluster),
+            endpoints: node.routes().len(),
+            total,
+            nodes: members.into_iter().take(self.limit).map(row).collect(),
+        })
+    }
+}
