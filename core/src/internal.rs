@@ -20,6 +20,19 @@ pub mod agent {
     pub use crate::agent::status::{Outcomes, Status};
 }
 
+/// A node's certificates, and the messages between its control plane and its ACME client.
+pub mod certificates {
+    pub use crate::server::certificates::{AcmeReport, Inventory, Row, STATES};
+    pub use crate::server::node::acme::{CertificateUpdate, ToAcme};
+}
+
+/// The responses to ACME challenges.
+pub mod challenges {
+    pub use crate::challenges::{
+        DNS_CONNECTIONS_MAX, DnsResponder, HttpChallenges, UDP_EXCESS_BYTES_PER_SECOND, Zones,
+    };
+}
+
 /// The server name in a TLS handshake.
 pub mod client_hello {
     pub use crate::client_hello::{HELLO_MAX, Parsed, parse};
@@ -37,7 +50,7 @@ pub mod index {
 
 /// The endpoint rules that enable TLS passthrough.
 pub mod passthrough {
-    pub use crate::endpoints::passthrough::{enable, is_used, select};
+    pub use crate::endpoints::passthrough::{enable, is_used, select, terminated_hosts};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.

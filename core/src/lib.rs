@@ -303,6 +303,7 @@ pub mod agent;
 #[doc(hidden)]
 pub mod auth;
 mod call;
+mod challenges;
 mod client_hello;
 mod compat;
 pub mod endpoints;

@@ -28,6 +28,8 @@ pub mod driver;
 
 mod http_client;
 
+mod acme;
+
 mod state;
 
 #[doc(hidden)]

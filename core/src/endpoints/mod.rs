@@ -8,6 +8,7 @@ mod paths;
 pub(crate) mod users;
 
 pub use paths::PathPattern;
+pub(crate) use paths::unescaped;
 pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
 

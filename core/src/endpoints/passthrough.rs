@@ -23,6 +23,11 @@ pub fn select(rules: &EndpointRules, public: Option<&PublicUrl>, name: &str) -> 
     endpoint.filter(|endpoint| endpoint.is_public() && applies(rules, endpoint))
 }
 
+/// Iterates over the exact custom domains for which the node terminates TLS.
+pub fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
+    rules.hosts.exact().filter(|(_, endpoint)| !applies(rules, endpoint)).map(|(host, _)| host)
+}
+
 /// Returns whether the rule of `endpoint` enables TLS passthrough.
 pub(crate) fn applies(rules: &EndpointRules, endpoint: &EndpointId) -> bool {
     is_used(rules)

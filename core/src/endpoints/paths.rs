@@ -59,7 +59,7 @@ pub(super) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Fully percent-decodes a path, including multiply encoded escapes such as `%252e`.
-fn unescaped(path: &[u8]) -> Vec<u8> {
+pub(crate) fn unescaped(path: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(path.len());
     for byte in path {
         text.push(*byte);

@@ -51,6 +51,11 @@ impl Hosts {
         Ok(())
     }
 
+    /// Iterates over the exact (non-wildcard) host names and their endpoints.
+    pub(crate) fn exact(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
+        self.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))
+    }
+
     /// Returns the exact (non-wildcard) host names of an endpoint.
     pub(super) fn names(&self, endpoint: &EndpointId) -> &[String] {
         self.names.get(endpoint).map_or(&[], Vec::as_slice)

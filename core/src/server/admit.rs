@@ -14,6 +14,7 @@ use super::settings::Settings;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
 use crate::auth::Token;
+use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::host::Port;
@@ -44,6 +45,8 @@ pub(super) struct Admission {
     pub(super) limit_reached: bool,
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
+    /// The ACME challenges, if the node has automatic certificates.
+    pub(super) challenges: Option<Arc<HttpChallenges>>,
     settings: Arc<Settings>,
     pub(super) options: Arc<Options>,
 }
@@ -63,7 +66,15 @@ impl Admission {
     pub(super) fn new(full: bool, settings: Arc<Settings>, options: Arc<Options>) -> Self {
         let endpoints = Arc::clone(&settings.endpoints);
         let full = full.then_some(Reason::Overloaded);
-        Self { full, draining: false, limit_reached: false, endpoints, settings, options }
+        Self {
+            full,
+            draining: false,
+            limit_reached: false,
+            endpoints,
+            challenges: None,
+            settings,
+            options,
+        }
     }
 
     /// Marks the connection as exceeding the per-address connection quota.

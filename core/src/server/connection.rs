@@ -13,6 +13,7 @@ use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, Revoked, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
+use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
@@ -156,6 +157,9 @@ pub(super) trait Connection {
 
     /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
     fn set_rules(&mut self, _rules: &Arc<EndpointRules>) {}
+
+    /// Sets the ACME challenges for future requests. Called on accept and whenever they change.
+    fn set_challenges(&mut self, _challenges: &Arc<HttpChallenges>) {}
 
     /// Replaces the options for future requests, after the error page has changed.
     fn set_options(&mut self, _options: &Arc<super::options::Options>) {}

@@ -1,10 +1,12 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
 use super::cluster_query::{Job, Request};
+use super::node::acme::{CertificateUpdate, ToAcme};
 use super::status::details::Details;
 use super::status::{Inquiry, Part};
 use crate::auth::index::Update;
 use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
+use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::gossip::Ring;
@@ -67,6 +69,8 @@ pub enum Message {
     Verifier(ToVerifier),
     /// Records to write to the state directory. Storage responds with [`ToNode::Stored`].
     Storage(Batch),
+    /// A message to the ACME client.
+    Acme(ToAcme),
 }
 
 /// A message to the control plane.
@@ -127,8 +131,10 @@ pub enum ToNode {
     /// An operator's request to revoke a subject or token ID, unless several issuers use the name.
     RevokeIfUnambiguous(Box<Inquiry>),
     /// For metrics: the name of a port, and the earliest time at which the renewal of one of its
-    /// certificates is overdue, in Unix seconds.
+    /// certificates is overdue, in Unix seconds, or 0 if the port has no certificate.
     CertificateRenewal(&'static str, u64),
+    /// A message from the ACME client, or about certificate files.
+    Certificates(CertificateUpdate),
     /// The response to [`ToWorker::ListIssuers`].
     Issuers((WorkerId, AskId), BTreeSet<RevokedName>),
     /// An operator's request to remove all revocations of this kind and name.
@@ -255,6 +261,8 @@ pub enum ToWorker {
     Disconnect(EndpointId),
     /// The new endpoint rules for the proxy port.
     Endpoints(Arc<EndpointRules>),
+    /// The names with automatic certificates, and their pending HTTP challenges.
+    Challenges(Arc<HttpChallenges>),
     /// The new template of the error pages.
     ErrorPage(super::error_page::ErrorPage),
     /// A quota decision or rate limit update.
@@ -360,6 +368,7 @@ impl fmt::Debug for Message {
             Self::Worker(message) => message.fmt(f),
             Self::Verifier(message) => message.fmt(f),
             Self::Storage(batch) => batch.fmt(f),
+            Self::Acme(message) => message.fmt(f),
         }
     }
 }

@@ -15,6 +15,7 @@ mod access;
 mod admin;
 pub(crate) mod admit;
 pub(crate) mod answer;
+pub(crate) mod certificates;
 mod client;
 mod cluster_query;
 mod connection;

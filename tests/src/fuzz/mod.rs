@@ -4,6 +4,7 @@
 
 mod acme;
 mod chain;
+mod dns;
 mod endpoint;
 mod gossip;
 mod http1_answer;
@@ -30,12 +31,13 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 32] = [
+pub const TARGETS: [(&str, Target); 33] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
     ("chain", chain),
     ("client_hello", client_hello),
+    ("dns", dns),
     ("endpoint", endpoint),
     ("gossip", gossip),
     ("gossip_packets", gossip_packets),
@@ -88,6 +90,11 @@ pub fn chain(data: &[u8]) {
 /// Fuzzes the parser that finds the server name in a TLS handshake.
 pub fn client_hello(data: &[u8]) {
     prefaces::server_name(data);
+}
+
+/// Fuzzes the DNS responder for ACME challenges, over UDP and TCP.
+pub fn dns(data: &[u8]) {
+    dns::query(data);
 }
 
 /// Fuzzes the selection of a request's endpoint with arbitrary headers.

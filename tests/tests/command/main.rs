@@ -3,6 +3,7 @@
 mod bench;
 mod cert;
 mod config;
+mod config_acme;
 mod config_tls;
 mod guards;
 #[path = "../wire/kit.rs"]

@@ -22,6 +22,7 @@ hold! {
     a_chain_gives_sound_requests_and_whole_responses: fuzz::chain,
     a_server_name_is_found_in_any_fragments: fuzz::client_hello,
     a_proxy_protocol_header_survives_a_round_trip: fuzz::proxy_protocol,
+    dns_responses_are_bounded_and_agree_on_udp_and_tcp: fuzz::dns,
     an_endpoint_is_named_without_a_guess: fuzz::endpoint,
     the_laws_hold_for_an_http_client: fuzz::http1_client,
     what_is_relayed_means_the_same: fuzz::http1_relay,

@@ -1,5 +1,6 @@
 //! Tests of a node and its links to other nodes, in which the test plays the agents and clients.
 
+mod acme;
 mod busy;
 mod calls;
 mod chunked_offers;

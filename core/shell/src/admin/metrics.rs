@@ -1,6 +1,7 @@
 //! Encodes a node's metrics as Prometheus or `OpenMetrics` text. `spec/metrics.md` lists every
 //! metric.
 
+mod acme;
 pub(crate) mod agent;
 
 use pico_core::Reason;
@@ -53,6 +54,7 @@ impl Collector for Scrape {
         self.1.iter().try_for_each(|details| health(&mut page, &details.health))?;
         self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
         self.1.iter().try_for_each(|details| fixed_ports(&mut page, details))?;
+        self.1.iter().try_for_each(|details| acme::write(&mut page, &details.acme))?;
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
 }

@@ -27,6 +27,7 @@ use error_page::ErrorPageFile;
 use pico_core::Limits;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
+use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
@@ -145,7 +146,9 @@ impl Server {
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
     /// descriptors for agents and operators.
     pub(crate) fn fit(&mut self, descriptors: u64) {
-        let share = descriptors.saturating_sub(RESERVED_FDS) / u64::from(self.workers.max(1));
+        let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
+        let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);
+        let share = descriptors.saturating_sub(RESERVED_FDS + dns) / u64::from(self.workers.max(1));
         // Each worker holds two descriptors for each listener.
         let listeners = u64::try_from(2 * self.fixed_ports.len()).unwrap_or(u64::MAX);
         let share = share.saturating_sub(listeners);

@@ -108,7 +108,15 @@ impl<L> Post<L> {
     pub(crate) fn intercepting(
         self,
         intercept: impl Fn(L) -> Option<L> + Send + Sync + 'static,
-    ) -> Self {
+    ) -> Self
+    where
+        L: 'static,
+    {
+        let earlier = self.intercept.clone();
+        let intercept = move |letter| match &earlier {
+            Some(earlier) => (earlier.0.0)(letter).and_then(&intercept),
+            None => intercept(letter),
+        };
         Self { intercept: Some(Arc::new(Intercept(AssertUnwindSafe(Box::new(intercept))))), ..self }
     }
 

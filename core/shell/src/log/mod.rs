@@ -7,6 +7,7 @@
 //! All output is escaped here, so fields and lines may contain untrusted text.
 
 mod access;
+pub(crate) mod acme;
 mod escape;
 mod event;
 #[cfg(feature = "cli")]

@@ -1,5 +1,6 @@
 //! Runs a node or an agent from its configuration. This is the API for embedding Pico in a program.
 
+mod acme;
 pub mod agent;
 mod agent_admin;
 pub(crate) mod agent_reload;

@@ -8,11 +8,13 @@ use crate::driver::mail::Post;
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
-use crate::transport::tls::{Expiry, TlsPort, Urgency};
+use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
 use crate::transport::wire::preface::Passthrough;
 use pico_core::id::WorkerId;
+use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{Message, ToNode, ToWorker};
+use std::collections::BTreeMap;
 use std::io;
 use std::mem::replace;
 use std::sync::Arc;
@@ -21,12 +23,14 @@ use std::time::Duration;
 /// Watches the node's files, if it has any.
 ///
 /// The node receives the certificates' deadlines and the number of invalid files for its metrics, at
-/// startup and whenever they change.
+/// startup and whenever they change. `on_reload` is called after new certificate files or endpoint
+/// rules have taken effect.
 pub(super) fn watch(
     server: &Server,
     wires: Wires,
     post: Post<Message>,
     passthrough: Arc<Passthrough>,
+    on_reload: Option<Box<dyn Fn() + Send>>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let (endpoints, workers) = (server.endpoints.clone(), server.workers);
@@ -37,17 +41,25 @@ pub(super) fn watch(
         return Ok(None);
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
-    let mut unusable = 0;
+    let (mut unusable, mut listed) = (0, Arc::default());
     let poll = move || {
         let before = replace(&mut unusable, 0);
+        let reloaded = || on_reload.iter().for_each(|notify| notify());
         for (port, monitor) in ports.iter().zip(&mut monitors) {
             match port.reload() {
-                Some(Change::Applied) => log::certificates_reloaded(port.name()),
+                Some(Change::Applied) => {
+                    log::certificates_reloaded(port.name());
+                    reloaded();
+                }
                 Some(Change::Invalid(why)) => log::certificates_unusable(port.name(), &why),
                 None => {}
             }
             monitor.check(port, &post);
             unusable += u64::from(port.is_unusable());
+        }
+        let rows = Arc::new(file_rows(&ports));
+        if replace(&mut listed, Arc::clone(&rows)) != rows {
+            post.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));
         }
         if let Some(file) = &cluster_keys {
             unusable += u64::from(file.reload_if_changed(|keys| {
@@ -61,6 +73,7 @@ pub(super) fn watch(
                     post.to_worker(worker, ToWorker::Endpoints(Arc::clone(&rules)));
                 }
                 passthrough.set_rules(rules);
+                reloaded();
             });
         }
         if let Some(file) = &error_page {
@@ -79,6 +92,29 @@ pub(super) fn watch(
     Watcher::spawn(Duration::ZERO, poll).map(Some)
 }
 
+/// Lists the certificate files for the status API.
+fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
+    let mut rows = BTreeMap::new();
+    for port in ports {
+        for (path, Summary { names, validity, expiry }) in port.files() {
+            let file = path.display().to_string();
+            let row = Row {
+                // A certificate for IP addresses has no DNS name.
+                name: names.first().unwrap_or(&file).clone(),
+                names,
+                source: "file".into(),
+                file: Some(file),
+                not_before: Some(validity.0),
+                not_after: Some(expiry.at),
+                ..Row::default()
+            };
+            rows.entry(row).or_insert_with(Vec::new).push(port.name().to_owned());
+        }
+    }
+    let now = Clock::wall().as_unix();
+    rows.into_iter().map(|(row, ports)| Row { ports, ..row }.with_state_at(now)).collect()
+}
+
 /// Reports the deadlines of one port's certificates to the metrics and the log.
 #[derive(Default)]
 struct ExpiryMonitor {
@@ -89,20 +125,22 @@ struct ExpiryMonitor {
 
 impl ExpiryMonitor {
     fn check(&mut self, port: &TlsPort, post: &Post<Message>) {
-        let certificates = port.expiry();
-        let earliest = certificates.iter().map(|(_, expiry)| *expiry).reduce(Expiry::earliest);
-        if let Some(expiry) = earliest.filter(|_| replace(&mut self.reported, earliest) != earliest)
-        {
+        let certificates = port.files();
+        let earliest = certificates.iter().map(|(_, file)| file.expiry);
+        let earliest = earliest.chain(port.managed_expiry()).reduce(Expiry::earliest);
+        if replace(&mut self.reported, earliest) != earliest {
+            // The time 0 removes the port from the metrics.
+            let expiry = earliest.unwrap_or(Expiry { at: 0, renew_by: 0 });
             post.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
             post.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
         }
         // A daily warning alone could miss the last hours of a short-lived certificate.
         let now = Clock::milliseconds_since_1970() / 1_000;
-        let urgencies = certificates.iter().map(|(_, expiry)| expiry.urgency(now)).collect();
+        let urgencies = certificates.iter().map(|(_, file)| file.expiry.urgency(now)).collect();
         if replace(&mut self.checked, (now / DAY, urgencies)) == self.checked {
             return;
         }
-        for (file, expiry) in certificates {
+        for (file, Summary { expiry, .. }) in certificates {
             if expiry.urgency(now) != Urgency::Fresh {
                 let days = expiry.at.checked_sub(now).map(|left| left / DAY);
                 log::certificate_expiring(port.name(), &file, days);

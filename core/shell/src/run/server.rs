@@ -1,6 +1,6 @@
 //! Binds a node's ports and runs its state machines.
 
-use super::{Failure, node_files, passwords, prefaces};
+use super::{Failure, acme, node_files, passwords, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Refusal, Server, Warning};
@@ -50,6 +50,7 @@ pub struct Plan {
     wires: Wires,
     /// The state directory and the records that were found in it.
     state: Option<(StateDir, Vec<Record>)>,
+    acme: Option<acme::Plan>,
 }
 
 /// Binds a port. The error is a single line that starts with the configuration key of the address.
@@ -88,6 +89,7 @@ impl Plan {
         let redirect = redirect.transpose().map_err(&mut report);
         let fixed = server.fixed_ports.iter().map(|it| bind("proxy.tcp", it.address, listen::bind));
         let fixed: Vec<_> = fixed.filter_map(|bound| bound.map_err(&mut report).ok()).collect();
+        let acme = acme::Plan::bind(&server).map_err(&mut report).ok().flatten();
         let (Ok(proxy), Ok(upstream), Ok(admin), Ok(gossip), Ok(redirect), true) =
             (proxy, upstream, admin, gossip, redirect, wrong.is_empty())
         else {
@@ -96,6 +98,10 @@ impl Plan {
         if redirect.is_some() && server.node.redirect.is_none() {
             server.node.redirect = Some(proxy.local_addr()?.port());
         }
+        if let Some(acme) = server.acme.as_ref().filter(|_| server.node.public_url.is_none()) {
+            let port = server.node.redirect.unwrap_or(proxy.local_addr()?.port());
+            server.node.public_url = acme.public_url(port);
+        }
         server.options.proxy_address = Some(proxy.local_addr()?);
         for (port, bound) in server.fixed_ports.iter().zip(&fixed) {
             server.options.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));
@@ -103,6 +109,7 @@ impl Plan {
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
         let post = passwords::for_node(post, clock, server.workers);
+        let post = acme.iter().fold(post, |post, acme| acme.connect(post));
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let boot = Boot(seed.fork("boot").roll().long().max(1));
@@ -139,6 +146,7 @@ impl Plan {
             gossip,
             membership,
             state,
+            acme,
         })
     }
 
@@ -165,6 +173,7 @@ impl Plan {
         for (address, endpoint) in &self.server.options.fixed_ports {
             log::listening_for_endpoint(*address, endpoint);
         }
+        self.acme.iter().try_for_each(acme::Plan::log_port)?;
         self.server.warnings().iter().for_each(Warning::log);
         log::flush();
         Ok(())
@@ -206,7 +215,13 @@ impl Plan {
         let first = self.wiring(Address::Worker(WorkerId(0)))?;
         let first = (self.worker(WorkerId(0))(), first);
         let (wires, passthrough) = (self.wires.clone(), Arc::clone(&self.passthrough));
-        let watcher = node_files::watch(&self.server, wires, self.post.clone(), passthrough)?;
+        let (post, on_reload) = (self.post.clone(), self.acme.as_ref().map(acme::Plan::on_reload));
+        let watcher = node_files::watch(&self.server, wires, post, passthrough, on_reload)?;
+        let acme = self.acme.take().map(|acme| {
+            let outputs = (self.post.clone(), watcher.clone());
+            acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, node.0.records())
+        });
+        let acme = acme.transpose()?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
             hangup::take_over(move || watcher.trigger())?;
@@ -229,7 +244,7 @@ impl Plan {
                 .await
         })??;
         threads.join()?;
-        drop(watcher);
+        drop((acme, watcher));
         post.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
@@ -244,6 +259,9 @@ impl Plan {
         let file = self.server.revocations.take();
         if dir.is_some() || file.is_some() {
             node = node.with_storage();
+        }
+        if self.acme.is_some() {
+            node = node.with_acme();
         }
         node.handle(now, Input::Wall(Wall::from_unix(Clock::milliseconds_since_1970() / 1_000)));
         let from_file = file.iter().flat_map(RevocationsFile::entries).cloned();

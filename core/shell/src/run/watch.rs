@@ -8,7 +8,14 @@ use std::time::Duration;
 
 /// A thread that polls files. The thread exits when all clones of this handle are dropped.
 #[derive(Clone)]
-pub(crate) struct Watcher(Sender<()>);
+pub(crate) struct Watcher(Sender<Trigger>);
+
+/// A reason to poll before the delay has passed.
+enum Trigger {
+    Wake,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only SIGHUP causes it"))]
+    Reload,
+}
 
 impl Watcher {
     /// Calls `poll` for the first time after `delay`. Each call returns the delay until the next.
@@ -21,8 +28,8 @@ impl Watcher {
             loop {
                 match triggers.recv_timeout(delay) {
                     // An invalid file is reported only after two polls have seen the same contents.
-                    Ok(()) => _ = poll(),
-                    Err(RecvTimeoutError::Timeout) => {}
+                    Ok(Trigger::Reload) => _ = poll(),
+                    Ok(Trigger::Wake) | Err(RecvTimeoutError::Timeout) => {}
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
                 delay = poll();
@@ -32,10 +39,16 @@ impl Watcher {
         Ok(Self(trigger))
     }
 
+    /// Makes the next regular poll happen now.
+    pub(super) fn wake(&self) {
+        // Sending fails only if the thread has panicked.
+        let _ = self.0.send(Trigger::Wake);
+    }
+
     /// Polls immediately, assuming that all files are completely written.
     #[cfg(unix)]
     pub(super) fn trigger(&self) {
         // Sending fails only if the thread has panicked.
-        let _ = self.0.send(());
+        let _ = self.0.send(Trigger::Reload);
     }
 }

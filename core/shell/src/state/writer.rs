@@ -49,6 +49,11 @@ impl StoringNode {
         })?;
         Ok(Self { node, writer: Some((sender, thread)) })
     }
+
+    /// Returns the node's records.
+    pub(crate) fn records(&self) -> &pico_core::internal::records::Machine {
+        self.node.records()
+    }
 }
 
 impl Machine for StoringNode {

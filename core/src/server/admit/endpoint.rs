@@ -2,6 +2,7 @@
 
 use super::{Admission, TOKEN_FIELD};
 use crate::auth::{EndpointPattern, Token};
+use crate::challenges::Verdict;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
     Access, EndpointRule, EndpointRules, Lookup, Refused, basic_challenge, basic_credentials,
@@ -13,7 +14,7 @@ use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
-use crate::server::answer;
+use crate::server::answer::{self, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -56,6 +57,18 @@ impl Admission {
     /// Replaces the endpoint rules.
     pub(in crate::server) fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
         self.endpoints = Arc::clone(rules);
+    }
+
+    /// Returns the node's own response if the request is for the ACME challenge path of a name with
+    /// an automatic certificate.
+    pub(in crate::server) fn challenge(&self, head: &RequestHead) -> Option<Result<Reply, Reason>> {
+        let public = self.settings.public_url.as_ref();
+        // A service behind TLS passthrough needs a certificate of its own.
+        let is_exempt = |host: &str| passthrough::select(&self.endpoints, public, host).is_some();
+        Some(match self.challenges.as_ref()?.decide(head, is_exempt)? {
+            Verdict::Answer(text) => Ok(answer::plain(200, text)),
+            Verdict::Refuse => Err(Reason::NotFound),
+        })
     }
 
     /// Determines the endpoint of a request from `peer`, applies its rule and extracts the

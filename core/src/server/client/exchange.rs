@@ -153,16 +153,17 @@ impl Exchange {
         let mut record = client.record(&request.head);
         let rate_limit_key =
             client.admission.rate_limit_key(&request.head.fields, client.peer.ip());
-        if let Some(port) = client.redirect {
+        let redirect = || client.redirect.map(|port| redirect::to_https(&request.head, port));
+        if let Some(answer) = client.admission.challenge(&request.head).or_else(redirect) {
             self.open(client, request.end, request.upgrade, record);
-            let answer = redirect::to_https(&request.head, port);
             self.charge(
                 client,
                 rate_limit_key,
                 answer.map_or_else(PendingRequest::Refuse, PendingRequest::Answer),
             );
-            // The client continues on the HTTPS port, so close this connection.
-            return Reuse::Last;
+            // A redirected client continues on the HTTPS port, so close this connection.
+            let is_last = client.redirect.is_some() || client.admission.is_full();
+            return if is_last { Reuse::Last } else { Reuse::Allowed };
         }
         if self.http2 && client.admission.is_tcp_request(&request.head) {
             self.open(client, request.end, request.upgrade, record);

@@ -7,6 +7,7 @@ use super::http2::Http2Connection;
 use super::tcp::TcpConnection;
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
+use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
@@ -391,6 +392,10 @@ impl Connection for Http1Connection {
 
     fn set_options(&mut self, options: &Arc<Options>) {
         self.client.admission.options = Arc::clone(options);
+    }
+
+    fn set_challenges(&mut self, challenges: &Arc<HttpChallenges>) {
+        self.client.admission.challenges = Some(Arc::clone(challenges));
     }
 
     fn set_rules(&mut self, rules: &Arc<EndpointRules>) {

@@ -5,6 +5,7 @@ use super::exchange::{Exchange, PresentedToken, Reuse};
 use super::http1_form::{self, AwaitedBodies};
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
+use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::event;
 use crate::host::{Event, Port};
@@ -327,6 +328,10 @@ impl Connection for Http2Connection {
 
     fn set_options(&mut self, options: &Arc<Options>) {
         self.client.admission.options = Arc::clone(options);
+    }
+
+    fn set_challenges(&mut self, challenges: &Arc<HttpChallenges>) {
+        self.client.admission.challenges = Some(Arc::clone(challenges));
     }
 
     fn set_rules(&mut self, rules: &Arc<EndpointRules>) {

@@ -1,5 +1,6 @@
 //! The control plane of a node: routing table, cluster membership and shutdown.
 
+pub(crate) mod acme;
 mod balance;
 mod cluster;
 mod cluster_queries;
@@ -53,6 +54,7 @@ pub struct Node {
     workers: u16,
     /// For metrics: when a certificate's renewal is overdue, by port name.
     renew_by: BTreeMap<&'static str, u64>,
+    certificates: acme::Certificates,
     routes: Routes,
     balance: Balance,
     /// The earliest time at which an overloaded worker may move agents again.
@@ -156,6 +158,7 @@ impl Node {
         Self {
             workers,
             renew_by: BTreeMap::new(),
+            certificates: acme::Certificates::default(),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
             move_agents_after: Instant::ZERO,
@@ -224,9 +227,9 @@ impl Node {
             ToNode::StatusQuery(inquiry) => self.handle_inquiry(&inquiry),
             ToNode::ClusterQuery(request) => self.start_cluster_query(*request),
             ToNode::Gathered(round, job) => self.add_worker_part(round, job),
-            ToNode::CertificateRenewal(port, at) => {
-                self.renew_by.insert(port, at);
-            }
+            ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
+            ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
+            ToNode::Certificates(update) => self.update_certificates(update),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => self.count(calls),
             ToNode::Idle(worker) => self.on_worker_idle(worker),
@@ -262,7 +265,7 @@ impl Node {
     }
 
     fn ready(&mut self) {
-        if matches!(self.lifecycle, Lifecycle::Joining) {
+        if matches!(self.lifecycle, Lifecycle::Joining) && !self.await_certificates() {
             self.lifecycle = Lifecycle::Serving;
             self.publish_revocations();
             self.broadcast(&ToWorker::Ready(true));
@@ -345,6 +348,7 @@ impl Node {
         if core::mem::take(&mut cluster.peers_changed) {
             let peers = Arc::new(cluster.peers.clone());
             self.broadcast(&ToWorker::Peers(peers));
+            self.report_acme_members();
         }
         for event in events {
             self.handle_event(event);

@@ -18,6 +18,9 @@ impl Node {
                 Action::Changed(record) if record.kind == Kind::REVOCATION => {
                     self.apply_revocation(&record);
                 }
+                Action::Changed(record) if record.kind == Kind::ACME => {
+                    self.report_acme_record(&record.key);
+                }
                 Action::Advertise { old, new } => {
                     for (summary, upstreams) in
                         old.map(|old| (old, 0)).into_iter().chain([(new, 1)])

@@ -219,8 +219,9 @@ impl Node {
         let revocations = self.revocations.list.len();
         let (storage_failing, renew_by) = (self.records.is_failing(), self.renew_by.clone());
         let fixed_ports = Vec::new();
+        let acme = self.certificates().acme.clone();
         let details =
-            Details { revocations, storage_failing, renew_by, receipt, health, fixed_ports };
+            Details { revocations, storage_failing, renew_by, acme, receipt, health, fixed_ports };
         self.send_to_worker(to, ToWorker::StatusDetails(ask, Box::new(details)));
     }
 

@@ -21,6 +21,8 @@ pub struct Details {
     /// For each port with TLS, by name: the earliest time at which the renewal of a certificate is
     /// overdue, in Unix seconds.
     pub renew_by: BTreeMap<&'static str, u64>,
+    /// The state of the automatic certificates.
+    pub acme: alloc::sync::Arc<crate::server::certificates::AcmeReport>,
     /// The outcome of a request that added or removed revocations.
     pub receipt: Option<Receipt>,
     /// The upstreams that load balancing avoids.

@@ -108,6 +108,7 @@ pub struct Worker {
     passwords: Passwords<(ConnId, u64)>,
     /// The current endpoint rules.
     endpoints: Arc<EndpointRules>,
+    challenges: Option<Arc<crate::challenges::HttpChallenges>>,
     /// The token buckets for rate limits.
     rates: Rates,
     status_queries: StatusQueries,
@@ -155,6 +156,7 @@ impl Worker {
             tokens: Tokens::default(),
             revocations: Revocations::default(),
             endpoints: Arc::clone(&settings.endpoints),
+            challenges: None,
             passwords: Passwords::new(),
             rates: Rates::default(),
             status_queries: StatusQueries::default(),
@@ -231,6 +233,7 @@ impl Worker {
         };
         let mut entry = Entry::new(kind);
         entry.connection_mut().set_rules(&self.endpoints);
+        self.challenges.iter().for_each(|all| entry.connection_mut().set_challenges(all));
         self.conns.insert(conn, entry);
         self.count(conn);
         self.sync_drain_step(conn);
@@ -467,6 +470,7 @@ impl Worker {
             ToWorker::PasswordChecked(result) => self.password_checked(result),
             ToWorker::Endpoints(rules) => self.replace_rules(rules),
             ToWorker::ErrorPage(page) => self.replace_error_page(page),
+            ToWorker::Challenges(challenges) => self.replace_challenges(challenges),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }
     }

@@ -1,5 +1,4 @@
 //! The `acme.*` keys, which configure automatic certificates (`spec/acme-node.md`).
-#![expect(dead_code, reason = "the node does not run the ACME client yet")]
 
 use super::Server;
 use crate::config::ConfigErrors;

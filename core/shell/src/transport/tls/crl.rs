@@ -5,7 +5,7 @@
 //! lists, and decides itself which of them apply.
 
 use super::provider;
-use super::x509::{EXPLICIT_0, SEQUENCE, contents, elements};
+use super::x509::{EXPLICIT_0, SEQUENCE, contents, elements, key_id};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, TrustAnchor};
 use std::collections::BTreeMap;
 use webpki::{
@@ -108,16 +108,6 @@ impl Signed {
     }
 }
 
-/// Finds the authority key identifier among the extensions, which end the signed message.
-fn key_id(message: &[u8]) -> Option<Vec<u8>> {
-    let extensions = elements(&contents(elements(message)?.last()?)?)?;
-    let mut extensions = extensions.iter().filter_map(|extension| elements(extension));
-    let found =
-        extensions.find(|parts| parts.first().is_some_and(|oid| oid == AUTHORITY_KEY_ID))?;
-    let fields = elements(&contents(found.last()?)?)?;
-    fields.into_iter().find(|field| field.first() == Some(&KEY_ID_TAG))
-}
-
 /// Describes why webpki rejected the list `der`.
 #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors mean a malformed list")]
 fn describe(error: &Error, der: &[u8]) -> String {
@@ -169,6 +159,3 @@ const MALFORMED: &str = "a CRL is truncated, is not valid DER, or is followed by
 const NEXT_UPDATE: usize = 4;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-/// The encoded object identifier 2.5.29.35.
-const AUTHORITY_KEY_ID: &[u8] = &[6, 3, 0x55, 0x1d, 0x23];
-const KEY_ID_TAG: u8 = 0x80;

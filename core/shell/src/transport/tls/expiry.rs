@@ -55,7 +55,7 @@ impl Expiry {
 
 /// Returns the start of a certificate's validity. webpki exposes it only in an error, so this
 /// verifies the certificate at the Unix epoch.
-fn not_before(certificate: &CertificateDer<'static>) -> u64 {
+pub(super) fn not_before(certificate: &CertificateDer<'static>) -> u64 {
     let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
     let verified = EndEntityCert::try_from(certificate).and_then(|parsed| {
         parsed.verify_for_usage(&[], &[], &[], epoch, KeyUsage::server_auth(), None, None).map(drop)

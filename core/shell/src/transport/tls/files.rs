@@ -48,14 +48,14 @@ pub(super) type Managed = Option<Arc<ManagedCertificates>>;
 /// The result of loading a port's TLS files.
 pub(super) struct Loaded {
     pub(super) config: Arc<ServerConfig>,
-    /// Each certificate's file and deadlines.
-    pub(super) expiry: Vec<(PathBuf, super::Expiry)>,
+    /// Each certificate's file and summary.
+    pub(super) files: Vec<(PathBuf, pair::Summary)>,
 }
 
 impl Loaded {
     /// Wraps a configuration that was not loaded from files.
     pub(super) fn of(config: Arc<ServerConfig>) -> Arc<Self> {
-        Arc::new(Self { config, expiry: Vec::new() })
+        Arc::new(Self { config, files: Vec::new() })
     }
 }
 
@@ -173,11 +173,11 @@ impl Files {
         if !wrong.is_empty() {
             return Err(wrong);
         }
-        let (mut pairs, mut expiry) = (Vec::new(), Vec::new());
+        let (mut pairs, mut files) = (Vec::new(), Vec::new());
         for (file, chain) in chains {
             match Pair::new(&chain, &keys) {
                 Ok(pair) => {
-                    expiry.push((file.clone(), pair.expiry));
+                    files.push((file.clone(), pair.summary.clone()));
                     pairs.push(pair);
                 }
                 Err(why) => wrong.push(file_error(CERT, file, &why)),
@@ -191,7 +191,7 @@ impl Files {
                 .ok_or_else(|| vec![file_error(CLIENT_CA, file, ALL_REVOKED)])
         });
         self.config(SniResolver { files: pairs, managed }, verifier.transpose()?)
-            .map(|config| Loaded { config: Arc::new(config), expiry })
+            .map(|config| Loaded { config: Arc::new(config), files })
             .map_err(|why| vec![why])
     }
 

@@ -1,7 +1,6 @@
 //! The certificates that a node obtains by itself, as opposed to those in files.
-#![expect(dead_code, reason = "the node does not run the ACME client yet")]
 
-use super::pair::{self, Pair};
+use super::pair::{self, Pair, Summary};
 use super::pem::Pem;
 use super::{Expiry, provider};
 use rustls::pki_types::PrivateKeyDer;
@@ -22,7 +21,7 @@ pub(crate) struct ManagedCertificates {
 #[derive(Clone)]
 pub(crate) struct ManagedCertificate {
     certified: Arc<CertifiedKey>,
-    pub(crate) expiry: Expiry,
+    pub(crate) summary: Summary,
 }
 
 impl ManagedCertificate {
@@ -30,8 +29,13 @@ impl ManagedCertificate {
     pub(crate) fn new(chain: &str, key: &[u8]) -> Result<Self, String> {
         let chain = Pem::read(chain.as_bytes())?.certificates;
         let key = pair::key(&PrivateKeyDer::Pkcs8(key.to_vec().into()), &provider())?;
-        let Pair { certified, expiry, .. } = Pair::new(&chain, &[key])?;
-        Ok(Self { certified, expiry })
+        let Pair { certified, summary } = Pair::new(&chain, &[key])?;
+        Ok(Self { certified, summary })
+    }
+
+    /// Returns the first certificate of the chain in DER.
+    pub(crate) fn leaf(&self) -> &[u8] {
+        self.certified.cert.first().map_or(&[], |leaf| leaf)
     }
 }
 
@@ -48,6 +52,12 @@ impl ManagedCertificates {
         // Handshakes must not wait while the old certificates are freed.
         drop(current);
         drop(old);
+    }
+
+    /// Returns the earliest deadlines of all certificates.
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
+        by_name.values().map(|one| one.summary.expiry).reduce(Expiry::earliest)
     }
 
     /// Returns the certificate for exactly `name`, or else for its wildcard.

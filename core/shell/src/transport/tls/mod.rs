@@ -21,8 +21,8 @@ pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
 pub(crate) use expiry::{Expiry, Urgency};
 pub use files::{ClientAuth, Files};
-pub(crate) use managed::ManagedCertificates;
-pub(crate) use pair::certificate_expiry;
+pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
+pub(crate) use pair::{Summary, certificate_expiry};
 pub(crate) use rejection::Rejection;
 
 use crate::sys::reload::{Change, Reloaded};
@@ -53,6 +53,7 @@ pub struct TlsPort {
     port: Port,
     accept_plain: bool,
     loaded: Reloaded<Arc<Loaded>>,
+    managed: Option<Arc<ManagedCertificates>>,
 }
 
 impl TlsPort {
@@ -77,14 +78,14 @@ impl TlsPort {
         if !files.enabled(managed.is_some()).map_err(|why| vec![why.to_owned()])? {
             return Ok(None);
         }
-        let (accept_plain, loaded) = (files.accept_plain, files.open(managed)?);
-        Ok(Some(Arc::new(Self { name, port, accept_plain, loaded })))
+        let (accept_plain, loaded) = (files.accept_plain, files.open(managed.clone())?);
+        Ok(Some(Arc::new(Self { name, port, accept_plain, loaded, managed })))
     }
 
     /// Creates a TLS port from an existing rustls configuration instead of files.
     pub fn ready(port: Port, config: Arc<ServerConfig>) -> Arc<Self> {
         let loaded = Reloaded::fixed(Loaded::of(config));
-        Arc::new(Self { name: "", port, accept_plain: false, loaded })
+        Arc::new(Self { name: "", port, accept_plain: false, loaded, managed: None })
     }
 
     /// Replaces the configuration used for new connections.
@@ -122,9 +123,14 @@ impl TlsPort {
         self.loaded.is_unusable()
     }
 
-    /// Returns each certificate's file and deadlines.
-    pub(crate) fn expiry(&self) -> Vec<(PathBuf, Expiry)> {
-        self.loaded.get().expiry.clone()
+    /// Returns each certificate file and its summary.
+    pub(crate) fn files(&self) -> Vec<(PathBuf, Summary)> {
+        self.loaded.get().files.clone()
+    }
+
+    /// Returns the earliest deadlines of the port's automatic certificates, if it has any.
+    pub(crate) fn managed_expiry(&self) -> Option<Expiry> {
+        self.managed.as_ref()?.expiry()
     }
 }
 

@@ -1,6 +1,7 @@
 //! A certificate chain paired with its private key.
 
 use super::Expiry;
+use super::expiry::not_before;
 use super::rejection::Rejection;
 use super::x509;
 use rustls::RootCertStore;
@@ -15,9 +16,18 @@ use webpki::{EndEntityCert, KeyUsage};
 #[derive(Debug)]
 pub(super) struct Pair {
     pub(super) certified: Arc<CertifiedKey>,
+    pub(super) summary: Summary,
+}
+
+/// The public facts about a server certificate.
+#[derive(Clone, Debug)]
+pub(crate) struct Summary {
     /// The certificate's DNS names in lowercase, including wildcards that start with `*.`.
-    pub(super) names: Vec<String>,
-    pub(super) expiry: Expiry,
+    pub(crate) names: Vec<String>,
+    /// The start and the end of the first certificate's validity, in Unix seconds.
+    pub(crate) validity: (u64, u64),
+    /// The deadlines of the whole chain.
+    pub(crate) expiry: Expiry,
 }
 
 impl Pair {
@@ -26,12 +36,13 @@ impl Pair {
         chain: &[CertificateDer<'static>],
         keys: &[Arc<dyn SigningKey>],
     ) -> Result<Self, String> {
-        let first = chain.first().ok_or(NO_CERTIFICATE)?;
-        let first = EndEntityCert::try_from(first).map_err(|error| describe(&error))?;
+        let leaf = chain.first().ok_or(NO_CERTIFICATE)?;
+        let first = EndEntityCert::try_from(leaf).map_err(|error| describe(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let expiry = Expiry::of(chain).ok_or(BAD_DATES)?;
+        let validity = (not_before(leaf), certificate_expiry(leaf).unwrap_or(expiry.at));
         let certified = certify(chain, keys)?;
-        Ok(Self { certified: Arc::new(certified), names, expiry })
+        Ok(Self { certified: Arc::new(certified), summary: Summary { names, validity, expiry } })
     }
 
     /// Returns how the certificate matches an SNI name: exactly, by a wildcard in the first label,
@@ -39,9 +50,9 @@ impl Pair {
     pub(super) fn fits(&self, name: &str) -> NameMatch {
         let rest = name.split_once('.').map(|(_, rest)| rest);
         let wild = |own: &&String| own.strip_prefix("*.").is_some_and(|own| Some(own) == rest);
-        if self.names.iter().any(|own| own == name) {
+        if self.summary.names.iter().any(|own| own == name) {
             NameMatch::Exact
-        } else if self.names.iter().any(|own| wild(&own)) {
+        } else if self.summary.names.iter().any(|own| wild(&own)) {
             NameMatch::Wildcard
         } else {
             NameMatch::No

@@ -46,6 +46,11 @@ impl Rejection {
             Error::NoApplicationProtocol => {
                 Self::new("the peer offers no supported protocol", ALPN)
             }
+            // rustls has no other way to report that the resolver returned no certificate.
+            Error::General(why) if why == "no server certificate chain resolved" => Self::new(
+                "no automatic certificate has been issued for the requested name yet",
+                "see pico status certificates for the progress and any error",
+            ),
             Error::AlertReceived(alert) => Self::of_alert(*alert)?,
             _ => return None,
         })
@@ -201,6 +206,10 @@ impl Rejection {
             A::UnrecognisedName => (
                 "the peer has no certificate for the server name (SNI)",
                 "set tls.server-name to a name that the peer serves",
+            ),
+            A::AccessDenied => (
+                "the peer denies access, or has no certificate for the server name (SNI) yet",
+                "if the peer is a Pico node with acme.domains, run pico status certificates there",
             ),
             A::CertificateRequired => {
                 ("the peer requires a client certificate", "set tls.cert and tls.key")

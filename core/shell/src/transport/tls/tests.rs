@@ -93,8 +93,11 @@ fn handshake(
     let client = client.unwrap().dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let pair = Pair {
         certified: Arc::new(certified),
-        names: Vec::new(),
-        expiry: super::Expiry { at: 0, renew_by: 0 },
+        summary: super::Summary {
+            names: Vec::new(),
+            validity: (0, 0),
+            expiry: super::Expiry { at: 0, renew_by: 0 },
+        },
     };
     let server = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]);
     let server = server.unwrap().with_no_client_auth();

@@ -18,6 +18,26 @@ pub(super) fn is_self_issued(certificate: &[u8]) -> bool {
     field(certificate, ISSUER).is_some_and(|issuer| Some(issuer) == field(certificate, SUBJECT))
 }
 
+/// Returns the contents of a certificate's serial number, with any leading zero byte.
+pub(crate) fn serial(certificate: &[u8]) -> Option<Vec<u8>> {
+    contents(&field(certificate, SERIAL)?)
+}
+
+/// Returns the identifier of the key that has signed a certificate.
+pub(crate) fn authority_key_id(certificate: &[u8]) -> Option<Vec<u8>> {
+    contents(&key_id(elements(certificate)?.first()?)?)
+}
+
+/// Finds the authority key identifier among the extensions, which end the signed message.
+pub(super) fn key_id(message: &[u8]) -> Option<Vec<u8>> {
+    let extensions = elements(&contents(elements(message)?.last()?)?)?;
+    let mut extensions = extensions.iter().filter_map(|extension| elements(extension));
+    let found =
+        extensions.find(|parts| parts.first().is_some_and(|oid| oid == AUTHORITY_KEY_ID))?;
+    let fields = elements(&contents(found.last()?)?)?;
+    fields.into_iter().find(|field| field.first() == Some(&KEY_ID_TAG))
+}
+
 /// Returns a field of `TBSCertificate` (RFC 5280, section 4.1), counted from the serial number.
 fn field(certificate: &[u8], index: usize) -> Option<Vec<u8>> {
     let fields = elements(elements(certificate)?.first()?)?;
@@ -89,6 +109,11 @@ const INTEGER: u8 = 0x02;
 pub(super) const SEQUENCE: u8 = 0x30;
 pub(super) const EXPLICIT_0: u8 = 0xa0;
 
+/// The encoded object identifier 2.5.29.35.
+const AUTHORITY_KEY_ID: &[u8] = &[6, 3, 0x55, 0x1d, 0x23];
+const KEY_ID_TAG: u8 = 0x80;
+
+const SERIAL: usize = 0;
 const ISSUER: usize = 2;
 const SUBJECT: usize = 4;
 const PUBLIC_KEY: usize = 5;

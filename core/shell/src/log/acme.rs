@@ -1,0 +1,52 @@
+//! Log events about automatic certificates.
+
+use super::event::PROCESS;
+use crate::sys::clock::Clock;
+use pico_core::Wall;
+use pico_core::internal::acme::Event;
+use std::fmt::Display;
+use tracing::{error, info, warn};
+
+/// Logs an event of the ACME client.
+pub(crate) fn event(event: &Event) {
+    let utc = |time: &Wall| Clock::utc(time.as_unix());
+    match event {
+        Event::Ordering { name } => info!(target: PROCESS, name, "ordering a certificate"),
+        Event::Issued { name, not_after } => {
+            info!(target: PROCESS, name, expires = utc(not_after), "certificate issued");
+        }
+        Event::OrderFailed { name, error: why, retry_at } => {
+            let (retry, hint) = (utc(retry_at), "any previous certificate remains in use");
+            warn!(target: PROCESS, name, why, retry, hint, "cannot obtain a certificate");
+        }
+        Event::RenewalInfoFailed { name, error: why } => {
+            let hint = "the certificate is still renewed before it expires";
+            warn!(target: PROCESS, name, why, hint, "cannot fetch renewal information");
+        }
+    }
+}
+
+/// Logs that new connections get this certificate, whichever node has obtained it.
+pub(crate) fn installed(name: &str, not_after: Wall) {
+    let expires = Clock::utc(not_after.as_unix());
+    info!(target: PROCESS, name, expires, "certificate installed");
+}
+
+/// Logs that a stored certificate cannot be used for TLS.
+pub(crate) fn unusable(name: &str, why: &str) {
+    let hint = "any previous certificate remains in use";
+    error!(target: PROCESS, name, why, hint, "cannot install a certificate");
+}
+
+/// Logs that a host of an endpoint rule gets no automatic certificate.
+pub(crate) fn host_skipped(name: &str) {
+    let hint = "the CA cannot issue certificates for this host of an endpoint rule, because it is \
+        not a valid public DNS name; add a certificate for it to proxy.tls.cert";
+    warn!(target: PROCESS, name, hint, "no automatic certificate");
+}
+
+/// Logs that the ACME client's state could not be written to the records.
+pub(crate) fn write_failed(why: &dyn Display) {
+    let hint = "a certificate may be missing on other nodes and after a restart";
+    error!(target: PROCESS, %why, hint, "cannot store ACME state");
+}

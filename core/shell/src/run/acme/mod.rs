@@ -1,0 +1,105 @@
+//! Runs a node's ACME client and its DNS responder, each on a thread of its own
+//! (`spec/acme-node.md`).
+
+mod client;
+mod dns;
+mod names;
+
+use super::server::bind;
+use super::watch::Watcher;
+use crate::config::Server;
+use crate::driver::mail::Post;
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use client::{Client, Event};
+use dns::DnsServer;
+use pico_core::Seed;
+use pico_core::internal::records;
+use pico_core::internal::server::Message;
+use std::io;
+use std::net::{TcpListener, UdpSocket};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{Builder, JoinHandle};
+
+/// An ACME client whose port is bound and that is ready to run.
+pub(super) struct Plan {
+    /// The channel needs no limit: it carries changes of records and files, and one result for each
+    /// of the client's own requests.
+    events: (Sender<Event>, Receiver<Event>),
+    dns: Option<(TcpListener, UdpSocket)>,
+}
+
+/// A running ACME client. Dropping it stops the client.
+pub(super) struct Running {
+    events: Sender<Event>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Plan {
+    /// Binds the DNS port. Returns `None` if the node has no automatic certificates.
+    pub(super) fn bind(server: &Server) -> Result<Option<Self>, String> {
+        let Some(acme) = &server.acme else { return Ok(None) };
+        let dns = acme.dns_address.map(|address| {
+            bind("acme.dns.bind-addr", address, listen::bind_both).map_err(|why| {
+                let is_shared = address.ip().is_unspecified() && address.port() == 53;
+                why + if is_shared { LOCAL_RESOLVER } else { "" }
+            })
+        });
+        Ok(Some(Self { events: channel(), dns: dns.transpose()? }))
+    }
+
+    /// Returns mailboxes that pass the control plane's messages to the client.
+    pub(super) fn connect(&self, post: Post<Message>) -> Post<Message> {
+        let events = self.events.0.clone();
+        post.intercepting(move |message| {
+            let Message::Acme(message) = message else { return Some(message) };
+            // Sending fails only after the client has stopped.
+            _ = events.send(Event::Node(message));
+            None
+        })
+    }
+
+    /// Returns a function to call when endpoint rules or certificate files have changed.
+    pub(super) fn on_reload(&self) -> Box<dyn Fn() + Send> {
+        let events = self.events.0.clone();
+        Box::new(move || _ = events.send(Event::Reloaded))
+    }
+
+    pub(super) fn log_port(&self) -> io::Result<()> {
+        if let Some((listener, _)) = &self.dns {
+            log::listening("dns", listener.local_addr()?, false);
+        }
+        Ok(())
+    }
+
+    /// Starts the client. The certificates among the stored `records` are in use when this function
+    /// returns, so a restarted node fails no handshake.
+    pub(super) fn start<P: Platform>(
+        self,
+        server: &Server,
+        (clock, seed): (Clock, &Seed),
+        (post, watcher): (Post<Message>, Option<Watcher>),
+        records: &records::Machine,
+    ) -> io::Result<Running> {
+        let (events, receiver) = self.events;
+        let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
+        let outputs = client::Outputs { post, watcher, dns, events: events.clone() };
+        let mut client = Client::new::<P>(server, clock, seed, outputs);
+        client.restore(records);
+        let thread =
+            Builder::new().name("pico-acme".into()).spawn(move || client.run(&receiver))?;
+        Ok(Running { events, thread: Some(thread) })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        _ = self.events.send(Event::Stop);
+        _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+const LOCAL_RESOLVER: &str = ". If a local resolver such as systemd-resolved has port 53 on \
+    loopback, bind to this machine's own address instead of all interfaces";

@@ -1,0 +1,42 @@
+//! HTTP challenges on a node's ports (`spec/acme-node.md`).
+
+use crate::kit::{Agent, Rig};
+use pico_core::host::{Input, Port};
+use pico_core::internal::challenges::HttpChallenges;
+use pico_core::internal::server::{Message, ToWorker};
+use pico_core::server::Settings;
+
+fn request(host: &str, token: &str) -> String {
+    let fields = format!("host: {host}\r\nx-pico-endpoint: shop\r\n");
+    format!("GET /.well-known/acme-challenge/{token} HTTP/1.1\r\n{fields}\r\n")
+}
+
+#[test]
+fn the_node_answers_the_challenge_path_of_managed_names_on_both_ports() {
+    let mut rig = Rig::with(1, Settings { redirect: Some(443), ..Settings::default() });
+    let mut agent = Agent::online(&mut rig, 0, "shop");
+    let earlier = rig.accept(0, Port::Proxy);
+    let mut challenges = HttpChallenges::new(["shop.test"]);
+    challenges.add("shop.test", "token", "token.thumbprint");
+    rig.input(0, Input::Letter(Message::Worker(ToWorker::Challenges(challenges.into()))));
+
+    for (token, status, end) in [("token", 200, "\r\n\r\ntoken.thumbprint"), ("other", 404, "}\n")]
+    {
+        for client in [earlier, rig.accept(0, Port::Proxy), rig.accept(0, Port::Redirect)] {
+            rig.receive(client, request("shop.test", token).as_bytes());
+            let text = rig.text(client);
+            assert!(
+                text.starts_with(&format!("HTTP/1.1 {status} ")) && text.ends_with(end),
+                "{text}"
+            );
+        }
+    }
+    assert_eq!(rig.calls(), 0);
+
+    // A service can still obtain the certificate for a name that the node does not manage.
+    let client = rig.accept(0, Port::Redirect);
+    rig.receive(client, request("other.test", "token").as_bytes());
+    assert!(rig.text(client).starts_with("HTTP/1.1 301 "));
+    rig.ask(0, &request("other.test", "token"));
+    assert_eq!(agent.called(&mut rig).1.target(), b"/.well-known/acme-challenge/token");
+}
