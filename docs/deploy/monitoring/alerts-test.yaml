@@ -95,7 +95,7 @@ tests:
           - exp_labels: { job: pico, instance: "2", port: proxy, severity: page }
             exp_annotations:
               summary: A certificate for port proxy on 2 expires in 1d 0h 0m 0s
-              description: Renew the certificate. Pico reloads changed certificate files within 10 s.
+              description: Find the certificate with pico status certificates, and renew it.
 
   - name: problems that a node reports about itself fire alerts
     interval: 30s
@@ -159,6 +159,23 @@ tests:
         exp_samples: [{ labels: '{job="static"}', value: 1 }, { labels: '{job="pods"}', value: 1 }]
       - { expr: *down, eval_time: 25h, exp_samples: [{ labels: '{job="static"}', value: 1 }] }
       - { expr: *down, eval_time: 25h8m, exp_samples: [] }
+
+  - name: a failing renewal fires one alert for the cluster, and a brief failure fires none
+    interval: 5m
+    input_series:
+      - { series: 'pico_acme_certificates{job="pico", instance="1", state="valid"}', values: "5x20" }
+      - { series: 'pico_acme_certificates{job="pico", instance="1", state="failing"}', values: "1x3 0x3 2x12" }
+      - { series: 'pico_acme_certificates{job="pico", instance="2", state="failing"}', values: "1x3 0x3 2x12" }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: PicoAcmeFailing }
+      - { eval_time: 60m, alertname: PicoAcmeFailing }
+      - eval_time: 75m
+        alertname: PicoAcmeFailing
+        exp_alerts:
+          - exp_labels: { job: pico, severity: ticket }
+            exp_annotations:
+              summary: Pico cannot obtain or renew the certificates of 2 names
+              description: Existing certificates stay in use. pico status certificates shows the names and the errors.
 
   - name: alerts for a certificate depend on its lifetime
     interval: 5m

@@ -120,7 +120,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "The renewal of a certificate for port {{ $labels.port }} on {{ $labels.instance }} is overdue"
-          description: Check the program that renews the certificate. The node's log names the file.
+          description: Find the certificate with pico status certificates, and check what renews it.
 
       - alert: PicoCertificateEnds
         # Half of that time remains. Nodes before version 0.1.2 report only the expiry time.
@@ -131,7 +131,16 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "A certificate for port {{ $labels.port }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: Renew the certificate. Pico reloads changed certificate files within 10 s.
+          description: Find the certificate with pico status certificates, and renew it.
+
+      - alert: PicoAcmeFailing
+        # All nodes report the same names, so the cluster gets one alert.
+        expr: max by (job) (sum without (state) (pico_acme_certificates{state=~"pending|failing|expired"})) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Pico cannot obtain or renew the certificates of {{ $value }} names"
+          description: Existing certificates stay in use. pico status certificates shows the names and the errors.
 
       - alert: PicoStorageFailing
         expr: pico_storage_failing > 0
@@ -139,7 +148,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} cannot store its state"
-          description: A restart may lose revocations. Check the log and the free disk space.
+          description: A restart may lose revocations and certificates. Check the log and the free disk space.
 
       - alert: PicoRevocationsNearlyFull
         expr: pico_revocations > 0.8 * pico_revocations_limit
