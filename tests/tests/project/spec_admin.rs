@@ -5,6 +5,7 @@
 use crate::kit::{Agent, Rig};
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
+use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{Message, Options, ToNode, ToWorker};
 use pico_core::server::Settings;
 use pico_sim::scrape::{self, Family};
@@ -31,6 +32,9 @@ fn rig() -> Rig {
     rig.input(0, host::Input::Letter(ends));
     let renewal = ToNode::CertificateRenewal("proxy", 1_899_000_000);
     rig.write_to(host::Address::Node, Message::Node(renewal));
+    let row = Row { source: "file".into(), ..Row::default() }.with_state_at(0);
+    let files = ToNode::Certificates(CertificateUpdate::Files(vec![row].into()));
+    rig.write_to(host::Address::Node, Message::Node(files));
     rig
 }
 
@@ -196,6 +200,7 @@ fn answers_are_what_the_description_says() {
         ("/status/endpoints/a", "Endpoint"),
         ("/status/tunnels", "Tunnels"),
         ("/status/gossip", "Gossip"),
+        ("/status/certificates", "Certificates"),
         ("/status/revocations", "Revocations"),
     ];
     let (none, described) = (Map::new(), description());

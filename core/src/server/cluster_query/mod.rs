@@ -6,6 +6,7 @@
 //!
 //! To add a query, implement [`ClusterQuery`] and add the type to the list in `registry.rs`.
 
+mod certificates;
 pub(super) mod overview;
 mod parameters;
 mod registry;

@@ -102,6 +102,7 @@ macro_rules! queries {
 }
 
 queries! {
+    Certificates(super::certificates::Certificates),
     Overview(super::overview::Overview),
 }
 

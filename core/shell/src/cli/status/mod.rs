@@ -1,5 +1,6 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
+mod certificates;
 pub(crate) mod missing;
 mod view;
 
@@ -47,7 +48,7 @@ pub(super) fn command() -> Command {
             .args(admin::arguments())
     };
     Command::new("status")
-        .about("Show a node's status: nodes, endpoints, tunnels, revocations, gossip")
+        .about("Show a node's status: nodes, endpoints, tunnels, certificates and more")
         .after_help(HELP)
         .subcommand_required(true)
         .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
@@ -56,6 +57,7 @@ pub(super) fn command() -> Command {
                 .args([&limit, &named]),
         )
         .subcommand(sub("tunnels", "List the agent tunnels on the node").arg(&limit))
+        .subcommand(sub("certificates", "List the TLS certificates and their renewals").arg(&limit))
         .subcommand(sub("revocations", "List token revocations").arg(limit))
         .subcommand(sub("gossip", "Show the node's gossip state and counters"))
 }
@@ -63,7 +65,8 @@ pub(super) fn command() -> Command {
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
         return Err(Refusal(
-            "expected pico status nodes, endpoints, tunnels, revocations or gossip".into(),
+            "expected pico status nodes, endpoints, tunnels, certificates, revocations or gossip"
+                .into(),
         )
         .into());
     };
@@ -138,6 +141,7 @@ impl Query {
             "nodes" => view::nodes(ask, self.limit, width)?,
             "endpoints" => view::endpoints(ask, self.limit, width)?,
             "tunnels" => view::tunnels(ask, self.limit, width)?,
+            "certificates" => certificates::view(ask, self.limit.unwrap_or(DEFAULT_ROWS), width)?,
             "gossip" => view::gossip(ask, width)?,
             "revocations" => view::revocations(ask, self.limit, width)?,
             _ => view::endpoint(ask, width)?,

@@ -231,7 +231,7 @@ fn of_cluster(cluster: &Cluster) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
+pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
     let strange = |error| {
         io::Error::other(format!(
             "invalid response: {error}; check that --url points to an admin port"
@@ -250,7 +250,7 @@ fn millis(ms: f64) -> String {
     if ms < 10.0 { format!("{ms:.1}ms") } else { format!("{ms:.0}ms") }
 }
 
-fn span(seconds: u64) -> String {
+pub(super) fn span(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s"),
         60..3_600 => format!("{}m", seconds / 60),

@@ -1,0 +1,89 @@
+//! Formats the output of `pico status certificates`.
+
+use super::view::{Fetch, read, span};
+use super::{PAGE_MAX, missing};
+use crate::cli::table::{Table, wrapped};
+use crate::log;
+use crate::sys::clock::Clock;
+use pico_core::internal::certificates::Row;
+use serde::Deserialize;
+use std::fmt::Write as _;
+use std::io;
+
+/// One page of `/status/certificates`.
+#[derive(Deserialize)]
+struct Page {
+    /// The responding node's clock, in Unix seconds.
+    time: u64,
+    next: Option<String>,
+    certificates: Vec<Entry>,
+}
+
+#[derive(Deserialize)]
+struct Entry {
+    #[serde(flatten)]
+    row: Row,
+    nodes: Vec<String>,
+    nodes_total: usize,
+}
+
+/// Formats up to `limit` names as a table, followed by the errors.
+pub(super) fn view(fetch: Fetch<'_>, limit: usize, width: Option<usize>) -> io::Result<String> {
+    let heads = &["NAME", "STATE", "EXPIRES", "NEXT ORDER", "SOURCE", "PORTS", "NODES"];
+    let mut table = Table::new(heads).with_optional_columns(&["PORTS", "NODES", "SOURCE"]);
+    let (mut notes, mut left, mut after) = (Vec::new(), limit, None);
+    loop {
+        let text = fetch(Some(left.min(PAGE_MAX)), after.as_deref())?;
+        let page: Page = read(&text)?;
+        notes.extend(missing::warning(&read(&text)?));
+        for entry in page.certificates {
+            notes.extend(error(&entry.row));
+            table.row(cells(entry, page.time));
+        }
+        (left, after) = (left.saturating_sub(PAGE_MAX), page.next.as_deref().map(encode));
+        if left == 0 || after.is_none() {
+            break;
+        }
+    }
+    if after.is_some() {
+        notes.push(format!("showing the first {limit} names; use --limit to show more"));
+    }
+    let mut text = table.text(width);
+    if table.len() == 0 {
+        text.push_str("none\n");
+    }
+    notes.dedup();
+    for note in notes {
+        _ = writeln!(text, "\n{}", wrapped(&log::escape(&note), 2, width.unwrap_or(usize::MAX)));
+    }
+    Ok(text)
+}
+
+fn cells(Entry { row, nodes, nodes_total }: Entry, now: u64) -> [String; 7] {
+    let next = match (row.ordering_node, row.next_attempt) {
+        (Some(node), _) => format!("now, on {node}"),
+        (None, Some(at)) if at > now => format!("in {}", span(at - now)),
+        (None, Some(_)) => "due".into(),
+        (None, None) => String::new(),
+    };
+    let more = |count: usize| if count > 0 { format!(" and {count} more") } else { String::new() };
+    [
+        row.name + &more(row.names.len().saturating_sub(1)),
+        row.state,
+        row.not_after.and_then(Clock::utc).unwrap_or_default(),
+        next,
+        row.file.unwrap_or_else(|| format!("ACME {}", row.challenge.unwrap_or_default())),
+        row.ports.join(", "),
+        nodes.join(", ") + &more(nodes_total.saturating_sub(nodes.len())),
+    ]
+}
+
+fn error(row: &Row) -> Option<String> {
+    let count = if row.failures > 1 { format!(" {} times", row.failures) } else { String::new() };
+    Some(format!("{} failed{count}: {}", row.name, row.last_error.as_ref()?))
+}
+
+/// Percent-encodes a cursor, which can be the path of a file.
+fn encode(cursor: &str) -> String {
+    percent_encoding::utf8_percent_encode(cursor, percent_encoding::NON_ALPHANUMERIC).to_string()
+}

@@ -1,0 +1,101 @@
+//! `/status/certificates`: the certificates of all nodes, from files and from ACME.
+
+use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::reason::Reason;
+use crate::server::certificates::{Row, STATES};
+use crate::server::node::Node;
+use crate::server::status::NODES_NAMED;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// The query for one page of certificates. Certificates with the same name share a page.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Certificates {
+    /// The maximum number of names.
+    limit: usize,
+    after: Option<String>,
+    state: Option<String>,
+}
+
+/// A certificate and the nodes that report it identically.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::server) struct Entry {
+    #[serde(flatten)]
+    row: Row,
+    nodes: BTreeSet<String>,
+    nodes_total: usize,
+}
+
+#[derive(Serialize)]
+struct Fields {
+    next: Option<String>,
+    certificates: Vec<Entry>,
+}
+
+impl ClusterQuery for Certificates {
+    const PATH: &'static str = "/status/certificates";
+    const ASKS_WORKERS: bool = false;
+
+    /// Holds one name more than a page, which shows that another page follows.
+    type Part = BTreeMap<String, Vec<Entry>>;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let state = parameters.take("state");
+        if state.as_deref().is_some_and(|state| !STATES.contains(&state)) {
+            let why = "parameter state: expected pending, valid, failing or expired";
+            return Err(Refusal::new(Reason::InvalidQuery, why));
+        }
+        Ok(Self { limit: parameters.limit()?, after: parameters.take("after"), state })
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
+        let inventory = node.certificates();
+        for row in inventory.files.iter().chain(&inventory.acme.rows) {
+            if self.after.as_ref().is_none_or(|after| row.name > *after)
+                && self.state.as_ref().is_none_or(|state| row.state == *state)
+            {
+                let nodes = BTreeSet::from([cx.node.into()]);
+                self.add(part, Entry { row: row.clone(), nodes, nodes_total: 1 });
+            }
+        }
+    }
+
+    fn merge(&self, part: &mut Self::Part, other: Self::Part) {
+        other.into_values().flatten().for_each(|entry| self.add(part, entry));
+    }
+
+    fn finish(
+        &self,
+        _node: &Node,
+        _cx: &Context<'_>,
+        mut part: Self::Part,
+    ) -> Result<impl Serialize, Refusal> {
+        let has_more = part.len() > self.limit && part.pop_last().is_some();
+        let next = part.keys().next_back().filter(|_| has_more).cloned();
+        let mut certificates: Vec<Entry> = part.into_values().flatten().collect();
+        certificates.sort_by(|a, b| a.row.cmp(&b.row));
+        Ok(Fields { next, certificates })
+    }
+}
+
+impl Certificates {
+    fn add(&self, part: &mut BTreeMap<String, Vec<Entry>>, entry: Entry) {
+        let variants = part.entry(entry.row.name.clone()).or_default();
+        if let Some(same) = variants.iter_mut().find(|known| known.row == entry.row) {
+            let nodes = core::mem::take(&mut same.nodes);
+            same.nodes = nodes.union(&entry.nodes).take(NODES_NAMED).cloned().collect();
+            same.nodes_total = same.nodes_total.saturating_add(entry.nodes_total);
+        } else if variants.len() < VARIANTS_MAX {
+            variants.push(entry);
+        }
+        if part.len() > self.limit + 1 {
+            part.pop_last();
+        }
+    }
+}
+
+/// The maximum number of different certificates that are listed for one name.
+const VARIANTS_MAX: usize = 64;
