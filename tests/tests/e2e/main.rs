@@ -1,6 +1,7 @@
 //! End-to-end tests that run real `pico` processes over real sockets.
 
 mod access;
+mod acme;
 mod admin;
 mod agent_admin;
 mod agent_watch;
