@@ -67,6 +67,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns `true` if the outbox of `conn` begins with the first byte of an HTTP/1 request.
+    #[doc(hidden)]
+    fn begins_request(&self, _conn: ConnId) -> bool {
+        false
+    }
+
     /// Removes and returns the oldest [event](crate::event::Event) that the host has reported.
     ///
     /// Call this method after each turn of the event loop until it returns `None`. Polling events

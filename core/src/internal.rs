@@ -12,6 +12,7 @@ pub mod acme {
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client};
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
+    pub use crate::agent::in_process::InProcess;
     pub use crate::agent::machine::Agent;
     pub use crate::agent::message::{ListenerId, Message, Token};
     pub use crate::agent::options::{

@@ -57,6 +57,11 @@ pub mod internal {
 
     pub use crate::auth::verifier::Verifier;
 
+    /// Connections between a driver and other code in the same process.
+    pub mod in_process {
+        pub use crate::driver::in_process::{Listener, Stream};
+    }
+
     /// The order of reads and writes in an event loop turn.
     pub mod scheduler {
         pub use crate::driver::ready::Token;

@@ -1,6 +1,7 @@
 //! The I/O context that the parts of an agent share: time, randomness, sockets, DNS and actions.
 
 use super::calls::CallId;
+use super::in_process::InProcess;
 use super::listeners::ListenerKey;
 use super::message::Message;
 use super::names::{Answer, NameId, Names, Waiter};
@@ -226,7 +227,8 @@ impl Io {
 
     /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
     pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: Wire) -> Instant {
-        let (interest, plain) = (Interest::default(), wire == Wire::Plain);
+        let interest = Interest::default();
+        let plain = wire == Wire::Plain || InProcess::index_of(wire).is_some();
         let socket = Socket {
             interest,
             queued: false,

@@ -1,5 +1,6 @@
 //! The listeners of an agent, each of which maps an endpoint to a local service.
 
+use super::in_process::InProcess;
 use super::io::Io;
 use super::message::ListenerId;
 use super::names::NameId;
@@ -79,6 +80,8 @@ pub(super) struct Listener {
     pub(super) service: NameId,
     /// The transport for HTTP/1 connections to the service.
     pub(super) wire: Wire,
+    /// The transport for all connections to the service, if it runs in this process.
+    pub(super) in_process: Option<Wire>,
     /// The HTTP version to use with the service.
     protocol: Protocol,
     /// The value that replaces the `Host` header, or `None` to keep the client's.
@@ -125,8 +128,13 @@ impl Listeners {
         };
         let listener = Listener {
             endpoint,
-            service: io.names.add(&service.host, service.port),
+            service: match &options.in_process {
+                // The entry only identifies the service's pool. An IP address causes no lookups.
+                Some(service) => io.names.add("0.0.0.0", service.index),
+                None => io.names.add(&service.host, service.port),
+            },
             wire,
+            in_process: options.in_process.as_ref().map(InProcess::wire),
             protocol: protocol.unwrap_or(usual),
             host,
             authority,
@@ -221,7 +229,8 @@ impl Listener {
 
     /// Reports that the service sent an invalid response.
     pub(super) fn report_defect(&self, io: &mut Io, defect: Defect) {
-        let (endpoint, service) = (self.endpoint.to_string(), self.authority.clone());
+        let service = if self.in_process.is_some() { &self.name } else { &self.authority };
+        let (endpoint, service) = (self.endpoint.to_string(), service.clone());
         io.note(Note::BadResponse { endpoint, service, defect });
     }
 }

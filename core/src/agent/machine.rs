@@ -179,7 +179,7 @@ impl Agent {
     }
 
     fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
-        let check = options.health_check.take();
+        let check = options.health_check.take().filter(|_| options.in_process.is_none());
         if !matches!(self.phase, Phase::Draining(_))
             && let Some(key) = self.listeners.add(&mut self.io, id, options)
         {
@@ -542,6 +542,10 @@ impl Host for Agent {
 
     fn is_raw(&self, conn: ConnId) -> bool {
         self.services.is_tcp(conn)
+    }
+
+    fn begins_request(&self, conn: ConnId) -> bool {
+        self.services.begins_request(conn)
     }
 
     fn poll_event(&mut self) -> Option<crate::event::Event> {

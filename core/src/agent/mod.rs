@@ -16,6 +16,7 @@ pub(crate) mod admin;
 mod calls;
 mod handovers;
 pub(crate) mod health;
+pub(crate) mod in_process;
 mod io;
 mod listeners;
 pub(crate) mod machine;

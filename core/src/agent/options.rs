@@ -1,6 +1,7 @@
 //! The configuration of an agent and its listeners.
 
 use super::health::options::HealthCheck;
+use super::in_process::InProcess;
 use super::message::Token;
 use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
@@ -112,6 +113,9 @@ pub struct ListenerOptions {
     pub endpoint: EndpointId,
     /// The service to which requests are forwarded.
     pub service: Service,
+    /// A service in the agent's own process. If set, `service` only supplies a missing `Host`
+    /// header, and `health_check` has no effect.
+    pub in_process: Option<InProcess>,
     /// The `Host` header that the service receives.
     pub host_header: HostHeader,
     /// The transport for HTTP/1 connections to the service.
@@ -150,6 +154,7 @@ impl ListenerOptions {
         Self {
             endpoint,
             service,
+            in_process: None,
             host_header,
             wire: Wire::Plain,
             protocol: None,
@@ -163,6 +168,9 @@ impl ListenerOptions {
 
     /// Returns the name of the service in events.
     pub fn service_name(&self) -> String {
+        if let Some(service) = &self.in_process {
+            return service.name.clone();
+        }
         let Service { host, port } = &self.service;
         match self.tcp {
             Some(_) if host.contains(':') => format!("tcp://[{host}]:{port}"),

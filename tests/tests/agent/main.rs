@@ -14,6 +14,7 @@ mod forward;
 mod forwarded_host;
 mod health;
 mod held;
+mod in_process;
 mod kit;
 mod laws;
 mod listeners;

@@ -5,6 +5,7 @@ mod forwarding;
 mod health_check;
 mod host_header;
 mod http_version;
+mod in_process;
 mod items;
 mod keys;
 mod profiles;
@@ -15,6 +16,7 @@ use forwarding::Forwarding;
 use health_check::ServiceHealth;
 use host_header::host_header_of;
 use http_version::HttpVersion;
+use in_process::InProcessServices;
 pub(super) use items::missing_key;
 use items::unknown_key;
 pub(crate) use keys::KEYS;
@@ -87,6 +89,7 @@ pub struct Agent {
     access: ServiceAccess,
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
+    pub(crate) in_process: InProcessServices,
     /// Default health check for services. A listener can override it.
     health: ServiceHealth,
     /// The health checks of the listeners that have one, by index.
@@ -182,6 +185,7 @@ impl Agent {
         self.settings.service_rules.clear();
         self.listener_forwarding.clear();
         self.tcp.clear();
+        self.in_process = InProcessServices::default();
         self.health_checks.clear();
     }
 
@@ -192,6 +196,7 @@ impl Agent {
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(listener);
+            listener.in_process = self.in_process.of_listener.get(&index).cloned();
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
         }
         options
@@ -286,6 +291,7 @@ impl Default for Agent {
             warnings: Vec::new(),
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
+            in_process: InProcessServices::default(),
             health: ServiceHealth::default(),
             health_checks: BTreeMap::new(),
             users: BTreeMap::new(),

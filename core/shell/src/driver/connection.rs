@@ -1,5 +1,6 @@
-//! One TCP connection of a driver, from connecting to closing.
+//! One TCP or in-process connection of a driver, from connecting to closing.
 
+use super::in_process::DriverEnd;
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
 use super::sockets::scheduler::Slot;
@@ -34,6 +35,7 @@ pub(crate) struct Connection<P: Platform> {
 pub(crate) enum Socket<P: Platform> {
     Dialing(Pin<Box<dyn Future<Output = io::Result<P::Stream>>>>),
     Open(P::Stream),
+    Pipe(DriverEnd),
 }
 
 /// Adapts a runtime's stream to [`wire::Socket`].
@@ -42,6 +44,13 @@ struct Io<'a, S> {
     reader: &'a Waker,
     writer: &'a Waker,
     buffer: &'a mut ReadBuffer,
+}
+
+/// Adapts an in-process connection to [`wire::Socket`].
+struct PipeIo<'a> {
+    end: &'a DriverEnd,
+    waker: &'a Waker,
+    begins_request: bool,
 }
 
 impl<P: Platform> Connection<P> {
@@ -81,6 +90,14 @@ impl<P: Platform> Connection<P> {
             self.socket = Socket::Open(stream);
             return Ok(self.channel.connected());
         }
+        if let Socket::Pipe(end) = &self.socket {
+            if !self.channel.is_known() {
+                retry_interrupted(|| end.poll_connect(&mut Context::from_waker(&self.reader)))?;
+                return Ok(self.channel.connected());
+            }
+            let io = PipeIo { end, waker: &self.reader, begins_request: false };
+            return self.channel.read(&mut self.slot.usage.meter(turn, io), room);
+        }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         let found = channel.read(&mut io, room);
         drop(io);
@@ -100,7 +117,14 @@ impl<P: Platform> Connection<P> {
         turn: u64,
         outbox: Option<&Outbox>,
         buffer: &mut ReadBuffer,
+        begins_request: impl FnOnce() -> bool,
     ) -> Result<usize, Stop> {
+        if let Socket::Pipe(end) = &self.socket
+            && self.channel.is_known()
+        {
+            let io = PipeIo { end, waker: &self.writer, begins_request: begins_request() };
+            return self.channel.write(&mut self.slot.usage.meter(turn, io), outbox);
+        }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
         channel.write(&mut io, outbox)
     }
@@ -190,14 +214,7 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let context = &mut Context::from_waker(self.writer);
-        let mut write =
-            |slices: &[IoSlice<'_>]| retry_interrupted(|| self.stream.poll_write(context, slices));
-        let count = if outbox.chunk().len() == outbox.len() {
-            write(&[IoSlice::new(outbox.chunk())])?
-        } else {
-            write(&outbox.pieces().take(IO_SLICES_MAX).map(IoSlice::new).collect::<Vec<_>>())?
-        };
-        if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
+        write_outbox(outbox, |slices| self.stream.poll_write(context, slices))
     }
 
     fn finish(&mut self) {
@@ -205,14 +222,41 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
     }
 }
 
-/// Polls a socket operation, retrying if a signal interrupts it (`EINTR`).
-fn retry_interrupted(
-    mut operation: impl FnMut() -> Poll<io::Result<usize>>,
+impl wire::Socket for PipeIo<'_> {
+    fn read(&mut self) -> Result<BytesMut, Stop> {
+        retry_interrupted(|| self.end.poll_read(&mut Context::from_waker(self.waker)))
+    }
+
+    fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
+        let context = &mut Context::from_waker(self.waker);
+        write_outbox(outbox, |slices| self.end.poll_write(context, slices, self.begins_request))
+    }
+
+    fn finish(&mut self) {
+        self.end.finish();
+    }
+}
+
+/// Passes the start of `outbox` to one vectored write.
+fn write_outbox(
+    outbox: &Outbox,
+    mut poll_write: impl FnMut(&[IoSlice<'_>]) -> Poll<io::Result<usize>>,
 ) -> Result<usize, Stop> {
+    let mut write = |slices: &[IoSlice<'_>]| retry_interrupted(|| poll_write(slices));
+    let count = if outbox.chunk().len() == outbox.len() {
+        write(&[IoSlice::new(outbox.chunk())])?
+    } else {
+        write(&outbox.pieces().take(IO_SLICES_MAX).map(IoSlice::new).collect::<Vec<_>>())?
+    };
+    if count == 0 { Err(Stop::Broken(Fault::Other)) } else { Ok(count) }
+}
+
+/// Polls a socket operation, retrying if a signal interrupts it (`EINTR`).
+fn retry_interrupted<T>(mut operation: impl FnMut() -> Poll<io::Result<T>>) -> Result<T, Stop> {
     loop {
         return match operation() {
             Poll::Pending => Err(Stop::Pending),
-            Poll::Ready(Ok(count)) => Ok(count),
+            Poll::Ready(Ok(output)) => Ok(output),
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::Interrupted => continue,
             Poll::Ready(Err(error)) => Err(Stop::Broken(fault(&error))),
         };

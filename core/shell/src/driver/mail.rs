@@ -1,6 +1,7 @@
 //! Message passing between the state machines of a process, with one lock and one wakeup per batch.
 
 use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
+use super::in_process::{Dialer, DriverEnd};
 use super::ready::{Ready, Token};
 use crate::sys::clock::Clock;
 use pico_core::event::Event;
@@ -9,6 +10,7 @@ use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
 use std::fmt::{self, Debug};
 use std::mem;
+use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
@@ -26,6 +28,7 @@ pub struct Post<L> {
     forward: Option<Arc<dyn Forward<L>>>,
     events: Option<Arc<EventSink>>,
     intercept: Option<Arc<Intercept<L>>>,
+    in_process: Arc<[Arc<Dialer>]>,
 }
 
 /// A callback that consumes some of the messages to the verifier, and returns the others.
@@ -82,6 +85,7 @@ impl<L> Post<L> {
             forward: None,
             events: None,
             intercept: None,
+            in_process: Arc::default(),
         }
     }
 
@@ -93,6 +97,7 @@ impl<L> Post<L> {
             forward: Some(Arc::new(forward)),
             events: None,
             intercept: None,
+            in_process: Arc::default(),
         }
     }
 
@@ -118,6 +123,16 @@ impl<L> Post<L> {
             None => intercept(letter),
         };
         Self { intercept: Some(Arc::new(Intercept(AssertUnwindSafe(Box::new(intercept))))), ..self }
+    }
+
+    /// Lets every driver that uses the returned handle dial these in-process services.
+    pub(crate) fn with_services(self, dialers: &[Arc<Dialer>]) -> Self {
+        Self { in_process: dialers.into(), ..self }
+    }
+
+    /// Dials the in-process service at `index` on behalf of the client at `peer`.
+    pub(super) fn dial(&self, index: usize, peer: SocketAddr) -> DriverEnd {
+        self.in_process.get(index).map_or_else(|| DriverEnd::refused(peer), |it| it.dial(peer))
     }
 
     /// Passes an event to the sink, if there is one.
@@ -223,6 +238,7 @@ impl<L> Clone for Post<L> {
             forward,
             events: self.events.clone(),
             intercept: self.intercept.clone(),
+            in_process: Arc::clone(&self.in_process),
         }
     }
 }

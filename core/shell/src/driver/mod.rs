@@ -13,6 +13,7 @@ mod acceptor;
 pub(crate) mod connection;
 mod connection_balancer;
 mod datagrams;
+pub(crate) mod in_process;
 pub(crate) mod mail;
 pub(crate) mod names;
 pub(crate) mod process;

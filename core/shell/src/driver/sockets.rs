@@ -23,8 +23,9 @@ use crate::sys::platform::Platform;
 use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
 use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
-use pico_core::host::{Action, Address, Fault, Host, Input, Notice};
+use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Wire};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
+use pico_core::internal::agent::InProcess;
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox, Turn, Wall};
 use scheduler::{BURST, Io, Scheduler, Slot};
@@ -230,7 +231,8 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         if host.is_raw(conn) {
             connection.reset_on_exit();
         }
-        let count = connection.write(self.scheduler.turn(), outbox, &mut self.buffer)?;
+        let (turn, begins_request) = (self.scheduler.turn(), || host.begins_request(conn));
+        let count = connection.write(turn, outbox, &mut self.buffer, begins_request)?;
         connection.record_write(self.now, count, || host.min_rtt(conn));
         Ok(count)
     }
@@ -282,8 +284,12 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         match action {
             Action::Dial { conn, to, wire } => {
+                let (socket, wire) = match InProcess::index_of(wire) {
+                    Some(index) => (Socket::Pipe(self.messages.post.dial(index, to)), Wire::Plain),
+                    None => (Socket::Dialing(Box::pin(P::connect(to))), wire),
+                };
                 let channel = self.wires.dial(to, wire);
-                self.add_connection(conn, Socket::Dialing(Box::pin(P::connect(to))), channel);
+                self.add_connection(conn, socket, channel);
             }
             Action::Resolve { ask, host, port } => {
                 match self.resolver.start(ask, host, port, &self.ready) {

@@ -158,6 +158,7 @@ impl Plan {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
         let post = passwords::for_agent(self.post.clone(), self.clock, workers);
+        let post = post.with_services(&self.agent.in_process.dialers);
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));

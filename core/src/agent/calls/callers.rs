@@ -2,6 +2,7 @@
 
 use super::held::RETRY_INTERVAL;
 use super::{Call, CallId, Calls, DeferredEnd, Request, access, heads};
+use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey, Listeners};
 use crate::agent::message::Message;
@@ -62,6 +63,7 @@ impl<'a> Callers<'a> {
         let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
         let client = heads::connection(&head);
+        let peer = listener.in_process.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
@@ -73,7 +75,7 @@ impl<'a> Callers<'a> {
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
         let id = self.calls.insert(Box::new(Call {
             route,
-            request: Request::new(head, end, upgrade, client),
+            request: Request::new(head, end, upgrade, client, peer),
             tunnel,
             stream,
             retry_until: self.io.now() + listener.retry_for,

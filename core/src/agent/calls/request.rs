@@ -4,6 +4,7 @@ use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
 use crate::rpc::Word;
 use bytes::{Buf as _, BytesMut};
+use core::net::SocketAddr;
 
 /// The state of a call's request, across all attempts to send it.
 #[derive(Debug)]
@@ -11,6 +12,8 @@ pub(crate) struct Request {
     kind: Kind,
     /// The ID of the client's connection, if it uses connection-bound authentication such as NTLM.
     client: Option<u64>,
+    /// The client's address, if the service runs in this process and sees it as its peer.
+    peer: Option<SocketAddr>,
     /// The number of times that the request has been retried.
     retries: u8,
     /// The request received so far, kept until it is sent and for as long as a retry is possible.
@@ -77,6 +80,7 @@ impl Request {
         end: bool,
         upgrade: Option<usize>,
         client: Option<u64>,
+        peer: Option<SocketAddr>,
     ) -> Self {
         let kind = match upgrade {
             Some(_) => Kind::Upgrade,
@@ -86,6 +90,7 @@ impl Request {
         Self {
             kind,
             client,
+            peer,
             retries: 0,
             replay: Some(Replay { head, end, body: BytesMut::new(), tail: Tail::Open }),
             credit: 0,
@@ -105,6 +110,10 @@ impl Request {
 
     pub(crate) const fn client(&self) -> Option<u64> {
         self.client
+    }
+
+    pub(crate) const fn peer(&self) -> Option<SocketAddr> {
+        self.peer
     }
 
     pub(crate) const fn retries(&self) -> u8 {

@@ -21,6 +21,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The HTTP/1 connections to all services, and the pools of the idle ones.
@@ -55,6 +56,8 @@ struct Conn {
     /// The ID of the only client connection that may use this connection, after connection-bound
     /// authentication such as NTLM.
     client: Option<u64>,
+    /// The only client address that may use this connection, if the service runs in this process.
+    peer: Option<SocketAddr>,
     /// Whether the connection has been retired, so that it must not be reused.
     expires: bool,
     /// When the connection last became idle.
@@ -136,7 +139,7 @@ impl Http1 {
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         if call.request.retries() > 0 || !self.reuse(cx.io, id, call) {
-            let (next, route) = (call.route.resolve(cx.io, id), call.route);
+            let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
             self.dial(cx, id, route, next);
         }
     }
@@ -211,7 +214,10 @@ impl Http1 {
         self.record_service_close(cx, conn);
         cx.io.set_lost(conn, fault);
         let reused = self.conns.get(conn).is_some_and(|local| local.reused.is_some());
-        let sent = self.has_sent(conn);
+        // The driver reports `Refused` if it has withdrawn a request that an in-process service had
+        // not read.
+        let in_process = self.conns.get(conn).is_some_and(|local| local.peer.is_some());
+        let sent = self.has_sent(conn) && !(in_process && fault == Fault::Refused);
         if let Some(id) = self.close(cx.io, conn)
             && cx.fail(id, Reason::ConnectionLost, reused, sent)
         {
@@ -334,12 +340,12 @@ impl Http1 {
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);
-        let Conn { service, listener, client, auth_bound, .. } = **local;
+        let Conn { service, listener, client, peer, auth_bound, .. } = **local;
         if !lasts || auth_bound && client.is_none() {
             self.close(cx.io, conn);
             return;
         }
-        let idle = Idle { conn, listener, client, since: now };
+        let idle = Idle { conn, listener, client, peer, since: now };
         if let Some(old) = self.pools.entry(service).or_default().put(idle, self.limits.pool_idle) {
             self.close(cx.io, old);
         }
@@ -389,6 +395,7 @@ impl Conn {
             reused: None,
             auth_bound: false,
             client: None,
+            peer: None,
             expires: false,
             idle_since: due,
             keep: Duration::ZERO,
@@ -406,7 +413,7 @@ impl Conn {
         route.path = Path::Open { conn, stream: 0 };
         self.auth_bound |=
             request.head().is_some_and(|head| rules::uses_connection_auth(&head.fields));
-        self.client = request.client();
+        (self.client, self.peer) = (request.client(), request.peer());
         self.keep = if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
         let upgrade = request.is_upgrade();
         request.start(self.reused.is_some(), |word| self.send(io.now(), word, upgrade));

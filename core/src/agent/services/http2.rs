@@ -27,6 +27,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The HTTP/2 connections to all services.
@@ -42,8 +43,8 @@ pub(super) struct Http2 {
 /// The HTTP/2 connections to a service, and the calls that are waiting for one.
 #[derive(Default, Debug)]
 struct Sharing {
-    /// The established connections.
-    conns: Vec<ConnId>,
+    /// The established connections, by the only client address that may use them, if any.
+    conns: BTreeMap<Peer, Vec<ConnId>>,
     /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
     dialer: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
@@ -53,6 +54,9 @@ struct Sharing {
     /// Whether a dial has just failed, so that the waiting calls take any available stream.
     dial_failed: bool,
 }
+
+/// The client's address, if the service runs in this process and sees it as its peer.
+type Peer = Option<SocketAddr>;
 
 /// The number of consecutive HTTP/2 connections that may close without carrying a call. At this
 /// count, all waiting calls fail with `ServiceUnreachable`.
@@ -66,6 +70,7 @@ const REFUSALS_MAX: u8 = 8;
 struct Conn {
     /// The listener whose service this connection leads to.
     listener: ListenerKey,
+    peer: Peer,
     /// The HTTP/2 client state machine, or `None` while connecting.
     http: Option<Machine>,
     /// The calls in flight, keyed by stream.
@@ -86,7 +91,7 @@ impl Http2 {
     }
 
     pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
-        for conn in self.sharing.at(listener).conns.clone() {
+        for conn in self.sharing.at(listener).conns.clone().into_values().flatten() {
             self.close(io, conn);
         }
         let sharing = self.sharing.remove(listener);
@@ -136,30 +141,35 @@ impl Http2 {
     }
 
     /// Iterates over the established connections to a listener's service.
-    fn established(&self, listener: ListenerKey) -> impl Iterator<Item = (ConnId, &Machine)> {
+    fn established(
+        &self,
+        listener: ListenerKey,
+        peer: Peer,
+    ) -> impl Iterator<Item = (ConnId, &Machine)> {
         let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
-        self.sharing.at(listener).conns.iter().filter_map(machine)
+        self.sharing.at(listener).conns.get(&peer).into_iter().flatten().filter_map(machine)
     }
 
     /// Returns whether the service has stopped responding on a connection. A new connection is then
     /// used only after its HTTP/2 preface arrives, because the kernel accepts connections even if
     /// the service is too busy to read them.
-    fn is_silent(&self, listener: ListenerKey) -> bool {
-        self.established(listener).any(|(_, http)| http.is_silent())
+    fn is_silent(&self, listener: ListenerKey, peer: Peer) -> bool {
+        self.established(listener, peer).any(|(_, http)| http.is_silent())
     }
 
     /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
-    fn awaits_preface(&self, listener: ListenerKey) -> bool {
+    fn awaits_preface(&self, listener: ListenerKey, peer: Peer) -> bool {
         let is_new = |http: &Machine| !http.is_silent() && !http.is_greeted() && !http.is_leaving();
-        self.is_silent(listener) && self.established(listener).any(|(_, http)| is_new(http))
+        self.is_silent(listener, peer)
+            && self.established(listener, peer).any(|(_, http)| is_new(http))
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
     fn room(&self, listener: ListenerKey, request: &Request) -> Option<(ConnId, StreamId)> {
-        let silent = self.is_silent(listener);
+        let silent = self.is_silent(listener, request.peer());
         let upload = request.head().filter(|_| request.has_body());
         let upload = upload.filter(|_| !self.sharing.at(listener).dial_failed);
-        self.established(listener).find_map(|(conn, http)| {
+        self.established(listener, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
             let responds = !http.is_silent() && (!silent || http.is_greeted());
             (responds && upload.is_none_or(|head| http.has_window_for(head)))
@@ -176,7 +186,7 @@ impl Http2 {
                 continue;
             };
             let room = self.room(listener, &call.request);
-            let greeting = room.is_none() && self.awaits_preface(listener);
+            let greeting = room.is_none() && self.awaits_preface(listener, call.request.peer());
             let sharing = self.sharing.at_mut(listener);
             if let Some((conn, stream)) = room
                 && let Some(shared) = self.conns.get_mut(conn)
@@ -196,7 +206,7 @@ impl Http2 {
                 sharing.waiting.pop_front();
                 sharing.dialer = Some(id);
                 let next = if sharing.unused_closes < UNUSED_CLOSES_MAX {
-                    call.route.resolve(cx.io, id)
+                    call.route.resolve(cx.io, id, call.request.peer())
                 } else {
                     // Connections keep closing unused, so the service is probably down behind
                     // something that still accepts them, such as a port forwarder.
@@ -218,8 +228,9 @@ impl Http2 {
             Next::Wait => {}
             Next::Dial(conn, to) => {
                 let due = Some(cx.io.dial(conn, to, route.wire));
+                let peer = route.is_in_process().then_some(to);
                 let shared =
-                    Conn { listener, http: None, calls: BTreeMap::new(), used: false, due };
+                    Conn { listener, peer, http: None, calls: BTreeMap::new(), used: false, due };
                 self.conns.insert(conn, Box::new(shared));
             }
             Next::Fail(fault) => {
@@ -256,7 +267,7 @@ impl Http2 {
         let listener = shared.listener;
         cx.set_reachable(listener);
         let sharing = self.sharing.at_mut(listener);
-        sharing.conns.push(conn);
+        sharing.conns.entry(shared.peer).or_default().push(conn);
         // Any call can use the new connection, so the call that dialed it now waits for a stream
         // like the others.
         if let Some(id) = sharing.dialer.take()
@@ -359,7 +370,11 @@ impl Http2 {
                     // Reusing an idle HTTP/2 connection is safe: if the service closes it, `GOAWAY`
                     // identifies the requests that can be retried.
                     if shared.due.is_none() && http.is_idle() {
-                        shared.due = Some(cx.io.now() + self.limits.idle_timeout);
+                        // An in-process service has a connection for every client address, and a
+                        // new one costs little.
+                        let Limits { pool_timeout, idle_timeout, .. } = *self.limits;
+                        let keep = if shared.peer.is_some() { pool_timeout } else { idle_timeout };
+                        shared.due = Some(cx.io.now() + keep);
                     }
                     break;
                 }
@@ -372,7 +387,13 @@ impl Http2 {
         let Some(shared) = self.conns.remove(conn) else { return };
         let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_leaving());
         io.close(conn, idle, shared.was_cut());
-        self.sharing.at_mut(shared.listener).conns.retain(|other| *other != conn);
+        let all = &mut self.sharing.at_mut(shared.listener).conns;
+        if let Some(conns) = all.get_mut(&shared.peer) {
+            conns.retain(|other| *other != conn);
+            if conns.is_empty() {
+                all.remove(&shared.peer);
+            }
+        }
     }
 }
 

@@ -102,6 +102,11 @@ impl Services {
         self.http1.awaits_response(conn)
     }
 
+    /// Returns `true` if `conn` is an HTTP/1 connection that has sent nothing of its request yet.
+    pub(super) fn begins_request(&self, conn: ConnId) -> bool {
+        self.http1.connection(conn).is_some() && !self.http1.has_sent(conn)
+    }
+
     /// Returns `true` if `conn` leads to a TCP service.
     pub(super) fn is_tcp(&self, conn: ConnId) -> bool {
         self.tcp.contains(conn)

@@ -14,6 +14,7 @@ use crate::id::ConnId;
 use crate::limits::Limits;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The idle connections to a service, and the new connections that they may be blocking.
@@ -32,6 +33,8 @@ pub(super) struct Idle {
     /// The ID of the only client connection that may use this connection, if the client used
     /// connection-bound authentication such as NTLM.
     pub(super) client: Option<u64>,
+    /// The only client address that may use this connection, if the service runs in this process.
+    pub(super) peer: Option<SocketAddr>,
     pub(super) since: Instant,
 }
 
@@ -54,10 +57,12 @@ impl Pool {
         seen: &mut Persistence,
     ) -> Option<ConnId> {
         let mut own = self.idle.iter().enumerate().filter(|(_, idle)| idle.listener == listener);
-        let (place, &Idle { conn, since, .. }) =
-            own.clone().rfind(|(_, idle)| idle.client == request.client())?;
+        let fits = |idle: &Idle| idle.client == request.client() && idle.peer == request.peer();
+        let (place, &Idle { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
         seen.survived(now.since(own.next()?.1.since));
-        let once = !request.is_idempotent() && request.client().is_none();
+        // An in-process service never loses a request by closing an idle connection.
+        let once =
+            !request.is_idempotent() && request.client().is_none() && request.peer().is_none();
         if once && !seen.is_safe_to_reuse(now, now.since(since)) {
             return None;
         }

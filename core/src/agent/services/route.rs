@@ -1,6 +1,7 @@
 //! Finds an address at which a call's service accepts a connection.
 
 use crate::agent::calls::CallId;
+use crate::agent::in_process::InProcess;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::names::{NameId, Resolved, Waiter};
@@ -47,7 +48,8 @@ pub(super) enum Next {
 impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
     pub(crate) fn new(key: ListenerKey, listener: &Listener, http2: Option<Wire>) -> Self {
-        let (wire, path) = (http2.unwrap_or(listener.wire), Path::Resolving { stale: None });
+        let wire = listener.in_process.or(http2).unwrap_or(listener.wire);
+        let path = Path::Resolving { stale: None };
         let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
         Self { listener: key, http2, tcp, service: listener.service, wire, path }
     }
@@ -57,13 +59,23 @@ impl Route {
         if let Path::Open { conn, .. } = self.path { Some(conn) } else { None }
     }
 
+    pub(super) fn is_in_process(&self) -> bool {
+        InProcess::index_of(self.wire).is_some()
+    }
+
     /// Records that the call needs a connection again.
     pub(crate) const fn disconnect(&mut self) {
         self.path = Path::Resolving { stale: None };
     }
 
     /// Resolves the service's name, and starts with its first address if the addresses are cached.
-    pub(super) fn resolve(&mut self, io: &mut Io, id: CallId) -> Next {
+    /// An in-process service is dialed with the client's address, `peer`, instead.
+    pub(super) fn resolve(&mut self, io: &mut Io, id: CallId, peer: Option<SocketAddr>) -> Next {
+        if let Some(peer) = peer {
+            let conn = io.issue();
+            self.path = Path::Dialing { conn, tried: 0, cached: false };
+            return Next::Dial(conn, peer);
+        }
         let cached = io.resolve(self.service, Waiter::Call(id));
         if cached { self.try_address(io, id, 0, true, Fault::NoSuchHost) } else { Next::Wait }
     }
@@ -86,6 +98,10 @@ impl Route {
             debug_assert!(false, "a connection is dialed only for a call that is dialing");
             return Next::Wait;
         };
+        if self.is_in_process() {
+            self.disconnect();
+            return Next::Fail(fault);
+        }
         self.try_address(io, id, tried + 1, cached, fault)
     }
 

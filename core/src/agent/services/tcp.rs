@@ -55,7 +55,7 @@ impl Tcp {
     /// Starts connecting for a new call.
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
-        let (next, route) = (call.route.resolve(cx.io, id), call.route);
+        let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
         self.dial(cx, id, route, next);
     }
 

@@ -1,0 +1,325 @@
+//! A bounded duplex byte stream in memory, with the half-close and reset of TCP.
+//!
+//! A write copies its bytes into a chunk, which the reader takes as it is. An idle pipe therefore
+//! holds no buffer, and the driver forwards a service's output without another copy.
+
+use super::{block_on, lock};
+use crate::sys::platform::READ_MAX;
+use bytes::BytesMut;
+use std::collections::VecDeque;
+use std::io::{self, ErrorKind, IoSlice};
+use std::mem;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+/// The program's end of an in-process connection.
+///
+/// Dropping the stream is like closing a socket: the peer receives the buffered output, and then a
+/// FIN, or a reset if the stream has unread input.
+#[derive(Debug)]
+pub struct Stream {
+    pipe: Pipe,
+    peer: SocketAddr,
+}
+
+/// The driver's end of an in-process connection. Dropping it resets the connection, unless its
+/// output has been finished.
+#[derive(Debug)]
+pub(crate) struct DriverEnd(Pipe);
+
+#[derive(Clone, Default, Debug)]
+struct Pipe(Arc<Mutex<State>>);
+
+#[derive(Default, Debug)]
+struct State {
+    to_program: Direction,
+    to_driver: Direction,
+    accepted: bool,
+    /// Whether the program has neither read nor written since the driver began its latest request.
+    request_unseen: bool,
+    /// The tasks to wake once the lock is released.
+    woken: [Option<Waker>; 2],
+}
+
+#[derive(Default, Debug)]
+struct Direction {
+    chunks: VecDeque<BytesMut>,
+    len: usize,
+    /// What the reader receives after the last chunk.
+    end: Option<End>,
+    /// Whether the reader is gone.
+    abandoned: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum End {
+    Finish,
+    Reset,
+}
+
+/// Creates a connection that has not been accepted yet.
+pub(super) fn new(peer: SocketAddr) -> (DriverEnd, Stream) {
+    let pipe = Pipe::default();
+    (DriverEnd(pipe.clone()), Stream { pipe, peer })
+}
+
+impl Stream {
+    /// Returns the address of the client.
+    pub const fn peer_addr(&self) -> SocketAddr {
+        self.peer
+    }
+
+    /// Reads at most `most` bytes. An empty result means that the peer has finished sending, unless
+    /// `most` is 0.
+    pub fn poll_read(&self, cx: &mut Context<'_>, most: usize) -> Poll<io::Result<BytesMut>> {
+        self.pipe.with(|state| {
+            let result = state.to_program.read(cx, most, &mut state.woken[0]);
+            state.request_unseen &= result.is_pending();
+            result
+        })
+    }
+
+    /// Writes the start of `slices`, and returns the number of bytes written.
+    pub fn poll_write(
+        &self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.pipe.with(|state| {
+            state.request_unseen = false;
+            state.to_driver.write(cx, slices, &mut state.woken[0])
+        })
+    }
+
+    /// Ends the output after the bytes written so far. The stream can still be read.
+    pub fn finish(&self) {
+        self.pipe.with(|state| state.woken[0] = state.to_driver.close(End::Finish));
+    }
+
+    /// Aborts the connection in both directions.
+    pub fn reset(&self) {
+        self.pipe.with(|state| {
+            state.woken = [state.to_driver.close(End::Reset), state.to_program.abandon()];
+        });
+    }
+
+    /// Completes the driver's dial. Returns `false` if the driver has given up.
+    pub(super) fn accept(&self) -> bool {
+        self.pipe.with(|state| {
+            state.accepted = true;
+            state.woken[0] = state.to_driver.reader.take();
+            !state.to_driver.abandoned
+        })
+    }
+
+    /// Returns whether the driver has closed its end.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.pipe.with(|state| state.to_driver.abandoned)
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.pipe.with(|state| {
+            let end = if state.to_program.len > 0 { End::Reset } else { End::Finish };
+            state.woken = [state.to_driver.close(end), state.to_program.abandon()];
+        });
+    }
+}
+
+impl io::Read for &Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let bytes = block_on(|cx| self.poll_read(cx, buffer.len()))?;
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(bytes.len())
+    }
+}
+
+impl io::Write for &Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        block_on(|cx| self.poll_write(cx, slices))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl io::Read for Stream {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        (&*self).read(buffer)
+    }
+}
+
+impl io::Write for Stream {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (&*self).write(bytes)
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        (&*self).write_vectored(slices)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl DriverEnd {
+    /// Creates a connection to a service that does not exist.
+    pub(crate) fn refused(peer: SocketAddr) -> Self {
+        new(peer).0
+    }
+
+    /// Waits until the service accepts or refuses the connection.
+    pub(crate) fn poll_connect(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.with(|state| {
+            if state.accepted {
+                Poll::Ready(Ok(()))
+            } else if state.to_program.abandoned {
+                Poll::Ready(Err(ErrorKind::ConnectionRefused.into()))
+            } else {
+                state.to_driver.reader = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        })
+    }
+
+    /// Reads the next chunk, which is empty at the end of the stream.
+    ///
+    /// If the service has ended the connection without looking at the latest request, withdraws
+    /// that request and fails with `ConnectionRefused`. A socket cannot give this guarantee, which
+    /// makes any request safe to retry when it races with the shutdown of a service.
+    pub(crate) fn poll_read(&self, cx: &mut Context<'_>) -> Poll<io::Result<BytesMut>> {
+        self.0.with(|state| {
+            if state.request_unseen && state.to_driver.len == 0 && state.to_driver.end.is_some() {
+                state.woken = [state.to_program.abandon(), state.to_program.close(End::Reset)];
+                return Poll::Ready(Err(ErrorKind::ConnectionRefused.into()));
+            }
+            state.to_driver.read(cx, READ_MAX, &mut state.woken[0])
+        })
+    }
+
+    /// Writes the start of `slices`. `begins_request` is set if they begin an HTTP/1 request.
+    pub(crate) fn poll_write(
+        &self,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+        begins_request: bool,
+    ) -> Poll<io::Result<usize>> {
+        self.0.with(|state| {
+            state.request_unseen |= begins_request && state.to_driver.len == 0;
+            state.to_program.write(cx, slices, &mut state.woken[0])
+        })
+    }
+
+    /// Ends the output after the bytes written so far.
+    pub(crate) fn finish(&self) {
+        self.0.with(|state| state.woken[0] = state.to_program.close(End::Finish));
+    }
+}
+
+impl Drop for DriverEnd {
+    fn drop(&mut self) {
+        self.0.with(|state| {
+            state.woken = [state.to_program.close(End::Reset), state.to_driver.abandon()];
+            // A driver's wakers refer to its ready list, which must not outlive it.
+            (state.to_driver.reader, state.to_program.writer) = (None, None);
+        });
+    }
+}
+
+impl Pipe {
+    /// Runs `operation` under the lock, and then wakes the tasks that it has unblocked.
+    fn with<T>(&self, operation: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = lock(&self.0);
+        let output = operation(&mut state);
+        let woken = mem::take(&mut state.woken);
+        drop(state);
+        woken.into_iter().flatten().for_each(Waker::wake);
+        output
+    }
+}
+
+impl Direction {
+    fn read(
+        &mut self,
+        cx: &Context<'_>,
+        most: usize,
+        woken: &mut Option<Waker>,
+    ) -> Poll<io::Result<BytesMut>> {
+        let whole = self.chunks.pop_front_if(|chunk| chunk.len() <= most);
+        if let Some(bytes) = whole.or_else(|| Some(self.chunks.front_mut()?.split_to(most))) {
+            self.len -= bytes.len();
+            // Wake the writer only when it can write much, so that it is woken rarely.
+            *woken = self.writer.take_if(|_| self.len <= CAPACITY / 2);
+            return Poll::Ready(Ok(bytes));
+        }
+        match self.end {
+            _ if self.abandoned => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+            Some(End::Reset) => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+            Some(End::Finish) => Poll::Ready(Ok(BytesMut::new())),
+            None if most == 0 => Poll::Ready(Ok(BytesMut::new())),
+            None => {
+                self.reader = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+
+    fn write(
+        &mut self,
+        cx: &Context<'_>,
+        slices: &[IoSlice<'_>],
+        woken: &mut Option<Waker>,
+    ) -> Poll<io::Result<usize>> {
+        if self.abandoned || self.end.is_some() {
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        }
+        let offered = slices.iter().fold(0, |sum, slice| slice.len().saturating_add(sum));
+        let count = offered.min(CAPACITY - self.len);
+        if count == 0 && offered > 0 {
+            self.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let mut left = count;
+        for slice in slices {
+            let mut bytes = &slice[..slice.len().min(left)];
+            while !bytes.is_empty() {
+                // Merge small writes, which would otherwise each need a chunk and a read.
+                let last = self.chunks.pop_back_if(|last| last.len() < READ_MAX);
+                let mut chunk = last.unwrap_or_default();
+                chunk.reserve(left.min(READ_MAX - chunk.len()));
+                let (now, later) = bytes.split_at(bytes.len().min(READ_MAX - chunk.len()));
+                chunk.extend_from_slice(now);
+                self.chunks.push_back(chunk);
+                (bytes, left) = (later, left - now.len());
+            }
+        }
+        self.len += count;
+        *woken = self.reader.take_if(|_| count > 0);
+        Poll::Ready(Ok(count))
+    }
+
+    /// Ends the writer's side, unless it has ended before. Returns the reader to wake.
+    fn close(&mut self, end: End) -> Option<Waker> {
+        self.end.get_or_insert(end);
+        self.reader.take()
+    }
+
+    /// Ends the reader's side and discards the unread bytes. Returns the writer to wake.
+    fn abandon(&mut self) -> Option<Waker> {
+        (self.abandoned, self.len, self.chunks) = (true, 0, VecDeque::new());
+        self.writer.take()
+    }
+}
+
+/// The maximum number of bytes that wait in each direction.
+pub(super) const CAPACITY: usize = 4 * READ_MAX;

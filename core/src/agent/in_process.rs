@@ -1,0 +1,51 @@
+//! Services that run in the agent's own process, and are reached without a socket.
+//!
+//! The agent dials such a service with an ordinary [`Action::Dial`](crate::host::Action::Dial),
+//! whose transport identifies the service and whose address is that of the client. The service sees
+//! that address as its peer, so a connection carries the calls of only one client address.
+
+use crate::head::RequestHead;
+use crate::host::Wire;
+use crate::http1::rules;
+use crate::server::address;
+use crate::tcp;
+use alloc::string::String;
+use core::net::{Ipv4Addr, SocketAddr};
+
+/// A service in the agent's own process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InProcess {
+    /// The index of the service in the driver's configuration.
+    pub index: u16,
+    /// The name of the service in events.
+    pub name: String,
+}
+
+impl InProcess {
+    /// Returns the index of the in-process service that a transport leads to, if it leads to one.
+    /// A driver must never open a socket for such a transport.
+    pub fn index_of(wire: Wire) -> Option<usize> {
+        let Wire::Profile(number) = wire else { return None };
+        usize::try_from(number.checked_sub(FIRST_PROFILE)?).ok()
+    }
+
+    pub(super) fn wire(&self) -> Wire {
+        Wire::Profile(FIRST_PROFILE + u32::from(self.index))
+    }
+}
+
+/// Returns the address of the client that sent a request, as the entry node reports it. The port is
+/// known only for TCP calls, and is otherwise 0. An unknown address is `0.0.0.0`.
+pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
+    if tcp::call::is_request(head) {
+        return tcp::call::addresses(head).source;
+    }
+    // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
+    let last_hop = || head.fields.all("x-forwarded-for").last()?.rsplit(|it| *it == b',').next();
+    let client = head.fields.get(rules::CLIENT).or_else(last_hop);
+    let ip = client.and_then(|text| address(text.trim_ascii()));
+    SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0)
+}
+
+/// The first transport profile that stands for an in-process service.
+const FIRST_PROFILE: u32 = 1 << 31;
