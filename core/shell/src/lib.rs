@@ -32,6 +32,8 @@ mod acme;
 
 mod state;
 
+mod folder;
+
 #[doc(hidden)]
 pub mod auth;
 
@@ -60,6 +62,12 @@ pub mod internal {
     /// Connections between a driver and other code in the same process.
     pub mod in_process {
         pub use crate::driver::in_process::{Listener, Stream};
+    }
+
+    /// The decisions of the server for folders.
+    pub mod folder {
+        pub use crate::folder::conditions::{Selection, Version, select};
+        pub use crate::folder::target::{Target, encode};
     }
 
     /// The order of reads and writes in an event loop turn.

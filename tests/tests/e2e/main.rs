@@ -13,6 +13,7 @@ mod cluster_tls;
 mod direct_tcp;
 mod duties;
 mod fields;
+mod folder;
 mod forward;
 mod grpc;
 mod harness;

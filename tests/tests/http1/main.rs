@@ -5,6 +5,7 @@ mod cut;
 mod differential;
 mod duties;
 mod early_response;
+mod folder;
 mod framing;
 mod kit;
 mod laws;

@@ -1,6 +1,7 @@
 //! Generates endpoint names that the agent's token allows (`spec/profiles.md`).
 
 use crate::auth::token;
+use crate::config::Folder;
 use crate::driver::process;
 use crate::parse::address::{format_host_port, service};
 use aws_lc_rs::digest::{SHA256, digest};
@@ -42,8 +43,14 @@ pub(super) fn stable(token: Option<&str>, key: &str) -> String {
     }
 }
 
-/// Identifies the service at `addr` for [`stable`]. All spellings of a local port are equal.
+/// Identifies the service at `addr` for [`stable`]. All spellings of a local port or of a folder
+/// are equal.
 pub(super) fn service_key(protocol: &str, addr: &str) -> String {
+    if Folder::is_path(addr)
+        && let Ok(path) = std::fs::canonicalize(addr)
+    {
+        return format!("{protocol} {}", path.display());
+    }
     let Ok((service, _)) = service(addr) else { return format!("{protocol} {addr}") };
     let host = service.host.to_ascii_lowercase();
     if host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {

@@ -4,11 +4,12 @@
 use super::screen::Show;
 use super::watch::Watch;
 use super::{agent, endpoint_name, flag};
-use crate::config::{self, AGENT_KEYS, Agent, Refusal};
+use crate::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
 use crate::log::Part;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use pico_core::agent::Listener;
 
 /// How a command line names its endpoint.
 #[derive(Clone, Copy)]
@@ -17,6 +18,27 @@ enum Form {
     Long,
     /// `pico http` and `pico tcp`: `--name`, or else a name that is the same in every run.
     Short,
+}
+
+/// The service that a command line names.
+enum Exposed {
+    /// An HTTP service, and whether it uses TLS.
+    Http(Listener, bool),
+    Tcp(Listener),
+    Folder(Listener, Folder),
+}
+
+impl Exposed {
+    fn parse(protocol: &str, endpoint: &str, addr: &str) -> Result<Self, Refusal> {
+        if protocol == TCP {
+            config::tcp_listener(endpoint, addr).map(Self::Tcp)
+        } else if Folder::is_path(addr) {
+            let folder = Folder::parse(addr).map_err(|why| Refusal(format!("SERVICE: {why}")))?;
+            Ok(Self::Folder(Agent::in_process_listener(endpoint)?, folder))
+        } else {
+            config::listener(endpoint, addr).map(|(listener, tls)| Self::Http(listener, tls))
+        }
+    }
 }
 
 /// Defines `pico agent`.
@@ -69,7 +91,7 @@ fn single(protocol: &'static str, form: Form) -> Command {
     let service = Arg::new(ADDR).value_name("SERVICE").required(true).help(if protocol == TCP {
         "Address of the service: a port or HOST:PORT"
     } else {
-        "Address of the service: a port, HOST:PORT, or an http:// or https:// URL"
+        "A port, HOST:PORT, an http:// or https:// URL, or a folder such as ./public"
     });
     let basic_auth = Arg::new(BASIC_AUTH)
         .long(BASIC_AUTH)
@@ -115,7 +137,7 @@ pub(super) fn run_short<P: Platform>(name: &str, matches: &ArgMatches) -> Result
 
 fn run<P: Platform>(name: &str, form: Form, matches: &ArgMatches) -> Result<(), Failure> {
     let (agent, show) = settings(name, form, matches)?;
-    agent::run::<P>(agent, show, Watch::of(matches))
+    agent::run::<P>(agent, show, Watch::of(matches)?)
 }
 
 /// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
@@ -124,10 +146,7 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = matches.try_get_one::<String>(ADDR).ok().flatten().map(|addr| {
         let endpoint = endpoint(name, form, matches, addr, token)?;
-        if name == TCP {
-            return Ok((config::tcp_listener(&endpoint, addr)?, false));
-        }
-        config::listener(&endpoint, addr)
+        Exposed::parse(name, &endpoint, addr)
     });
     let ((mut agent, effective), named) = match (loaded, named.transpose()) {
         (Ok(loaded), Ok(named)) => (loaded, named),
@@ -139,8 +158,9 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
         agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH}: {why}")))?;
     }
     match named {
-        Some((listener, _)) if name == TCP => agent.set_only_tcp_listener(listener)?,
-        Some((listener, tls)) => agent.set_only_listener(listener, tls)?,
+        Some(Exposed::Http(listener, tls)) => agent.set_only_listener(listener, tls)?,
+        Some(Exposed::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
+        Some(Exposed::Folder(listener, folder)) => agent.set_only_folder(listener, folder)?,
         None => {}
     }
     let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
@@ -196,6 +216,7 @@ const SHORT_HTTP_EXAMPLES: &str = "\
 Examples:
   pico http 3000
   pico http 3000 --name shop --basic-auth guest:s3cret
+  pico http ./public
   pico http 5173 --service.host-header rewrite";
 
 const SHORT_TCP_EXAMPLES: &str = "\

@@ -9,7 +9,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The command line of an agent that watches its configuration file.
-pub(super) struct Watch(ArgMatches);
+pub(super) struct Watch {
+    matches: ArgMatches,
+    file: PathBuf,
+}
 
 impl Watch {
     /// Defines the flag.
@@ -18,9 +21,15 @@ impl Watch {
     }
 
     /// Returns `None` unless the command line has the flag.
-    pub(super) fn of(matches: &ArgMatches) -> Option<Self> {
-        let is_set = matches!(matches.try_get_one::<bool>(WATCH), Ok(Some(true)));
-        is_set.then(|| Self(matches.clone()))
+    pub(super) fn of(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+        if !matches!(matches.try_get_one::<bool>(WATCH), Ok(Some(true))) {
+            return Ok(None);
+        }
+        let file = AGENT_KEYS.sources(matches).path().map(PathBuf::from);
+        let Some(file) = file.filter(|file| file.is_file()) else {
+            return Err(Refusal("--watch: --config must name a regular file, not a pipe".into()));
+        };
+        Ok(Some(Self { matches: matches.clone(), file }))
     }
 
     /// Describes how to reload the configuration, and keeps the screen and the token hints current.
@@ -29,11 +38,8 @@ impl Watch {
         screen: Arc<Screen>,
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
     ) -> Result<Reload, Refusal> {
-        let file = AGENT_KEYS.sources(&self.0).path().map(PathBuf::from);
-        let Some(file) = file.filter(|file| file.is_file()) else {
-            return Err(Refusal("--watch: --config must name a regular file, not a pipe".into()));
-        };
-        let load = move || Agent::load(AGENT_KEYS.sources(&self.0), true);
+        let Self { matches, file } = self;
+        let load = move || Agent::load(AGENT_KEYS.sources(&matches), true);
         Ok(Reload {
             file,
             settings: load()?.1,

@@ -1,6 +1,7 @@
 //! Agent configuration.
 
 mod access;
+mod folder;
 mod forwarding;
 mod health_check;
 mod host_header;
@@ -12,6 +13,7 @@ mod profiles;
 mod tcp;
 
 use access::ServiceAccess;
+pub(crate) use folder::Folder;
 use forwarding::Forwarding;
 use health_check::ServiceHealth;
 use host_header::host_header_of;
@@ -90,6 +92,8 @@ pub struct Agent {
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
     pub(crate) in_process: InProcessServices,
+    /// The folders of the listeners that serve one, by index.
+    pub(crate) folders: BTreeMap<usize, Folder>,
     /// Default health check for services. A listener can override it.
     health: ServiceHealth,
     /// The health checks of the listeners that have one, by index.
@@ -186,6 +190,7 @@ impl Agent {
         self.listener_forwarding.clear();
         self.tcp.clear();
         self.in_process = InProcessServices::default();
+        self.folders.clear();
         self.health_checks.clear();
     }
 
@@ -198,6 +203,9 @@ impl Agent {
             listener.tcp = self.tcp.get(listener);
             listener.in_process = self.in_process.of_listener.get(&index).cloned();
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
+            if let Some(folder) = self.folders.get(&index) {
+                folder.apply(listener);
+            }
         }
         options
     }
@@ -292,6 +300,7 @@ impl Default for Agent {
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),
+            folders: BTreeMap::new(),
             health: ServiceHealth::default(),
             health_checks: BTreeMap::new(),
             users: BTreeMap::new(),
@@ -308,7 +317,7 @@ pub(crate) fn read_token(file: &Path) -> Result<String, String> {
 /// a URL. The flag in the result is true if the service uses TLS.
 pub(crate) fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
     let endpoint = endpoint_id(endpoint).map_err(|why| format!("ENDPOINT: {why}"));
-    let service = service(addr).map_err(|why| format!("SERVICE: {why}"));
+    let service = service(addr).map_err(|why| format!("SERVICE: {}", Folder::suggest(addr, why)));
     match (endpoint, service) {
         (Ok(endpoint), Ok((service, tls))) => {
             Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))

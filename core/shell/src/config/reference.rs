@@ -176,7 +176,7 @@ In the configuration file, `listeners` is a list. Each item exposes one service 
 | key | value | default | description |
 | --- | --- | --- | --- |
 | `endpoint` | `ENDPOINT` | | Endpoint name that clients use to reach the service |
-| `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, or an http:// or https:// URL |
+| `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, an http:// or https:// URL, or the path of a [folder](folder.md) |
 | `host-header` | `keep\\|rewrite\\|HOST` | `service.host-header` | `Host` header to send to this \
 service |
 | `forwarded-host`, `retry-for` | same as in `service` | `service.forwarded-host`, \

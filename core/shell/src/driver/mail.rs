@@ -12,7 +12,7 @@ use std::fmt::{self, Debug};
 use std::mem;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::task::Waker;
 
 /// The mailboxes of all state machines in a process.
@@ -28,7 +28,7 @@ pub struct Post<L> {
     forward: Option<Arc<dyn Forward<L>>>,
     events: Option<Arc<EventSink>>,
     intercept: Option<Arc<Intercept<L>>>,
-    in_process: Arc<[Arc<Dialer>]>,
+    in_process: Arc<RwLock<Vec<Arc<Dialer>>>>,
 }
 
 /// A callback that consumes some of the messages to the verifier, and returns the others.
@@ -127,12 +127,22 @@ impl<L> Post<L> {
 
     /// Lets every driver that uses the returned handle dial these in-process services.
     pub(crate) fn with_services(self, dialers: &[Arc<Dialer>]) -> Self {
-        Self { in_process: dialers.into(), ..self }
+        Self { in_process: Arc::new(RwLock::new(dialers.into())), ..self }
+    }
+
+    /// Adds an in-process service to this handle and its clones. Returns its index, unless no index
+    /// is left.
+    pub(crate) fn add_service(&self, dialer: Dialer) -> Option<u16> {
+        let mut dialers = self.in_process.write().unwrap_or_else(PoisonError::into_inner);
+        let index = u16::try_from(dialers.len()).ok()?;
+        dialers.push(Arc::new(dialer));
+        Some(index)
     }
 
     /// Dials the in-process service at `index` on behalf of the client at `peer`.
     pub(super) fn dial(&self, index: usize, peer: SocketAddr) -> DriverEnd {
-        self.in_process.get(index).map_or_else(|| DriverEnd::refused(peer), |it| it.dial(peer))
+        let dialers = self.in_process.read().unwrap_or_else(PoisonError::into_inner);
+        dialers.get(index).map_or_else(|| DriverEnd::refused(peer), |it| it.dial(peer))
     }
 
     /// Passes an event to the sink, if there is one.

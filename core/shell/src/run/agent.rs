@@ -3,7 +3,7 @@
 use super::agent_reload::{self, Reload};
 use super::merged_notes::merged_notes;
 use super::watch::Watcher;
-use super::{Failure, agent_admin, passwords, token_file, users_file};
+use super::{Failure, agent_admin, folders, passwords, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
@@ -45,7 +45,8 @@ pub enum Ended {
 
 impl Plan {
     /// Prepares an agent that reports its events to `notes`, and binds its admin port if it has one.
-    pub fn new(agent: Agent, notes: Notes) -> Result<Self, Failure> {
+    pub fn new(mut agent: Agent, notes: Notes) -> Result<Self, Failure> {
+        folders::start(&mut agent)?;
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
@@ -92,9 +93,10 @@ impl Plan {
         on_signals_installed: impl FnOnce(),
     ) -> Result<Ended, Failure> {
         let drain = signals.then(|| self.drain());
-        let mut workers = self.workers()?.into_iter();
+        let post = self.post.clone().with_services(&self.agent.in_process.dialers);
+        let mut workers = self.workers(post.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
-        let _watchers = self.watch_files(count, signals)?;
+        let _watchers = self.watch_files(post, count, signals)?;
         let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.post, count);
         let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
@@ -129,8 +131,13 @@ impl Plan {
     /// Starts the threads that reload the agent's files. If `signals` is set, SIGHUP reloads a
     /// watched configuration file immediately.
     #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has SIGHUP"))]
-    fn watch_files(&mut self, workers: u16, signals: bool) -> io::Result<Vec<Watcher>> {
-        let (agent, post) = (&self.agent, self.post.clone());
+    fn watch_files(
+        &mut self,
+        post: Post<Message>,
+        workers: u16,
+        signals: bool,
+    ) -> io::Result<Vec<Watcher>> {
+        let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
             let watch = |token| token_file::watch(agent.token_file.clone(), token, post.clone());
             let token = agent.settings.token.clone().map(watch).transpose()?.flatten();
@@ -147,7 +154,7 @@ impl Plan {
 
     /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker.
     /// Unless listeners can be added later, each worker has at least one listener.
-    fn workers(&self) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
+    fn workers(&self, post: Post<Message>) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
         let mut shared = self.agent.options();
         let listeners = std::mem::take(&mut shared.listeners);
         let mut workers = self.agent.workers.max(1);
@@ -157,8 +164,7 @@ impl Plan {
         } else {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
-        let post = passwords::for_agent(self.post.clone(), self.clock, workers);
-        let post = post.with_services(&self.agent.in_process.dialers);
+        let post = passwords::for_agent(post, self.clock, workers);
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));

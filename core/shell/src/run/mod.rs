@@ -4,6 +4,7 @@ mod acme;
 pub mod agent;
 mod agent_admin;
 pub(crate) mod agent_reload;
+mod folders;
 mod merged_notes;
 mod node_files;
 mod passwords;

@@ -231,9 +231,13 @@ impl Listed {
     }
 }
 
-/// Formats a service address as a URL.
+/// Formats a service address as a URL. The path of a folder stays as it is.
 fn url(service: &str) -> String {
-    if service.contains("://") { service.into() } else { format!("http://{service}") }
+    if service.contains(std::path::is_separator) {
+        service.into()
+    } else {
+        format!("http://{service}")
+    }
 }
 
 /// Returns whether an entry of the access log is a TCP connection. Its path is the client's address.

@@ -2,7 +2,7 @@
 
 use super::health_check::ServiceHealth;
 use super::host_header::host_header_of;
-use super::{Agent, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, tcp};
+use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, tcp};
 use crate::config::ConfigErrors;
 use crate::config::layers::{Layers, ListenerItem};
 use crate::config::tls::{file, name};
@@ -31,6 +31,12 @@ impl Agent {
             Err(format!("{place}: duplicate listener: same endpoint and addr as at {at}"))
         };
         for item in &layers.listeners {
+            let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
+            if let Some(addr) = item.entries.iter().find(is_path) {
+                let added = self.add_folder_item((item, addr), errors);
+                errors.take(added.map_or(Ok(()), |listener| check_duplicate(item, &listener)));
+                continue;
+            }
             if self.is_tcp(item) {
                 let added = self.add_tcp_item(item, errors);
                 errors.take(added.map_or(Ok(()), |listener| check_duplicate(item, &listener)));
@@ -119,7 +125,8 @@ fn item_listener(
     let addr = errors.take(addr.ok_or_else(|| missing_key(item, "addr")));
     let (endpoint, addr) = (endpoint?, addr?);
     let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
-    let service = errors.take(service(&addr.text).map_err(|why| locate(addr, why)));
+    let service = errors
+        .take(service(&addr.text).map_err(|why| locate(addr, Folder::suggest(&addr.text, why))));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
             // The first configuration format (format 1) accepted any valid header value as

@@ -1,0 +1,74 @@
+//! Access to the files below a folder, and to nothing else.
+
+use super::target::is_visible;
+use std::fs::{File, Metadata};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// A folder, by its canonical path.
+pub(super) struct Root(PathBuf);
+
+/// A regular file or a directory that may be served.
+pub(super) struct Found {
+    /// The canonical path.
+    pub(super) path: PathBuf,
+    pub(super) metadata: Metadata,
+}
+
+impl Root {
+    /// Resolves the configured path. Each request does this, because a build or a deployment may
+    /// have replaced the folder.
+    pub(super) fn new(path: &Path) -> io::Result<Self> {
+        path.canonicalize().map(Self)
+    }
+
+    /// Looks up the path that consists of `names`.
+    pub(super) fn find(&self, names: &[String]) -> io::Result<Found> {
+        let top = Found { metadata: self.0.metadata()?, path: self.0.clone() };
+        names.iter().try_fold(top, |parent, name| self.child(&parent, name))
+    }
+
+    /// Looks up an entry of a directory. A symbolic link is followed only to a visible path below
+    /// the folder. Anything that must not be served is reported as missing.
+    pub(super) fn child(&self, parent: &Found, name: &str) -> io::Result<Found> {
+        let mut path = parent.path.join(name);
+        let mut metadata = path.symlink_metadata()?;
+        // Windows has short names, such as `GIT~1` for `.git`.
+        if metadata.is_symlink() || cfg!(windows) {
+            // The error could reveal something about a path outside the folder.
+            path = path.canonicalize().map_err(|_| ErrorKind::NotFound)?;
+            metadata = path.symlink_metadata()?;
+        }
+        let is_inside = path
+            .strip_prefix(&self.0)
+            .is_ok_and(|below| below.iter().all(|name| name.to_str().is_some_and(is_visible)));
+        let is_served = is_visible(name) && is_inside && (metadata.is_file() || metadata.is_dir());
+        if is_served { Ok(Found { path, metadata }) } else { Err(ErrorKind::NotFound.into()) }
+    }
+
+    /// Opens a regular file, and returns its current metadata.
+    pub(super) fn open(&self, found: &Found) -> io::Result<(File, Metadata)> {
+        let below = found.path.strip_prefix(&self.0).map_err(|_| ErrorKind::NotFound)?;
+        let file = open_below(&self.0, below)?;
+        let metadata = file.metadata()?;
+        if metadata.is_file() { Ok((file, metadata)) } else { Err(ErrorKind::NotFound.into()) }
+    }
+}
+
+/// Opens a path that had no symbolic links when it was checked. If a part of it has since become a
+/// link, this fails. If the file has become a FIFO, this does not block.
+#[cfg(unix)]
+fn open_below(root: &Path, below: &Path) -> io::Result<File> {
+    use rustix::fs::{Mode, OFlags, open, openat};
+    let flags =
+        OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    let top = open(root, flags, Mode::empty())?;
+    let file =
+        below.iter().try_fold(top, |parent, name| openat(parent, name, flags, Mode::empty()));
+    Ok(file?.into())
+}
+
+#[cfg(not(unix))]
+fn open_below(root: &Path, below: &Path) -> io::Result<File> {
+    File::open(root.join(below))
+}

@@ -1,0 +1,168 @@
+//! Tests of an agent that serves a folder (`spec/folder.md`).
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::tokens::Folder;
+use pico_sim::e2e::{Agent, Response, Runtime, Server, until};
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::symlink;
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+
+pico_sim::once!(
+    files_index_pages_and_listings_are_served,
+    hidden_special_and_outside_files_are_not_served,
+    a_stalled_download_blocks_nothing_and_a_truncated_file_fails,
+    a_watched_file_adds_a_folder_with_a_password,
+    a_path_that_is_no_folder_is_an_error,
+);
+
+/// A folder named `public`, next to a file named `secret`, and an agent that serves it as `a`.
+struct Site {
+    server: Server,
+    root: PathBuf,
+    _agent: Agent,
+    _parent: Folder,
+}
+
+impl Site {
+    fn start(on: &Runtime, files: &[(&str, &str)]) -> Self {
+        let (server, parent) = (Server::start(on, &[]), Folder::new());
+        let root = PathBuf::from(parent.write("secret", "secret")).with_file_name("public");
+        for (name, text) in files {
+            fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
+            fs::write(root.join(name), text).unwrap();
+        }
+        let agent = Agent::start(on, &server, "a", root.to_str().unwrap());
+        Self { server, root, _agent: agent, _parent: parent }
+    }
+
+    fn ask(&self, method: &str, target: &str, headers: &str) -> Response {
+        let mut client = self.server.client();
+        client.head(method, target, "a", headers);
+        client.response(method)
+    }
+}
+
+fn files_index_pages_and_listings_are_served(on: &'static Runtime) {
+    let files = [("index.html", "home"), ("a b/é <i>#.css", "0123456789"), ("a b/sub/x", "")];
+    let site = Site::start(on, &files);
+    let home = site.ask("GET", "/?query", "");
+    assert_eq!(home.text(), "home");
+    assert_eq!(home.head.get("content-type"), Some("text/html; charset=utf-8"));
+    let moved = site.ask("GET", "//a%20b?x=1", "");
+    assert_eq!((moved.status, moved.head.get("location")), (301, Some("/a%20b/?x=1")));
+    let listing = site.ask("GET", "/a%20b/", "").text();
+    let link = "<a href=\"%C3%A9%20%3Ci%3E%23.css\">é &lt;i&gt;#.css</a>";
+    assert!(listing.contains(link) && listing.contains("href=\"sub/\""), "{listing}");
+
+    let css = "/a%20b/%C3%A9%20%3Ci%3E%23.css";
+    let head = site.ask("HEAD", css, "").head;
+    assert_eq!(head.get("content-length"), Some("10"));
+    assert_eq!(head.get("content-type"), Some("text/css; charset=utf-8"));
+    let part = site.ask("GET", css, "range: bytes=2-4\r\n");
+    assert_eq!((part.status, &*part.text()), (206, "234"));
+    assert_eq!(part.head.get("content-range"), Some("bytes 2-4/10"));
+    let beyond = site.ask("GET", css, "range: bytes=10-\r\n");
+    assert_eq!((beyond.status, beyond.head.get("content-range")), (416, Some("bytes */10")));
+    let since = format!("if-modified-since: {}\r\n", head.get("last-modified").unwrap());
+    let tagged = format!("if-none-match: {}\r\n", head.get("etag").unwrap());
+    assert_eq!([&since, &tagged].map(|it| site.ask("GET", css, it).status), [304, 304]);
+    fs::write(site.root.join(files[1].0), "new").unwrap();
+    assert_eq!(site.ask("GET", css, &tagged).text(), "new");
+
+    let put = site.server.client().call("PUT", "/index.html", "a", "defaced");
+    assert_eq!((put.status, put.head.get("allow")), (405, Some("GET, HEAD")));
+    assert_eq!(site.ask("GET", "/index.html", "").text(), "home");
+}
+
+fn hidden_special_and_outside_files_are_not_served(on: &'static Runtime) {
+    let site = Site::start(on, &[(".env", "secret"), (".git/config", "secret"), ("d/ok", "ok")]);
+    let links = [
+        ("alias", "d/ok"),
+        ("out", "../secret"),
+        ("up", ".."),
+        ("env", ".env"),
+        ("git", ".git"),
+        ("index.html", "../secret"),
+        ("cycle", "cycle"),
+    ];
+    for (name, to) in links {
+        symlink(to, site.root.join(name)).unwrap();
+    }
+    let made = std::process::Command::new("mkfifo").arg(site.root.join("fifo")).status();
+    assert!(made.unwrap().success());
+    // The path may be too long for a socket. It is then missing, which gives the same response.
+    let _socket = UnixListener::bind(site.root.join("socket"));
+    let long = format!("/{}", "x".repeat(300));
+    let targets = "/.env /%2eenv /.git/config /../secret /%2e%2e/secret /d/..%2f..%2fsecret /d%2fok \
+        /..\\secret /d/%5c../ok /d/ok%00 /d/ok/ /d/ok/x /%ff /out /up /up/secret /up/public/d/ok \
+        /env /git/config /index.html /cycle /fifo /socket /missing";
+    for target in targets.split(' ').chain([&*long]) {
+        let response = site.ask("GET", target, "");
+        assert_eq!((response.status, &*response.text()), (404, "404 Not Found\n"), "{target}");
+    }
+    assert_eq!(site.ask("GET", "/alias", "").text(), "ok");
+    let listing = site.ask("GET", "/", "").text();
+    let listed = listing.split("<a href=\"").skip(1).filter_map(|rest| rest.split('"').next());
+    assert_eq!(listed.collect::<Vec<_>>(), ["d/", "alias"]);
+}
+
+fn a_stalled_download_blocks_nothing_and_a_truncated_file_fails(on: &'static Runtime) {
+    let site = Site::start(on, &[("small", "small")]);
+    let sparse = File::create(site.root.join("large")).unwrap();
+    sparse.set_len(5 << 30).unwrap();
+    let mut client = site.server.client();
+    client.head("GET", "/large", "a", "");
+    let head = client.response_head();
+    assert_eq!(head.get("content-length"), Some("5368709120"));
+    assert_eq!(site.ask("GET", "/small", "").text(), "small");
+    assert_eq!(site.ask("GET", "/large", "range: bytes=5368709117-\r\n").body, [0; 3]);
+    sparse.set_len(0).unwrap();
+    // The agent has read little of the file, so the rest cannot arrive.
+    let copied = io::copy(&mut client.body(&head, "GET").take(1 << 28), &mut io::sink());
+    assert!(copied.is_err(), "{copied:?}");
+}
+
+fn a_watched_file_adds_a_folder_with_a_password(on: &'static Runtime) {
+    let (server, one, two) = (Server::start(on, &[]), Folder::new(), Folder::new());
+    let (first, second) = (one.write("f", "one"), two.write("f", "two"));
+    let users = one.write(".users", "ann:one\n");
+    let [first, second] = [&first, &second].map(|file| file.strip_suffix("/f").unwrap());
+    let upstream = server.upstream;
+    let before =
+        format!("connect.url: http://{upstream}\nlisteners:\n- {{endpoint: a, addr: {first}}}\n");
+    let config = one.write(".agent.yaml", &before);
+    let _agent = on.run(&["agent", "start", "--config", &config, "--watch"]);
+    let get = |endpoint, headers| {
+        let mut client = server.client();
+        client.head("GET", "/f", endpoint, headers);
+        client.response("GET")
+    };
+    until("the first folder", || get("a", "").text() == "one");
+    let item = format!("- {{endpoint: b, addr: {second}, access: {{users-file: {users}}}}}\n");
+    one.write(".agent.yaml", &(before + &item));
+    until("the second folder", || get("b", "").code() == "unauthenticated");
+    assert_eq!(get("b", "authorization: Basic YW5uOm9uZQ==\r\n").text(), "two");
+    assert_eq!(get("a", "").text(), "one");
+    let page = get("b", "sec-fetch-mode: navigate\r\n");
+    assert!(page.text().contains("<h1>Sign-in required"), "{page:?}");
+    assert!(page.head.get("www-authenticate").is_some_and(|value| value.starts_with("Basic")));
+}
+
+fn a_path_that_is_no_folder_is_an_error(on: &'static Runtime) {
+    let folder = Folder::new();
+    let file = folder.write("file", "");
+    let item = "listeners:\n- {endpoint: a, addr: ., host-header: rewrite}\n";
+    let config = folder.write("agent.yaml", item);
+    for (args, why) in [
+        (["agent", "http", "a", &file], "is a file"),
+        (["agent", "http", "a", "./missing"], "cannot read the folder"),
+        (["agent", "start", "--config", &config], "host-header: does not apply to a folder"),
+    ] {
+        let ended = on.run(&args).wait();
+        assert_eq!(ended.status.code(), Some(2), "{ended:?}");
+        assert!(ended.stderr.concat().contains(why), "{ended:?}");
+    }
+}
