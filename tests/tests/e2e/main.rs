@@ -12,6 +12,7 @@ mod cluster_local;
 mod cluster_tls;
 mod direct_tcp;
 mod duties;
+mod error_page;
 mod fields;
 mod folder;
 mod forward;
