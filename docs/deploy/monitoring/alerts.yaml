@@ -115,7 +115,8 @@ groups:
           description: Requests on this worker are stalled. Restart the node, and report a bug with its log.
 
       - alert: PicoCertificateNotRenewed
-        # A quarter of the certificate's lifetime or 14 days remain, whichever is less.
+        # A quarter of the certificate's lifetime or 14 days remain, whichever is less. For an
+        # automatic certificate, it is an eighth.
         expr: pico_certificate_renew_by_seconds < time()
         labels: { severity: ticket }
         annotations:

@@ -37,6 +37,13 @@ impl Expiry {
         Self { at, renew_by: at - (at.saturating_sub(not_before) / 4).min(NOTICE_MAX) }
     }
 
+    /// Adapts the deadlines to an automatic certificate with this validity. Its renewal can be
+    /// planned for when a sixth of the lifetime remains, so it is overdue only at an eighth.
+    pub(super) fn of_automatic(self, (start, end): (u64, u64)) -> Self {
+        let notice = (end.saturating_sub(start) / 8).min(NOTICE_MAX);
+        Self { renew_by: self.at.saturating_sub(notice), ..self }
+    }
+
     /// Combines the deadlines of two sets of certificates.
     pub(crate) fn earliest(self, other: Self) -> Self {
         Self { at: self.at.min(other.at), renew_by: self.renew_by.min(other.renew_by) }
@@ -100,6 +107,16 @@ mod tests {
             let urgency = [END - notice - 1, END - notice, END, END + 1].map(|t| expiry.urgency(t));
             let expected = [Urgency::Fresh, Urgency::Overdue, Urgency::Overdue, Urgency::Expired];
             assert_eq!(urgency, expected, "with a lifetime of {lifetime} s");
+        }
+    }
+
+    #[test]
+    fn the_latest_planned_renewal_of_an_automatic_certificate_is_not_overdue() {
+        for lifetime in [160 * HOUR, 45 * DAY, 90 * DAY] {
+            let expiry = Expiry::of(&[certificate(lifetime, 0)]).unwrap();
+            let expiry = expiry.of_automatic((END - lifetime, END));
+            let urgency = [6, 8].map(|part| expiry.urgency(END - lifetime / part));
+            assert_eq!(urgency, [Urgency::Fresh, Urgency::Overdue]);
         }
     }
 

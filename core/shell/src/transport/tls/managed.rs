@@ -57,7 +57,10 @@ impl ManagedCertificates {
     /// Returns the earliest deadlines of all certificates.
     pub(super) fn expiry(&self) -> Option<Expiry> {
         let by_name = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        by_name.values().map(|one| one.summary.expiry).reduce(Expiry::earliest)
+        by_name
+            .values()
+            .map(|one| one.summary.expiry.of_automatic(one.summary.validity))
+            .reduce(Expiry::earliest)
     }
 
     /// Returns the certificate for exactly `name`, or else for its wildcard.
