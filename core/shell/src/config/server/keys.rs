@@ -53,6 +53,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("proxy.quota.address.requests", "Rate limit per IP, in requests/s"),
         ("upstream.bind-addr", "Listen address for agents"),
         ("upstream.tls.cert", "TLS certificate chain for the upstream port"),
+        ("upstream.tls.key", "TLS private key for the upstream port"),
         ("upstream.auth.keys-file", "Require agent tokens signed with these keys"),
         ("admin.bind-addr", "Health, metrics, status"),
         ("admin.auth.keys-file", "Require admin tokens signed with these keys"),
