@@ -1,4 +1,4 @@
-//! Runs a test in a network namespace of its own.
+//! Isolates a test from the machine: from its network, and from the developer's profiles.
 //!
 //! Agents and nodes keep dialing a peer that has exited. On a shared network the system can give
 //! that peer's port to another test, which then receives connections that it does not expect. In a
@@ -40,6 +40,19 @@ pub fn isolated(test: impl FnOnce()) {
     assert!(stdout.contains("test result: ok. 1 passed"), "no test is named {name}");
 }
 
+/// Keeps `command` and its children from using or changing the profiles of the user who runs the
+/// tests. A test that logs in sets `PICO_CONFIG_DIR` itself.
+pub fn hide_profiles(command: &mut Command) -> &mut Command {
+    // The directory cannot be created, so no test can leave a profile for another.
+    let hidden = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml/no-profiles");
+    for (name, value) in [("PICO_CONFIG_DIR", hidden), ("PICO_PROFILE", "")] {
+        if command.get_envs().all(|(set, _)| set != name) {
+            command.env(name, value);
+        }
+    }
+    command
+}
+
 static HAS_NAMESPACES: LazyLock<bool> =
     LazyLock::new(|| in_namespace().arg("true").output().is_ok_and(|it| it.status.success()));
 
@@ -54,6 +67,6 @@ fn in_namespace() -> Command {
         r#"ip link set lo up && exec "$@""#,
         "sh",
     ]);
-    command.stdin(Stdio::null());
+    hide_profiles(&mut command).stdin(Stdio::null());
     command
 }

@@ -19,7 +19,7 @@ mod service;
 mod wire;
 
 pub use browser::Browser;
-pub use isolation::isolated;
+pub use isolation::{hide_profiles, isolated};
 pub use load::{Load, Pace, Tally};
 pub use local::{Local, Row};
 pub use pattern::{Check, Pattern};
@@ -90,6 +90,7 @@ impl Runtime {
     pub fn command(&self) -> Command {
         let mut command = Command::new(self.path());
         command.env_remove("RUST_LOG").env("NO_COLOR", "1");
+        hide_profiles(&mut command);
         command
     }
 

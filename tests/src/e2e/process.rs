@@ -46,7 +46,7 @@ impl Process {
     }
 
     fn begin(name: &str, command: &mut Command) -> Self {
-        let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        let command = super::hide_profiles(command).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let (sender, lines) = channel();
         read(child.stdout.take().expect("the output is piped"), sender.clone(), Line::Out);

@@ -177,7 +177,7 @@ fn what_a_file_had_around_a_value_is_no_part_of_it(on: &'static Runtime) {
     let text = "connect:\n  token: |\n    a.b.c\n  url: http://${HOST}:1\n\
                 listeners: [{endpoint: a, addr: 1}]\n";
     let file = file(on, "bare.yaml", text);
-    let mut command = Command::new(on.path());
+    let mut command = on.command();
     command.args(["config", "show", "agent"]).env("PICO_CONFIG", format!("{file}\n"));
     let output = command.env("HOST", "h\n").env("PICO_WORKERS", "\u{feff}1\r\n").output().unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stderr), "");

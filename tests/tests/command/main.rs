@@ -10,6 +10,7 @@ mod guards;
 mod kit;
 mod reader;
 mod screen;
+mod setup;
 mod token;
 mod usage;
 mod values;

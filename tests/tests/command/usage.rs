@@ -2,7 +2,9 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use pico_sim::e2e::{Pair, Runtime, behind_time, reserved_address, until, until_some};
+use pico_sim::e2e::{
+    Pair, Runtime, behind_time, hide_profiles, reserved_address, until, until_some,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -69,11 +71,7 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
             &["server", "--grace-period", "5"],
             "pico: --grace-period: expected a duration with a unit, such as 5s or 5ms\n",
         ),
-        (
-            &["status"],
-            "pico: expected nodes, endpoints, tunnels, revocations or gossip; see pico status \
-             --help\n",
-        ),
+        (&["token"], "pico: expected create or show; see pico token --help\n"),
         (
             &["agent", "http", "a b", "70000", "--workers", "0"],
             "pico: ENDPOINT: expected 1 to 128 letters, digits, '-', '.', '_' or '~', not \"a \
@@ -354,7 +352,8 @@ fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'st
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
     let (pico, file) = (on.path(), file.display());
     let script = format!("ulimit -n 4096; exec {} agent start --config {file}", pico.display());
-    let output = Command::new("sh").args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
+    let mut shell = Command::new("sh");
+    let output = hide_profiles(shell.args(["-c", &script])).stdin(Stdio::null()).output().unwrap();
     let told = String::from_utf8_lossy(&output.stderr);
     let why = format!(
         "pico: {count} endpoints need one connection each, but the file descriptor limit is 4096; \

@@ -1,14 +1,16 @@
 //! The HTTP client that commands use to call a node's admin API.
 
+use super::admin_target::{self, AdminTarget, Credentials, Source, no_admin_access};
 use super::tls;
 use crate::config::Refusal;
 use crate::http_client::{Client, Error, Request, Url};
-use crate::log::escape;
 use crate::log::tls::last_outbound_rejection;
+use crate::log::{self, escape};
 use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
+use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
@@ -24,7 +26,7 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
         .value_name("URL")
         .env("PICO_ADMIN_URL")
         .hide_env_values(true)
-        .help("URL of the node's admin port [default: http://127.0.0.1:8003]");
+        .help("URL of the admin port [default: from the profile or pico.yaml, or 127.0.0.1:8003]");
     let token = Arg::new(TOKEN_FILE)
         .long(TOKEN_FILE)
         .value_name("FILE")
@@ -32,7 +34,7 @@ pub(super) fn arguments() -> impl Iterator<Item = Arg> {
         .env("PICO_ADMIN_TOKEN_FILE")
         .hide_env_values(true)
         .help("File with the admin token, if the port requires one");
-    [url, token].into_iter().chain(tls::arguments())
+    [url, token].into_iter().chain(admin_target::arguments()).chain(tls::arguments())
 }
 
 /// A client for the admin port of one node.
@@ -40,8 +42,9 @@ pub(super) struct Session {
     client: Client,
     secure: bool,
     host: String,
-    /// The bearer token to send, if any.
-    token: Option<String>,
+    credentials: Credentials,
+    /// What to do if the port is unreachable.
+    hint: String,
 }
 
 /// The JSON body of an error response from the admin API.
@@ -52,23 +55,56 @@ struct ErrorBody {
 }
 
 impl Session {
-    /// Creates a client for the admin URL given by the flags.
+    /// Creates a client for the admin port that the flags, the profile or the local node's
+    /// configuration select.
     pub(super) fn open<P: Platform>(matches: &ArgMatches) -> Result<Self, Failure> {
-        let text = |name: &str| matches.get_one::<String>(name);
-        let url = text(URL).map_or(DEFAULT_URL, String::as_str);
-        let refuse = |why| Refusal(format!("--url: {why}"));
-        let ((host, port), path, secure) = split_tls(url, &["http"]).map_err(refuse)?;
-        if !path.is_empty() {
-            return Err(refuse("expected a URL without a path".into()).into());
+        Self::open_target::<P>(matches, Self::target(matches)?)
+    }
+
+    /// Returns the admin port that [`open`](Self::open) would use.
+    pub(super) fn target(matches: &ArgMatches) -> Result<AdminTarget, Refusal> {
+        let url = matches.get_one::<String>(URL).map(String::as_str);
+        AdminTarget::select(matches, url, matches.contains_id(TOKEN_FILE))
+    }
+
+    /// Creates a client for `target`, whose token and TLS settings the flags override.
+    pub(super) fn open_target<P: Platform>(
+        matches: &ArgMatches,
+        mut target: AdminTarget,
+    ) -> Result<Self, Failure> {
+        let (host, _, secure) = parse_url(&target.url)?;
+        if let Some(profile) = tls::profile(matches, &host, secure, "--url")? {
+            let given = profile.config.tls.clone();
+            target.tls = ClientTls {
+                root_cas: given.root_cas.or(target.tls.root_cas),
+                server_name: given.server_name.or(target.tls.server_name),
+                ..given
+            };
         }
-        let tls = tls::profile(matches, &host, secure, "--url")?;
-        let token = text(TOKEN_FILE).map(|file| secret::token("--token-file", file.as_ref()));
-        let token = token.transpose().map_err(Refusal)?;
+        if let Some(file) = matches.get_one::<String>(TOKEN_FILE) {
+            let token = secret::token("--token-file", file.as_ref()).map_err(Refusal)?;
+            target.credentials = Credentials::Token(token);
+        }
+        if let Source::Found(source) = &target.source {
+            log::write_stderr(&format!("using {source}"));
+        }
+        Self::connect::<P>(target)
+    }
+
+    /// Creates a client for `target`.
+    pub(super) fn connect<P: Platform>(target: AdminTarget) -> Result<Self, Failure> {
+        let (host, port, secure) = parse_url(&target.url)?;
         let mut client = Client::new::<P>();
-        client.tls = tls.map(|profile| profile.config.tls.clone()).unwrap_or_default();
+        client.tls = target.tls;
         (client.timeout, client.body_max) = (TIMEOUT, RESPONSE_MAX);
         (client.redirects_max, client.use_proxy) = (0, false);
-        Ok(Self { client, secure, host: format_host_port(&host, port), token })
+        let hint = match &target.source {
+            Source::Plain => "check --url and that the node is running".into(),
+            Source::Found(_) => "check that the node is running".into(),
+            Source::UserProfile(name, _) => no_admin_access(name),
+        };
+        let host = format_host_port(&host, port);
+        Ok(Self { client, secure, host, credentials: target.credentials, hint })
     }
 
     /// Sends a GET request and returns the response body. Any status other than 200 is an error.
@@ -92,7 +128,7 @@ impl Session {
             Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
             Err(Error::Connect(fault) | Error::Transport(fault)) => {
                 let hint = last_outbound_rejection();
-                let hint = hint.as_deref().unwrap_or("check --url and that the node is running");
+                let hint = hint.as_deref().unwrap_or(&self.hint);
                 let host = &self.host;
                 let why = format!("cannot connect to the admin port at {host}: {fault}; {hint}");
                 Err(io::Error::other(why))
@@ -109,7 +145,7 @@ impl Session {
         let scheme = if self.secure { "https" } else { "http" };
         let url = Url::parse(&format!("{scheme}://{}{target}", self.host))?;
         let request = Request::new(method, url).header("Accept", "application/json")?;
-        match &self.token {
+        match self.credentials.token().map_err(|why| why.to_string())? {
             Some(token) => request.header("Authorization", &format!("Bearer {token}")),
             None => Ok(request),
         }
@@ -127,7 +163,7 @@ impl Session {
                 // Suggest a token only if one could help. A node without `admin.auth.*` keys
                 // returns the same error code but accepts no token. Detect that case by the key
                 // prefix alone, because the rest of the message differs between versions.
-                let lacks = self.token.is_none()
+                let lacks = matches!(self.credentials, Credentials::None)
                     && code == Reason::Unauthenticated.told().code
                     && !error.contains("admin.auth.");
                 let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
@@ -144,9 +180,18 @@ impl Session {
     }
 }
 
+/// Splits the URL of an admin port into its host, its port and whether it uses TLS.
+fn parse_url(url: &str) -> Result<(String, u16, bool), Refusal> {
+    let refuse = |why| Refusal(format!("--url: {why}"));
+    let ((host, port), path, secure) = split_tls(url, &["http"]).map_err(refuse)?;
+    if !path.is_empty() {
+        return Err(refuse("expected a URL without a path".into()));
+    }
+    Ok((host, port, secure))
+}
+
 const URL: &str = "admin.url";
 const TOKEN_FILE: &str = "token-file";
-const DEFAULT_URL: &str = "http://127.0.0.1:8003";
 /// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body in bytes. No page of a list is larger.

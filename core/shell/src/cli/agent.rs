@@ -35,6 +35,10 @@ pub(super) fn run<P: Platform>(
     agent.settings.log_requests &= logged || show != Show::Nothing;
     let set_token = PresentedToken::of(&agent).explain();
     let screen = Arc::new(Screen::open(show, &agent.options().listeners, curl_target(&agent)));
+    if let Some(profile) = &agent.login {
+        screen.using_profile(&profile.name, &profile.url);
+        log::using_profile(&profile.name, &profile.url);
+    }
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.using_proxy(&proxy.to_string(), from);
         log::using_proxy(&proxy.to_string(), from);

@@ -19,6 +19,15 @@ pub(super) fn random(token: Option<&str>) -> io::Result<String> {
     Ok(pattern.map_or_else(|| words.clone(), |pattern| pattern.as_str().replace('*', &words)))
 }
 
+/// Generates a random name that no service uses. Returns `None` if the token allows only fixed
+/// names.
+pub(super) fn temporary(token: Option<&str>) -> io::Result<Option<String>> {
+    let (words, patterns) = (words()?, patterns(token));
+    let pattern = patterns.iter().find(|pattern| !pattern.is_single());
+    let name = pattern.map(|pattern| pattern.as_str().replace('*', &words));
+    Ok(name.or(patterns.is_empty().then_some(words)))
+}
+
 /// Generates a name that depends only on the user and on `key`, which identifies the service.
 ///
 /// Webhooks store the resulting URL, so the result must be the same in every version.

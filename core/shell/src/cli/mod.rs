@@ -1,6 +1,7 @@
 //! The `pico` command-line interface.
 
 mod admin;
+mod admin_target;
 mod agent;
 pub mod bench;
 mod cert;
@@ -9,10 +10,16 @@ mod cluster;
 mod completions;
 mod config;
 mod demo;
+mod doctor;
 mod endpoint_name;
 mod expose;
 mod forward;
+mod init;
+mod invite;
+mod invite_format;
 pub mod load_balancer;
+mod local_node;
+mod login;
 mod man;
 mod pause;
 mod revoke;
@@ -87,6 +94,12 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
         Some(("agent", matches)) => expose::run_agent::<P>(matches),
         Some((name @ ("http" | "tcp"), matches)) => expose::run_short::<P>(name, matches),
+        Some(("init", matches)) => init::run(matches),
+        Some(("invite", matches)) => invite::run(matches),
+        Some(("login", matches)) => login::login(matches),
+        Some(("logout", matches)) => login::logout(matches),
+        Some(("profile", matches)) => login::profile(matches),
+        Some(("doctor", matches)) => doctor::run::<P>(matches),
         Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
         Some(("cert", matches)) => cert::run(matches),
@@ -115,6 +128,8 @@ fn command(runtime: &'static str) -> Command {
         .styles(Styles::plain())
         .subcommand_required(true)
         .subcommands(expose::short_commands())
+        .subcommands(login::commands())
+        .subcommands([init::command(), invite::command(), doctor::command()])
         .subcommand(
             Command::new("server")
                 .about("Run a server node that accepts connections from clients and agents")
@@ -264,12 +279,14 @@ fn missing_command(error: &clap::Error) -> String {
 
 const EXAMPLES: &str = "\
 Examples:
-  pico server
-      Run a node with the default ports: 8001 for clients, 8002 for agents
-  pico agent http my-endpoint 3000
-      Expose the service at localhost:3000 as my-endpoint
-  curl -H 'x-pico-endpoint: my-endpoint' http://localhost:8001/
-      Send a request to an endpoint
+  pico init example.com && pico server --config pico.yaml
+      Set up and run a server with automatic HTTPS
+  pico invite alice
+      On the server, print the line with which Alice logs in
+  pico login
+      On Alice's machine, paste that line
+  pico http 3000
+      Expose the service at localhost:3000 at a URL such as https://alice-7f3k.example.com
 
 Exit status: 0 on success, 1 on a runtime error, 2 on a usage or configuration error";
 

@@ -13,12 +13,18 @@ pub(crate) struct PresentedToken {
     pub(crate) first: Option<String>,
     /// The file from which the agent reloads its token.
     pub(crate) file: Option<PathBuf>,
+    /// Whether the agent uses a profile.
+    is_logged_in: bool,
 }
 
 impl PresentedToken {
     /// Returns the token of an agent's configuration.
     pub(crate) fn of(agent: &Agent) -> Self {
-        Self { first: agent.settings.token.clone(), file: agent.token_file.clone() }
+        Self {
+            first: agent.settings.token.clone(),
+            file: agent.token_file.clone(),
+            is_logged_in: agent.login.is_some(),
+        }
     }
 
     /// Makes messages about a refused token inspect this token and explain the cause. Returns a
@@ -58,6 +64,9 @@ impl PresentedToken {
         match &self.file {
             Some(file) => {
                 format!(": {why}; write a valid token to {} (no restart needed)", file.display())
+            }
+            None if self.is_logged_in && status == 401 => {
+                format!(": {why}; ask for a new invite, and run pico login")
             }
             None => format!(": {why}"),
         }

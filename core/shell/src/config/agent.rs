@@ -28,7 +28,7 @@ pub(crate) use tcp::{tcp_endpoint, tcp_listener};
 
 use super::layers::Sources;
 use super::server::{FIELDS_MAX, HEAD_MAX};
-use super::{ConfigErrors, Refusal, Setting, Warning};
+use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::driver::process;
 use crate::log::{Level, Logs};
 use crate::parse::address::service;
@@ -103,6 +103,8 @@ pub struct Agent {
     /// Warnings about values in the configuration file that were accepted but are probably
     /// mistakes.
     warnings: Vec<String>,
+    /// The user's profile, if it supplies the server.
+    pub(crate) login: Option<ProfileInUse>,
 }
 
 /// The value of `admin.bind-addr`.
@@ -147,6 +149,7 @@ impl Agent {
         layers.locate(&mut errors);
         errors.finish()?;
         agent.warnings.extend(layers.warnings());
+        agent.login.clone_from(&layers.profile);
         let mut settings = KEYS.settings(&layers);
         show_proxy(&agent.proxy, &agent.proxy_url, &mut settings);
         Ok((agent, settings))
@@ -297,6 +300,7 @@ impl Default for Agent {
             listener_forwarding: BTreeMap::new(),
             admin: None,
             warnings: Vec::new(),
+            login: None,
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),

@@ -2,7 +2,7 @@
 
 use super::key::{Key, Keys, variable};
 use super::layers::{Assignment, Sources};
-use super::{ConfigErrors, Refusal, Warning};
+use super::{ConfigErrors, Refusal, Selection, Warning};
 use crate::parse::suggest::has_prefix;
 use crate::parse::text::trim_value;
 use clap::parser::ValueSource;
@@ -69,7 +69,8 @@ impl<S> Keys<S> {
         let unsupported = self.unsupported.iter().map(|name| {
             Arg::new(*name).long(*name).num_args(0..).action(ArgAction::Append).hide(true)
         });
-        std::iter::once(file).chain(self.flags()).chain(unsupported).collect()
+        let profile = self.profile_prefix().map(|_| Selection::argument());
+        std::iter::once(file).chain(profile).chain(self.flags()).chain(unsupported).collect()
     }
 
     /// Returns a flag for each key, under its topic heading.
@@ -108,6 +109,7 @@ impl<S> Keys<S> {
         let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
         sources.file = named.filter(|path| !(variable_only && path.is_empty())).map(str::to_owned);
+        sources.profile = self.profile_prefix().map(|_| Selection::of(matches));
         for unsupported in self.unsupported {
             if matches.value_source(unsupported).is_some() {
                 sources.unsupported.push(format!("--{unsupported}"));
@@ -149,6 +151,29 @@ impl<S> Keys<S> {
             Some((key.name, Assignment { texts, from, locations: Vec::new() }))
         });
         Sources { overrides: overrides.collect(), blank_variables, ..Sources::default() }
+    }
+}
+
+impl Selection {
+    /// The name of the flag that selects a profile.
+    pub(crate) const FLAG: &str = "profile";
+
+    /// Defines that flag.
+    pub(crate) fn argument() -> Arg {
+        let help = "Use this profile instead of the current one [env: PICO_PROFILE]";
+        Arg::new(Self::FLAG).long(Self::FLAG).value_name("NAME").help(help)
+    }
+
+    /// Returns the profile that the flag or the environment selects.
+    pub(crate) fn of(matches: &ArgMatches) -> Self {
+        let name = matches.get_one::<String>(Self::FLAG).cloned();
+        name.map_or_else(Self::of_environment, Self::Flag)
+    }
+
+    /// Returns the profile that the environment selects.
+    pub(crate) fn of_environment() -> Self {
+        let name = std::env::var("PICO_PROFILE").ok().filter(|name| !name.is_empty());
+        name.map_or(Self::Current, Self::Variable)
     }
 }
 

@@ -5,7 +5,7 @@ use super::key::{Key, Keys};
 use super::layers::{ListenerItem, Sources};
 use super::tls::{self, client_tls, file};
 use super::value::{address, duration, positive};
-use super::{ConfigErrors, Refusal, Setting, Warning};
+use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
@@ -39,6 +39,8 @@ pub(crate) struct Forward {
     pub(crate) profile: Option<DialProfile>,
     pub(crate) proxy: ProxyChoice,
     pub(crate) warnings: Vec<Warning>,
+    /// The user's profile, if it supplies the server.
+    pub(crate) login: Option<ProfileInUse>,
     secure: bool,
     tls: ClientTls,
     proxy_url: ProxyUrl,
@@ -78,6 +80,7 @@ impl Forward {
         }
         layers.locate(&mut errors);
         errors.finish()?;
+        forward.login.clone_from(&layers.profile);
         forward.warnings.extend(layers.warnings().into_iter().map(Warning::Setting));
         if let ProxyChoice::By(proxy, _) = &forward.proxy
             && let Some(row) = settings.iter_mut().find(|row| row.key == PROXY_URL)
@@ -157,6 +160,7 @@ impl Default for Forward {
             profile: None,
             proxy: ProxyChoice::default(),
             warnings: Vec::new(),
+            login: None,
             secure: false,
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),

@@ -2,7 +2,7 @@
 //! value.
 
 use super::key::{Key, Keys};
-use super::{ConfigErrors, UNAVAILABLE};
+use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
 use crate::parse::yaml::{self, Blank, Entry};
 use std::collections::BTreeMap;
@@ -30,12 +30,22 @@ pub(crate) struct Sources {
     pub(super) unsupported: Vec<String>,
     /// The keys whose environment variable is set but empty.
     pub(super) blank_variables: Vec<&'static str>,
+    /// The profile that supplies the server if no other source does.
+    pub(super) profile: Option<Selection>,
 }
 
 impl Sources {
     /// Returns the path of the configuration file.
     pub(crate) fn path(&self) -> Option<&str> {
         self.file.as_deref()
+    }
+
+    /// Returns sources that consist of only these values, by key.
+    pub(crate) fn values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+        let overrides = values.into_iter().map(|(key, text)| {
+            (key, Assignment { texts: vec![text], from: key.into(), locations: Vec::new() })
+        });
+        Self { overrides: overrides.collect(), ..Self::default() }
     }
 
     /// Returns sources that consist of only a file.
@@ -54,7 +64,9 @@ pub(super) struct Layers {
     pub(super) listed: Option<String>,
     /// The items of `listeners` in the file.
     pub(super) listeners: Vec<ListenerItem>,
-    given: BTreeMap<&'static str, Assignment>,
+    /// The profile that has supplied the server, if any.
+    pub(super) profile: Option<ProfileInUse>,
+    pub(super) given: BTreeMap<&'static str, Assignment>,
     /// The security settings that were left blank and that no other source sets: the name of the
     /// key or section, and where it is blank.
     blank: Vec<(String, String)>,
@@ -164,8 +176,31 @@ impl<S> Keys<S> {
             }
             layers.given.insert(key.name, given);
         }
+        if let Some(selection) = &sources.profile {
+            self.apply_profile(settings, selection, &mut layers, errors);
+        }
         self.find_blank_guards(&sources.blank_variables, &mut layers);
         layers
+    }
+
+    /// Parses each key on its own, without opening the files that the keys name. Also returns the
+    /// effective value of each key.
+    pub(crate) fn parse(&self, sources: Sources) -> Result<(S, Vec<Setting>), Refusal>
+    where
+        S: Default,
+    {
+        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
+        let layers = self.load(&mut settings, sources, &mut errors);
+        errors.finish().map(|()| (settings, self.settings(&layers)))
+    }
+
+    /// Checks that `text` is a valid value of the key `name`.
+    pub(crate) fn check_value(&self, name: &str, text: &str) -> Result<(), String>
+    where
+        S: Default,
+    {
+        let key = self.find(name).ok_or_else(|| self.unknown_key(name))?;
+        key.screen(text).and_then(|()| (key.set)(&mut S::default(), text))
     }
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.

@@ -17,6 +17,7 @@ mod key;
 #[cfg(feature = "cli")]
 mod kind;
 mod layers;
+mod profile;
 #[cfg(feature = "cli")]
 mod reference;
 mod server;
@@ -32,7 +33,10 @@ pub(crate) use agent::{AdminAddress, Folder, listener, read_token, tcp_listener}
 pub(crate) use cluster::Cluster;
 #[cfg(feature = "cli")]
 pub(crate) use kind::Kind;
-pub(crate) use layers::Setting;
+pub(crate) use layers::{Setting, Sources};
+pub(crate) use profile::{
+    NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, Profiles, Selection, create_private,
+};
 #[cfg(feature = "cli")]
 pub(crate) use reference::reference;
 pub use server::Server;

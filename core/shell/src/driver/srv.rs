@@ -41,7 +41,7 @@ pub(crate) fn look_up(
 }
 
 /// Returns the name servers listed in `/etc/resolv.conf`.
-fn servers() -> Vec<SocketAddr> {
+pub(crate) fn servers() -> Vec<SocketAddr> {
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let mut all = parse_resolv_conf(&text);
     if all.is_empty() {
@@ -87,7 +87,8 @@ fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16
     for _ in 0..TRIES {
         for server in servers {
             // If this name server fails, try the next one.
-            match send_query(service, *server).and_then(|answer| parse_response(&answer)) {
+            match send_query(service, TYPE::SRV, *server).and_then(|answer| parse_response(&answer))
+            {
                 Ok(found) => return found.ok_or_else(|| ErrorKind::NotFound.into()),
                 Err(error) => failed = error,
             }
@@ -96,18 +97,23 @@ fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16
     Err(failed)
 }
 
-/// Sends an SRV query to one name server and returns the raw response. Falls back to TCP if the UDP
+/// Sends a query to one name server and returns the raw response. Falls back to TCP if the UDP
 /// response is truncated.
-fn send_query(service: &str, server: SocketAddr) -> io::Result<Vec<u8>> {
-    let id = u16::try_from(getrandom::u32()? & 0xffff).unwrap_or_default();
-    let mut query = Packet::new_query(id);
-    query.set_flags(PacketFlag::RECURSION_DESIRED);
-    let name = Name::new(service).map_err(|error| invalid_data(&error))?;
-    query.questions.push(Question::new(name, TYPE::SRV.into(), CLASS::IN.into(), false));
-    let query = query.build_bytes_vec().map_err(|error| invalid_data(&error))?;
+pub(crate) fn send_query(name: &str, kind: TYPE, server: SocketAddr) -> io::Result<Vec<u8>> {
+    let (query, id) = build_query(name, kind)?;
     let answer = query_udp(&query, id, server)?;
     let truncated = Packet::parse(&answer).is_ok_and(|got| got.has_flags(PacketFlag::TRUNCATION));
     if truncated { query_tcp(&query, server) } else { Ok(answer) }
+}
+
+/// Returns a recursive query and its random ID.
+pub(crate) fn build_query(name: &str, kind: TYPE) -> io::Result<(Vec<u8>, u16)> {
+    let id = u16::try_from(getrandom::u32()? & 0xffff).unwrap_or_default();
+    let mut query = Packet::new_query(id);
+    query.set_flags(PacketFlag::RECURSION_DESIRED);
+    let name = Name::new(name).map_err(|error| invalid_data(&error))?;
+    query.questions.push(Question::new(name, kind.into(), CLASS::IN.into(), false));
+    Ok((query.build_bytes_vec().map_err(|error| invalid_data(&error))?, id))
 }
 
 fn query_udp(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
@@ -129,7 +135,8 @@ fn query_udp(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
     Err(ErrorKind::InvalidData.into())
 }
 
-fn query_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+/// Sends a query over TCP and returns the raw response.
+pub(crate) fn query_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;

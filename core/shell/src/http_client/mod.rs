@@ -22,7 +22,7 @@ use pico_core::host::Fault;
 use pico_core::{Instant, Reason};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::Builder;
@@ -40,6 +40,8 @@ pub struct Client {
     pub redirects_max: usize,
     /// Whether `https` requests use the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
     pub use_proxy: bool,
+    /// Addresses to use for these host names instead of a DNS lookup.
+    pub(crate) hosts: BTreeMap<String, Vec<IpAddr>>,
     /// Loaded TLS configurations, kept because the system's list of CAs is large.
     configs: BTreeMap<ClientTls, Arc<ReloadedConfig>>,
     resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
@@ -94,6 +96,7 @@ impl Client {
             body_max: 1 << 20,
             redirects_max: 5,
             use_proxy: true,
+            hosts: BTreeMap::new(),
             configs: BTreeMap::new(),
             resolve: resolve_blocking::<P>,
             start: Handle::start::<P>,
@@ -128,12 +131,7 @@ impl Client {
         left: &impl Fn() -> Duration,
     ) -> Result<Response, Error> {
         let (host, port, profile) = self.route(&request.url, tls)?;
-        // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
-        let (resolve, (sender, resolved)) = (self.resolve, channel());
-        Builder::new()
-            .name("pico-lookup".into())
-            .spawn(move || sender.send(resolve(&host, port)))?;
-        let addresses = resolved.recv_timeout(left()).map_err(|_| Error::TimedOut)??;
+        let addresses = self.look_up(host, port, left())?;
         // Divide the time among the addresses, because the first may be unreachable.
         let share = left() / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let mut handle = (self.start)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
@@ -150,6 +148,23 @@ impl Client {
             }
         }
         Err(Error::Connect(fault))
+    }
+
+    fn look_up(
+        &self,
+        host: String,
+        port: u16,
+        timeout: Duration,
+    ) -> Result<Vec<SocketAddr>, Error> {
+        if let Some(known) = self.hosts.get(&host) {
+            return Ok(known.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
+        }
+        // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
+        let (resolve, (sender, resolved)) = (self.resolve, channel());
+        Builder::new()
+            .name("pico-lookup".into())
+            .spawn(move || sender.send(resolve(&host, port)))?;
+        Ok(resolved.recv_timeout(timeout).map_err(|_| Error::TimedOut)??)
     }
 
     /// Waits for the complete response.

@@ -328,6 +328,11 @@ pub(crate) fn using_proxy(proxy: &str, from: &str) {
     tracing::info!(target: PROCESS, proxy, from, "reaches its server by a proxy");
 }
 
+/// Logs the profile from which a command takes its server and token.
+pub(crate) fn using_profile(profile: &str, url: &str) {
+    tracing::info!(target: PROCESS, profile, url, "using a profile");
+}
+
 /// Logs that an environment variable contains an unusable proxy URL.
 pub(crate) fn proxy_unusable(variable: &str, why: &str) {
     let what = "this variable names no usable proxy: the agent connects without one \
@@ -422,6 +427,15 @@ pub(crate) fn write_stderr(text: &str) {
     for line in text.lines() {
         let _ = writeln!(out, "pico: {}", escape(line));
     }
+}
+
+/// Asks a question on standard error, and returns the next line of standard input without
+/// surrounding whitespace. The answer is empty at the end of the input.
+pub(crate) fn ask(question: &str) -> io::Result<String> {
+    write!(io::stderr(), "{}", escape(question))?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    Ok(answer.trim().to_owned())
 }
 
 /// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.

@@ -8,6 +8,9 @@ mod service;
 mod setup;
 mod tcp;
 
+pub(super) use service::Service;
+pub(super) use setup::serve;
+
 use crate::driver::process;
 use crate::log::outage::millis;
 use crate::log::{self, Logs};

@@ -12,14 +12,14 @@ use std::sync::Arc;
 /// A web server with a home page, an echo route, a stream of two server-sent events, and a protocol
 /// upgrade. Any message in its mailbox stops it.
 #[derive(Default)]
-pub(super) struct Service {
+pub(in crate::cli) struct Service {
     io: Io<Self>,
     limits: Arc<Limits>,
 }
 
 /// The response in progress on a connection.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Task {
+pub(in crate::cli) enum Task {
     None,
     /// The connection is echoing the data that it receives.
     Echo,

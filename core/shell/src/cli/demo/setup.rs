@@ -255,7 +255,7 @@ impl Agent {
 }
 
 /// Starts a service and returns its address and handle.
-fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
+pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static>(
     name: &str,
 ) -> io::Result<(SocketAddr, MachineThread<()>)> {
     let socket = listen::bind(any())?;

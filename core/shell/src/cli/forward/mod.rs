@@ -50,6 +50,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let endpoint = tcp_endpoint(endpoint).map_err(|why| Refusal(format!("ENDPOINT: {why}")))?;
         if matches.get_flag(STDIO) {
             config.warnings.iter().for_each(Warning::print);
+            if let Some(profile) = &config.login {
+                log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
+            }
             return stdio::run::<P>(&config, &endpoint);
         }
         let addr = word(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
@@ -61,6 +64,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     log::start(config.logs);
     config.warnings.iter().for_each(Warning::log);
+    if let Some(profile) = &config.login {
+        log::using_profile(&profile.name, &profile.url);
+    }
     process::raise_descriptors();
     Ok(Ports::bind(config)?.run::<P>(true)?)
 }

@@ -21,6 +21,11 @@ pub(super) fn changed(change: Change, Listed { endpoint, service }: &Listed) -> 
     stamped(json!({ "event": event, "endpoint": endpoint, "service": url(service) }))
 }
 
+/// Formats the `profile` event, which names the profile that supplies the server.
+pub(super) fn using_profile(name: &str, url: &str) -> String {
+    stamped(json!({ "event": "profile", "profile": name, "url": url }))
+}
+
 /// Formats the `proxy` event, which names the HTTP proxy that the agent connects through.
 pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
     stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))

@@ -102,6 +102,17 @@ impl Screen {
         }
     }
 
+    /// Shows the profile from which the agent takes its server and token.
+    pub(crate) fn using_profile(&self, name: &str, url: &str) {
+        let line = format!("Profile    {name} ({url})");
+        match self {
+            Self::Live(live) => live.print_line(&line),
+            Self::Plain(..) => log::print(&stamped(&line)),
+            Self::Json => log::print(&json::using_profile(name, url)),
+            Self::Nothing => {}
+        }
+    }
+
     /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
     /// it.
     pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {

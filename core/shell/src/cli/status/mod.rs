@@ -2,6 +2,7 @@
 
 mod certificates;
 pub(crate) mod missing;
+mod summary;
 mod view;
 
 use super::admin::{self, Session};
@@ -50,7 +51,8 @@ pub(super) fn command() -> Command {
     Command::new("status")
         .about("Show a node's status: nodes, endpoints, tunnels, certificates and more")
         .after_help(HELP)
-        .subcommand_required(true)
+        .args(admin::arguments().map(|flag| flag.hide_short_help(true)))
+        .args_conflicts_with_subcommands(true)
         .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
         .subcommand(
             sub("endpoints", "List the endpoints and the nodes that serve them")
@@ -64,11 +66,7 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
-        return Err(Refusal(
-            "expected pico status nodes, endpoints, tunnels, certificates, revocations or gossip"
-                .into(),
-        )
-        .into());
+        return summary::run::<P>(matches);
     };
     let query = query(name, matches)?;
     let mut session = Session::open::<P>(matches)?;
@@ -177,7 +175,7 @@ page of up to 1000 rows, in the format described by spec/openapi.json. On a term
 that do not fit are omitted. Output to a file or pipe has all columns.
 
 Examples:
-  pico status nodes
+  pico status
   pico status endpoints my-endpoint --json
   pico status tunnels --node pico-2 --watch
   pico status nodes --url https://pico-1:8003 --tls.root-cas ca.pem";

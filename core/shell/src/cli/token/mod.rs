@@ -14,7 +14,8 @@ use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueP
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
-use serde_json::json;
+use pico_core::gossip::Key;
+use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -125,21 +126,15 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let file = matches.get_one::<PathBuf>(KEYS_FILE).cloned().unwrap_or_default();
     let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
     let Some(key) = keys.first() else { return Ok(()) };
-    let lifetime = matches.get_one::<Duration>(LIFETIME).map_or(0, Duration::as_secs);
-    let id = process::random()?;
-    let mut claims = json!({
-        "aud": token::audience(port),
-        "exp": now() + lifetime,
-        "iat": now(),
-        "jti": HEXLOWER.encode(id.get(..16).unwrap_or_default()),
-    });
+    let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or_default();
+    let mut claims = json!({ "aud": token::audience(port) });
     if port != ADMIN {
         claims["endpoints"] = json!(endpoints);
     }
     if let Some(subject) = matches.get_one::<String>(SUBJECT) {
         claims["sub"] = json!(subject);
     }
-    let token = token::sign(key, &claims).map_err(io::Error::other)?;
+    let token = issue_token(key, claims, lifetime)?;
     if token.len() > TOKEN_MAX {
         let why = "too many endpoints to fit in a token; use a pattern such as 'team-*'";
         return Err(Refusal(why.into()).into());
@@ -148,12 +143,23 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     Ok(())
 }
 
-fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
+/// Signs a token that has `claims`, a new ID, and the given lifetime from now.
+pub(super) fn issue_token(key: &Key, mut claims: Value, lifetime: Duration) -> io::Result<String> {
+    let now = now();
+    claims["iat"] = json!(now);
+    claims["exp"] = json!(now + lifetime.as_secs());
+    claims["jti"] = json!(HEXLOWER.encode(process::random()?.get(..16).unwrap_or_default()));
+    token::sign(key, &claims).map_err(io::Error::other)
+}
+
+/// Parses an endpoint pattern.
+pub(super) fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
     let expected = "expected letters, digits, '-', '.', '_' or '~', and at most one '*'";
     EndpointPattern::parse(text).map_err(|_| expected)
 }
 
-fn lifetime(text: &str) -> Result<Duration, String> {
+/// Parses the lifetime of a token.
+pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     let span = long_duration(text)?;
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
 }

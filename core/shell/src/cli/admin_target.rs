@@ -1,0 +1,149 @@
+//! Determines which admin port a command calls, and with which token (`spec/profiles.md`).
+
+use super::local_node::{self, LocalNode};
+use super::token::issue_token;
+use crate::auth::token::{self, ADMIN};
+use crate::config::{Profile, Refusal, Selection};
+use crate::transport::tls::ClientTls;
+use clap::{Arg, ArgMatches};
+use pico_core::gossip::Key;
+use serde_json::json;
+use std::io;
+use std::time::Duration;
+
+/// An admin port, and the defaults for connecting to it.
+pub(super) struct AdminTarget {
+    pub(super) url: String,
+    pub(super) credentials: Credentials,
+    /// The TLS settings that apply unless flags override them.
+    pub(super) tls: ClientTls,
+    pub(super) source: Source,
+}
+
+/// Where the URL of an [`AdminTarget`] comes from.
+pub(super) enum Source {
+    /// A flag or a variable, or the default.
+    Plain,
+    /// A profile or a configuration file, as this text describes it.
+    Found(String),
+    /// The default, because the selected profile, which is attached, has no admin URL.
+    UserProfile(String, Box<Profile>),
+}
+
+/// How a command authenticates to the admin port.
+pub(super) enum Credentials {
+    None,
+    Token(String),
+    /// The node's signing key. Each request gets a new short-lived token.
+    Key(Key),
+}
+
+/// Returns the flags that select an admin port without naming its URL.
+pub(super) fn arguments() -> [Arg; 2] {
+    let config = local_node::argument().conflicts_with(Selection::FLAG);
+    [config, Selection::argument()].map(|flag| flag.hide_short_help(true))
+}
+
+impl AdminTarget {
+    /// Selects the admin port. `url` is the value of the flag or variable, and `has_token` is true
+    /// if the user supplies a token.
+    pub(super) fn select(
+        matches: &ArgMatches,
+        url: Option<&str>,
+        has_token: bool,
+    ) -> Result<Self, Refusal> {
+        let selection = Selection::of(matches);
+        let is_explicit = matches!(selection, Selection::Flag(_));
+        let named = LocalNode::named(matches)?;
+        if let Some(url) = url {
+            if is_explicit {
+                return Err(Refusal("--profile: conflicts with the admin URL; remove one".into()));
+            }
+            let target = named.map(|node| Self::of_node(&node, has_token)).transpose()?;
+            return Ok(Self {
+                url: url.into(),
+                source: Source::Plain,
+                ..target.unwrap_or_default()
+            });
+        }
+        if let Some(node) = named {
+            return Ok(Self { source: Source::Plain, ..Self::of_node(&node, has_token)? });
+        }
+        let profile = selection.load().map_err(Refusal)?;
+        if let Some(target) = profile.as_ref().and_then(|(name, it)| Self::of_profile(name, it)) {
+            return Ok(target);
+        }
+        // A file that was only found must not direct a token to another machine.
+        let is_usable = |node: &LocalNode| {
+            local_node::reachable(node.server.admin).ip().is_loopback()
+                && node.get("admin.auth.keys-file").is_some()
+        };
+        if !is_explicit
+            && !has_token
+            && let Ok(Some(node)) = LocalNode::discover()
+            && is_usable(&node)
+        {
+            return Self::of_node(&node, false);
+        }
+        let user = |(name, profile)| Source::UserProfile(name, Box::new(profile));
+        Ok(Self { source: profile.map_or(Source::Plain, user), ..Self::default() })
+    }
+
+    /// Returns the admin port of the node on this machine. Reads its signing key unless the user
+    /// supplies a token.
+    pub(super) fn of_node(node: &LocalNode, has_token: bool) -> Result<Self, Refusal> {
+        let key = if has_token { None } else { node.signing_key(ADMIN)? };
+        Ok(Self {
+            url: node.local_url(ADMIN, node.server.admin),
+            credentials: key.map_or(Credentials::None, Credentials::Key),
+            tls: ClientTls {
+                root_cas: node.private_ca(),
+                server_name: node.domain(),
+                ..ClientTls::default()
+            },
+            source: Source::Found(format!("the node configured in {}", node.path.display())),
+        })
+    }
+
+    /// Returns the admin port of a profile, if it has one.
+    pub(super) fn of_profile(name: &str, profile: &Profile) -> Option<Self> {
+        let url = profile.admin_url.clone()?;
+        Some(Self {
+            credentials: profile.admin_token.clone().map_or(Credentials::None, Credentials::Token),
+            tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
+            source: Source::Found(format!("profile {name} ({url})")),
+            url,
+        })
+    }
+}
+
+impl Default for AdminTarget {
+    fn default() -> Self {
+        let (url, tls) = ("http://127.0.0.1:8003".into(), ClientTls::default());
+        Self { url, credentials: Credentials::None, tls, source: Source::Plain }
+    }
+}
+
+impl Credentials {
+    /// Returns the bearer token for the next request.
+    pub(super) fn token(&self) -> io::Result<Option<String>> {
+        match self {
+            Self::None => Ok(None),
+            Self::Token(token) => Ok(Some(token.clone())),
+            Self::Key(key) => {
+                issue_token(key, json!({ "aud": token::audience(ADMIN) }), LIFETIME).map(Some)
+            }
+        }
+    }
+}
+
+/// Explains that the profile `name` cannot query the admin port.
+pub(super) fn no_admin_access(name: &str) -> String {
+    format!(
+        "profile {name} has no admin access; run this command on the server, or log in with an \
+         invite from pico invite --admin"
+    )
+}
+
+/// The lifetime of a token that is signed for one request.
+const LIFETIME: Duration = Duration::from_mins(1);

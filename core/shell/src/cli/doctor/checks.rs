@@ -1,0 +1,489 @@
+//! The checks of `pico doctor`. Each relies on the ones before it.
+
+use super::dns::{self, Delegation, Resolver};
+use super::origin::Origin;
+use super::subject::Subject;
+use super::tunnel::TestTunnel;
+use super::{Outcome, Problem, cluster};
+use crate::cli::admin::Session;
+use crate::cli::cert::quoted;
+use crate::cli::endpoint_name;
+use crate::cli::local_node::{CA_FILE_NAME, LocalNode, reachable};
+use crate::http_client::{Client, Error, Request, Response, Url};
+use crate::log::tls::last_outbound_rejection;
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
+use http::Method;
+use pico_core::host::Fault;
+use pico_core::note::TlsError;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::marker::PhantomData;
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::time::Duration;
+use std::{io, thread};
+
+/// The state that the checks share.
+pub(super) struct Checks<P> {
+    subject: Subject,
+    resolver: Resolver,
+    admin: Option<Session>,
+    client: Client,
+    /// The endpoint for the test request, or `None` if the token allows only fixed names.
+    endpoint: Option<String>,
+    /// The server's URL for agents, followed by its other public URLs.
+    origins: Vec<Origin>,
+    /// Each delegated challenge zone, with the addresses of its servers if they are known.
+    zones: Vec<(String, Vec<IpAddr>)>,
+    platform: PhantomData<P>,
+}
+
+/// The fields of `/status/certificates` that the checks use.
+#[derive(Deserialize, Default)]
+struct Certificates {
+    certificates: Vec<Certificate>,
+}
+
+#[derive(Deserialize)]
+struct Certificate {
+    name: String,
+    state: String,
+    not_after: Option<u64>,
+    last_error: Option<String>,
+}
+
+impl<P: Platform> Checks<P> {
+    pub(super) fn new(subject: Subject, resolver: Resolver) -> Result<Self, Failure> {
+        let profile = &subject.profile;
+        let endpoint = endpoint_name::temporary(profile.token.as_deref())?;
+        let mut origins = vec![Origin::parse(&profile.url)?];
+        origins.extend(profile.proxy_url.as_deref().map(Origin::parse).transpose()?);
+        if let Some(url) = &profile.public_url {
+            let mut wildcard = Origin::parse(url)?;
+            wildcard.host =
+                wildcard.host.replace('*', endpoint.as_deref().unwrap_or("pico-doctor"));
+            origins.push(wildcard);
+        }
+        let admin = subject.admin()?.map(Session::connect::<P>).transpose()?;
+        let mut client = Client::new::<P>();
+        client.redirects_max = 0;
+        client.use_proxy = resolver.is_system();
+        client.tls.root_cas.clone_from(&profile.root_cas);
+        let zones = Vec::new();
+        Ok(Self {
+            subject,
+            resolver,
+            admin,
+            client,
+            endpoint,
+            origins,
+            zones,
+            platform: PhantomData,
+        })
+    }
+
+    /// Checks that the server's names resolve, and that the challenge zones are delegated.
+    pub(super) fn dns(&mut self) -> Result<Outcome, Problem> {
+        if let Some(skipped) = self.behind_proxy() {
+            return Ok(skipped);
+        }
+        let (mut found, mut origins) = (Vec::new(), self.origins.clone());
+        for origin in &mut origins {
+            origin.addresses = self.resolve(&origin.host, &origin.name)?;
+            let text = format!("{} is {}", origin.name, list(&origin.addresses));
+            if origin.host.parse::<IpAddr>().is_err() && !found.contains(&text) {
+                found.push(text);
+            }
+        }
+        self.origins = origins;
+        let node = self.subject.node().filter(|node| node.get(DNS_ADDRESS).is_some());
+        let wildcards = node.iter().flat_map(|node| node.acme_domains());
+        for domain in wildcards.filter_map(|name| name.strip_prefix("*.")) {
+            let zone = format!("_acme-challenge.{}", domain.trim_end_matches('.')).to_lowercase();
+            let server = node.and_then(|node| node.get("acme.dns.name-server")).unwrap_or(domain);
+            let (text, addresses) = self.delegation(&zone, server.trim_end_matches('.'))?;
+            found.push(text);
+            self.zones.push((zone, addresses));
+        }
+        if found.is_empty() {
+            return Ok(Outcome::Skipped("the server has no host name".into()));
+        }
+        Ok(Outcome::Passed(found.join("; ")))
+    }
+
+    /// Describes the delegation of `zone`, and returns the addresses of its servers.
+    fn delegation(&self, zone: &str, expected: &str) -> Result<(String, Vec<IpAddr>), Problem> {
+        let record = format!("the DNS record: {zone}. NS {expected}.");
+        match self.resolver.delegation(zone).map_err(|why| resolver_failed(zone, &why))? {
+            Delegation::Servers(servers) => {
+                let addresses = servers.iter().map(|server| self.resolve(server, server));
+                let addresses = addresses.collect::<Result<Vec<_>, _>>()?.concat();
+                Ok((format!("{zone} is delegated to {}", servers.join(", ")), addresses))
+            }
+            // A wildcard CNAME record also matches this name, but delegates nothing.
+            Delegation::Alias(target) if !target.starts_with("_acme-challenge.") => {
+                Err(Problem::new(
+                    format!("{zone} is an alias for {target}"),
+                    format!("create {record}"),
+                ))
+            }
+            Delegation::Alias(target) => {
+                Ok((format!("{zone} is an alias for {target}"), self.resolve(expected, expected)?))
+            }
+            Delegation::Unanswered => {
+                // The cause is more specific if the node is not running at all.
+                self.check_running()?;
+                Err(Problem::new(
+                    format!("the DNS server cannot resolve {zone} (SERVFAIL)"),
+                    format!("open port 53 (UDP and TCP) in the firewall, and check {record}"),
+                ))
+            }
+            Delegation::Missing => Err(Problem::new(
+                format!("{zone} is not delegated, so the CA cannot validate the wildcard"),
+                format!("create {record} If it exists, {PROPAGATION}"),
+            )),
+        }
+    }
+
+    /// Checks that every address of the server accepts connections on every public port.
+    pub(super) fn ports(&mut self) -> Result<Outcome, Problem> {
+        self.check_running()?;
+        if let Some(skipped) = self.behind_proxy() {
+            return Ok(skipped);
+        }
+        let mut targets: Vec<SocketAddr> = Vec::new();
+        for Origin { addresses, port, .. } in &self.origins {
+            targets.extend(addresses.iter().map(|ip| SocketAddr::from((*ip, *port))));
+        }
+        let redirect = self.subject.node().and_then(|node| node.server.redirect);
+        if let Some((bound, origin)) = redirect.zip(self.origins.last()) {
+            let port = self.public_port(bound.port(), 80);
+            targets.extend(origin.addresses.iter().map(|ip| SocketAddr::from((*ip, port))));
+        }
+        let mut reached = BTreeSet::new();
+        for target in targets {
+            let Err(why) = reached.get(&target).map_or_else(|| connect(target), |_| Ok(())) else {
+                reached.insert(target);
+                continue;
+            };
+            // Many networks have no IPv6, which is not a problem of the server.
+            let is_unroutable =
+                [io::ErrorKind::NetworkUnreachable, io::ErrorKind::AddrNotAvailable]
+                    .contains(&why.kind());
+            if !(target.is_ipv6() && is_unroutable && reached.iter().any(SocketAddr::is_ipv4)) {
+                let what = format!("cannot connect to {target}: {why}");
+                return Err(Problem::new(what, self.firewall_fix(target, "TCP")));
+            }
+        }
+        for origin in &mut self.origins {
+            origin.addresses.retain(|ip| reached.contains(&(*ip, origin.port).into()));
+        }
+        let mut found = format!("connected to {}", list(&reached));
+        let bound = self.subject.node().and_then(|node| node.get(DNS_ADDRESS));
+        let bound = bound.and_then(|address| address.rsplit(':').next()?.parse().ok());
+        let port = self.public_port(bound.unwrap_or(dns::PORT), dns::PORT);
+        for (zone, addresses) in &self.zones {
+            let has_ipv6 = reached.iter().any(SocketAddr::is_ipv6);
+            let usable = addresses.iter().filter(|ip| ip.is_ipv4() || has_ipv6);
+            for server in usable.map(|ip| SocketAddr::from((*ip, port))) {
+                dns::check_authority(zone, server).map_err(|why| {
+                    let what = format!("{server} does not answer for {zone} over {why}");
+                    Problem::new(what, self.firewall_fix(server, "UDP and TCP"))
+                })?;
+            }
+        }
+        if !self.zones.is_empty() {
+            found = format!("{found}; DNS challenges are answered on port {port}");
+        }
+        Ok(Outcome::Passed(found))
+    }
+
+    /// Checks that every address presents a valid certificate for every name, and that no renewal
+    /// is failing.
+    pub(super) fn certificate(&mut self) -> Result<Outcome, Problem> {
+        let known =
+            self.admin.as_mut().and_then(|it| it.get("/status/certificates?limit=1000").ok());
+        let known = known.and_then(|text| serde_json::from_str::<Certificates>(&text).ok());
+        let known = known.unwrap_or_default().certificates;
+        if let Some(problem) = known.iter().find_map(Certificate::problem) {
+            return Err(problem);
+        }
+        let mut names = BTreeSet::new();
+        for origin in self.origins.clone().into_iter().filter(|origin| origin.secure) {
+            let each = origin.addresses.iter().map(|ip| vec![*ip]);
+            // Behind a proxy, the addresses are unknown.
+            for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
+                let origin = Origin { addresses, ..origin.clone() };
+                self.get(&origin, &[]).map_err(|error| self.handshake_problem(&origin, &error))?;
+            }
+            names.insert(origin.name);
+        }
+        if names.is_empty() {
+            return Ok(Outcome::Skipped("the server does not use TLS".into()));
+        }
+        let expiry = known.iter().filter_map(|one| one.not_after).min().and_then(Clock::utc);
+        let expiry = expiry.map(|at| format!(", until {at}")).unwrap_or_default();
+        Ok(Outcome::Passed(format!("valid for {}{expiry}", list(&names))))
+    }
+
+    fn handshake_problem(&self, origin: &Origin, error: &Error) -> Problem {
+        let at =
+            if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
+        let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
+        let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error
+        else {
+            let fix = format!("check that Pico, not another program, has port {}", origin.port);
+            return Problem::new(what, self.subject.for_operator(&fix));
+        };
+        let fix = match (*error, self.subject.node()) {
+            (TlsError::UnknownIssuer, Some(node)) => format!(
+                "if a private CA issues the certificate, save its root certificate as {}",
+                node.path.with_file_name(CA_FILE_NAME).display()
+            ),
+            (TlsError::UnknownIssuer, None) => {
+                "if the server has a private CA, log in again with pico login --root-cas FILE".into()
+            }
+            (TlsError::Expired, _) => format!(
+                "check this machine's clock, which shows {}; if it is right, {}",
+                Clock::utc(now()).unwrap_or_default(),
+                self.subject.for_operator("renew the certificate")
+            ),
+            (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED), _) => {
+                self.subject.for_operator(&format!(
+                    "check that the DNS record is right, and that pico status certificates lists {}",
+                    origin.name
+                ))
+            }
+            _ => last_outbound_rejection()
+                .unwrap_or_else(|| self.subject.for_operator("check the server's log")),
+        };
+        Problem::new(what, fix)
+    }
+
+    /// Compares this machine's clock with the `Date` header of the CA or of the server.
+    pub(super) fn clock(&mut self) -> Result<Outcome, Problem> {
+        let (peer, response) = match self.subject.node() {
+            Some(node) if node.get("acme.domains").is_none() => {
+                return Ok(Outcome::Skipped("no ACME CA is configured to compare with".into()));
+            }
+            Some(_) => ("the CA", self.get_directory()?),
+            None => {
+                let origin = self.origins[0].clone();
+                let response = self.get(&origin, &[]);
+                ("the server", response.map_err(|error| self.request_problem(&origin, &error))?)
+            }
+        };
+        let date = response.head.fields.get("date");
+        let date = date
+            .and_then(|date| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok());
+        let Some(theirs) = date.and_then(|date| u64::try_from(date.as_second()).ok()) else {
+            return Ok(Outcome::Skipped(format!("{peer} sends no Date header")));
+        };
+        let (ours, skew) = (now(), now().abs_diff(theirs));
+        if skew > SKEW_MAX {
+            let direction = if ours > theirs { "ahead of" } else { "behind" };
+            return Err(Problem::new(
+                format!("this machine's clock is {skew} s {direction} the clock of {peer}"),
+                "enable time synchronization on the machine whose clock is wrong, for example \
+                 with: timedatectl set-ntp true",
+            ));
+        }
+        Ok(Outcome::Passed(format!("within {} s of {peer}", skew + 1)))
+    }
+
+    /// Fetches the ACME directory, as the node does.
+    fn get_directory(&self) -> Result<Response, Problem> {
+        let get = |key| self.subject.node().and_then(|node| node.get(key));
+        let url = self.subject.node().map_or("", LocalNode::acme_directory);
+        let problem = |why: String| {
+            let fix = "allow outbound HTTPS, and check acme.directory and acme.root-cas";
+            Problem::new(format!("cannot get the time from the CA at {url}: {why}"), fix)
+        };
+        let mut client = Client::new::<P>();
+        client.redirects_max = 0;
+        client.tls.root_cas = get("acme.root-cas").map(Into::into);
+        if !self.resolver.is_system() {
+            let host = Origin::parse(url).map_err(|why| problem(why.0))?.host;
+            let addresses =
+                self.resolver.addresses(&host).map_err(|why| problem(why.to_string()))?;
+            client.hosts.insert(host, addresses);
+            client.use_proxy = false;
+        }
+        let request = Request::new(Method::GET, Url::parse(url).map_err(problem)?);
+        client.send(request).map_err(|why| problem(why.to_string()))
+    }
+
+    /// Checks that the node has joined its cluster, and that all members are alive.
+    pub(super) fn cluster(&mut self) -> Result<Outcome, Problem> {
+        let Some(admin) = &mut self.admin else {
+            return Ok(Outcome::Skipped("the profile has no admin access".into()));
+        };
+        let seeds = self.subject.node().map_or(&[][..], |node| &node.server.join);
+        cluster::check(admin, seeds, &self.resolver)
+    }
+
+    /// Registers a temporary endpoint, and sends a request to it through the public URL.
+    pub(super) fn tunnel(&mut self) -> Result<Outcome, Problem> {
+        let Some(endpoint) = self.endpoint.clone() else {
+            return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
+        };
+        let has_rules = self.subject.node().is_some_and(|it| it.get(RULES_FILE).is_some());
+        if has_rules && self.subject.profile.token.is_none() {
+            return Ok(Outcome::Skipped("agents need a token from an identity provider".into()));
+        }
+        let server = &self.origins[0];
+        let address = server.addresses.first().filter(|_| !self.resolver.is_system());
+        let tunnel = TestTunnel::open::<P>(&self.subject, &endpoint, address.copied())?;
+        let profile = &self.subject.profile;
+        let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
+        let mut headers = Vec::new();
+        headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
+        let origin = self.origins[self.origins.len() - 1].clone();
+        let mut response = self.get(&origin, &headers);
+        for _ in 0..RETRIES {
+            let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
+            match (status, &bearer) {
+                (401, Some(bearer)) if headers.iter().all(|(name, _)| *name != AUTHORIZATION) => {
+                    headers.push((AUTHORIZATION, bearer));
+                }
+                // Another worker or node may not have learned of the tunnel yet.
+                (502 | 503, _) => thread::park_timeout(RETRY_DELAY),
+                _ => break,
+            }
+            response = self.get(&origin, &headers);
+        }
+        let Response { head, body } =
+            response.map_err(|why| self.request_problem(&origin, &why))?;
+        if !tunnel.has_sent(&body) {
+            let error = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default();
+            let error = error["error"].as_str().unwrap_or("the response is not from the tunnel");
+            let fix = "check that all addresses in DNS belong to one cluster, and that no \
+                endpoint rule or token requirement blocks the request";
+            let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
+            return Err(Problem::new(what, self.subject.for_operator(fix)));
+        }
+        Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
+    }
+
+    /// Returns the addresses of `host`, whose DNS record is called `name`.
+    fn resolve(&self, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem> {
+        let addresses = self.resolver.addresses(host).map_err(|why| resolver_failed(host, &why))?;
+        if addresses.is_empty() {
+            let fix = format!("create the DNS record: {name}. A <the server's public address>");
+            let fix = format!("{}. If it exists, {PROPAGATION}", self.subject.for_operator(&fix));
+            return Err(Problem::new(format!("{name} does not resolve"), fix));
+        }
+        Ok(addresses)
+    }
+
+    /// Checks that the node on this machine, if that is the subject, has been started.
+    fn check_running(&self) -> Result<(), Problem> {
+        let Some(node) = self.subject.node() else { return Ok(()) };
+        let admin = reachable(node.server.admin);
+        connect(admin).map_err(|why| {
+            let start = format!("pico server --config {}", quoted(&node.path));
+            Problem::new(
+                format!(
+                    "the node is not running: cannot connect to its admin port, {admin}: {why}"
+                ),
+                format!("start it with {start}, or with systemctl start pico-server"),
+            )
+        })
+    }
+
+    /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
+    fn behind_proxy(&self) -> Option<Outcome> {
+        let Origin { host, port, secure, .. } = &self.origins[0];
+        match ProxyUrl::Unset.choose((host, *port), *secure, variable) {
+            ProxyChoice::By(proxy, _) if self.client.use_proxy => {
+                Some(Outcome::Skipped(format!("connections go through the proxy {proxy}")))
+            }
+            ProxyChoice::By(..) | ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
+        }
+    }
+
+    /// Returns the port at which the internet reaches a listener on the port `bound`. If the HTTPS
+    /// port is mapped to another, as in a container, the others presumably are too.
+    fn public_port(&self, bound: u16, standard: u16) -> u16 {
+        let https = self.subject.node().map(|node| node.server.proxy.port());
+        if self.origins.last().map(|origin| origin.port) == https { bound } else { standard }
+    }
+
+    fn firewall_fix(&self, target: SocketAddr, protocols: &str) -> String {
+        self.subject.for_operator(&format!(
+            "check that a node runs at {}, or correct the DNS record, and open port {} \
+             ({protocols}) in the firewall",
+            target.ip(),
+            target.port()
+        ))
+    }
+
+    fn request_problem(&self, origin: &Origin, error: &Error) -> Problem {
+        let what = format!("the request to {} failed: {error}", origin.url());
+        Problem::new(what, self.subject.for_operator("check the server's log"))
+    }
+
+    /// Requests the root path of `origin` from its known addresses.
+    fn get(&mut self, origin: &Origin, headers: &[(&str, &str)]) -> Result<Response, Error> {
+        if !origin.addresses.is_empty() {
+            self.client.hosts.insert(origin.host.clone(), origin.addresses.clone());
+        }
+        let request = Url::parse(&origin.url()).and_then(|url| {
+            let request = Request::new(Method::GET, url);
+            headers.iter().try_fold(request, |request, (name, value)| request.header(name, value))
+        });
+        self.client.send(request.map_err(io::Error::other)?)
+    }
+}
+
+impl Certificate {
+    fn problem(&self) -> Option<Problem> {
+        let Self { name, state, last_error, .. } = self;
+        let (what, fix) = match (state.as_str(), last_error) {
+            ("valid", _) => return None,
+            (_, Some(error)) => (
+                format!("ordering the certificate for {name} failed: {error}"),
+                "remove the cause; pico status certificates shows when the node retries",
+            ),
+            ("pending", None) => (
+                format!("the certificate for {name} has not been issued yet"),
+                "wait a minute, and then check pico status certificates",
+            ),
+            (_, None) => {
+                (format!("the certificate for {name} is {state}"), "renew the certificate")
+            }
+        };
+        Some(Problem::new(what, fix))
+    }
+}
+
+fn connect(address: SocketAddr) -> io::Result<()> {
+    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).map(drop)
+}
+
+fn resolver_failed(name: &str, why: &io::Error) -> Problem {
+    let fix = "check the network and the domain's name servers, or pass another --dns-server";
+    Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
+}
+
+fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
+}
+
+const DNS_ADDRESS: &str = "acme.dns.bind-addr";
+const RULES_FILE: &str = "upstream.auth.rules-file";
+const AUTHORIZATION: &str = "x-pico-authorization";
+const PROPAGATION: &str = "wait until DNS caches expire";
+/// The TLS alert of a node that has no certificate for the requested name.
+const ACCESS_DENIED: u8 = 49;
+/// The largest accepted difference between clocks in seconds, which is what tokens tolerate.
+const SKEW_MAX: u64 = pico_core::internal::revocations::CLOCK_SKEW;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRIES: usize = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -1,0 +1,107 @@
+//! `pico doctor`: checks a server from its own machine or from a user's, and names the first
+//! problem and its fix.
+
+mod checks;
+mod cluster;
+mod dns;
+mod origin;
+mod subject;
+mod tunnel;
+
+use super::local_node;
+use crate::config::Selection;
+use crate::log::{self, escape};
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use checks::Checks;
+use clap::{Arg, ArgMatches, Command};
+use dns::Resolver;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use subject::Subject;
+
+/// The result of a check that found no problem.
+enum Outcome {
+    /// The check passed, with these findings.
+    Passed(String),
+    /// The check does not apply, for this reason.
+    Skipped(String),
+}
+
+/// A failed check.
+struct Problem {
+    what: String,
+    fix: String,
+}
+
+type Check<P> = fn(&mut Checks<P>) -> Result<Outcome, Problem>;
+
+impl Problem {
+    fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { what: what.into(), fix: fix.into() }
+    }
+}
+
+pub(super) fn command() -> Command {
+    Command::new("doctor")
+        .about("Check DNS, ports, certificate, clock, cluster and a tunnel")
+        .after_help(HELP)
+        .args([
+            local_node::argument().conflicts_with(Selection::FLAG),
+            Selection::argument(),
+            Arg::new(DNS_SERVER)
+                .long(DNS_SERVER)
+                .value_name("IP[:PORT]")
+                .value_parser(dns_server)
+                .help("Resolve all names with this DNS server [default: the system's]"),
+        ])
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let subject = Subject::select(matches)?;
+    log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
+    let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
+    let mut checks = Checks::<P>::new(subject, resolver)?;
+    let all: [(&str, Check<P>); 6] = [
+        ("DNS", Checks::dns),
+        ("Ports", Checks::ports),
+        ("Certificate", Checks::certificate),
+        ("Clock", Checks::clock),
+        ("Cluster", Checks::cluster),
+        ("Tunnel", Checks::tunnel),
+    ];
+    let print = |mark: &str, name: &str, text: &str| {
+        log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
+    };
+    for (name, check) in all {
+        match check(&mut checks) {
+            Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
+            Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
+            Err(Problem { what, fix }) => {
+                print("FAILED", name, &what)?;
+                print("", "Fix:", &fix)?;
+                let why = format!("the {name} check failed; later checks did not run");
+                return Err(io::Error::other(why).into());
+            }
+        };
+    }
+    log::write_stdout("No problems found.")?;
+    Ok(())
+}
+
+fn dns_server(text: &str) -> Result<SocketAddr, &'static str> {
+    let parsed = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| (ip, dns::PORT).into()));
+    parsed.map_err(|_| "expected an IP address, with a port if it is not 53")
+}
+
+const DNS_SERVER: &str = "dns-server";
+
+const HELP: &str = "\
+Checks the node in pico.yaml if this machine has that file, and otherwise the server of the current
+profile. It stops at the first failure, prints the fix and exits with status 1. Only a run on
+another machine shows whether a firewall blocks the ports.
+
+Examples:
+  pico doctor
+  pico doctor --config /etc/pico/pico.yaml
+  pico doctor --profile work --dns-server 10.0.0.53";

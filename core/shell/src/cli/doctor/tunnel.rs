@@ -1,0 +1,127 @@
+//! The temporary agent and service through which `pico doctor` sends a request.
+
+use super::Problem;
+use super::subject::Subject;
+use crate::cli::demo::{Service, serve};
+use crate::cli::endpoint_name;
+use crate::cli::token_hint::PresentedToken;
+use crate::config::{self, Agent, Sources};
+use crate::driver::Notes;
+use crate::log::outage::{describe_outage, refusal};
+use crate::parse::address::{format_host_port, split_tls};
+use crate::run::Failure;
+use crate::run::agent::Plan;
+use crate::sys::platform::Platform;
+use pico_core::agent::HostHeader;
+use pico_core::note::{Note, Why};
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::Builder;
+use std::time::Duration;
+
+/// An endpoint whose service responds with a random text. Dropping it closes the tunnel.
+pub(super) struct TestTunnel {
+    secret: String,
+    stop: Box<dyn Fn()>,
+    notes: Receiver<Note>,
+}
+
+impl TestTunnel {
+    /// Registers `endpoint` and waits until it is online. `address` replaces the DNS lookup of the
+    /// server.
+    pub(super) fn open<P: Platform>(
+        subject: &Subject,
+        endpoint: &str,
+        address: Option<IpAddr>,
+    ) -> Result<Self, Problem> {
+        let tunnel = Self::start::<P>(subject, endpoint, address).map_err(|why| {
+            Problem::new(format!("cannot start an agent: {why}"), "remove that cause")
+        })?;
+        let other = subject.for_operator(
+            "check that proxy.agents is true, and that any load balancer forwards WebSocket",
+        );
+        loop {
+            let (why, status) = match tunnel.notes.recv_timeout(TIMEOUT) {
+                Ok(Note::Online { .. }) => return Ok(tunnel),
+                Ok(Note::Rejected { status, code, .. }) => {
+                    (refusal(status, &code, endpoint), status)
+                }
+                Ok(Note::Offline { why, .. }) => {
+                    let status = if let Why::Status(it) = why { it } else { 0 };
+                    (describe_outage(why, endpoint), status)
+                }
+                Ok(_) => continue,
+                Err(_) => ("timed out".into(), 0),
+            };
+            let fix = match (status, subject.node()) {
+                (401 | 403, Some(_)) => {
+                    "restart the node, so that it uses this configuration".into()
+                }
+                (401 | 403, None) => "ask the operator for a new invite, and run pico login".into(),
+                _ => other,
+            };
+            return Err(Problem::new(format!("cannot open a tunnel: {why}"), fix));
+        }
+    }
+
+    fn start<P: Platform>(
+        subject: &Subject,
+        endpoint: &str,
+        address: Option<IpAddr>,
+    ) -> Result<Self, Failure> {
+        let profile = &subject.profile;
+        let ((host, port), path, secure) =
+            split_tls(&profile.url, &["http"]).map_err(io::Error::other)?;
+        let mut keys = vec![("connect.tunnels", "1".to_owned())];
+        keys.extend(profile.token.clone().map(|token| ("connect.token", token)));
+        let root_cas = profile.root_cas.as_ref().filter(|_| secure);
+        keys.extend(root_cas.map(|file| ("connect.tls.root-cas", file.display().to_string())));
+        if let Some(ip) = address {
+            let (scheme, place) =
+                (if secure { "https" } else { "http" }, format_host_port(&ip.to_string(), port));
+            keys.push(("connect.url", format!("{scheme}://{place}{path}")));
+            keys.push(("connect.proxy-url", "off".into()));
+            keys.extend(secure.then_some(("connect.tls.server-name", host)));
+        } else {
+            keys.push(("connect.url", profile.url.clone()));
+        }
+        // The service responds with the Host header that it receives.
+        let secret = endpoint_name::random(None)?;
+        let (service_address, service) = serve::<P, Service>("doctor-service")?;
+        let mut agent = Agent::load(Sources::values(keys), false)?.0;
+        let (mut listener, _) = config::listener(endpoint, &service_address.to_string())?;
+        listener.host_header = HostHeader::Value(secret.clone());
+        agent.settings.listeners = vec![listener];
+        let _ = PresentedToken::of(&agent).explain();
+        let (sender, notes) = channel();
+        let sink: Notes = Arc::new(move |note| drop(sender.send(note)));
+        let plan = Plan::new(agent, sink)?;
+        let drain = plan.drain();
+        Builder::new().name("doctor-agent".into()).spawn(move || plan.run::<P>(false))?;
+        let stop = Box::new(move || {
+            drain();
+            service.send(());
+        });
+        Ok(Self { secret, stop, notes })
+    }
+
+    /// Returns whether `body` comes from this tunnel's service.
+    pub(super) fn has_sent(&self, body: &[u8]) -> bool {
+        String::from_utf8_lossy(body).contains(&self.secret)
+    }
+}
+
+impl Drop for TestTunnel {
+    /// Waits briefly for a clean close, so that the node does not record a lost tunnel.
+    fn drop(&mut self) {
+        (self.stop)();
+        let is_running = |note| !matches!(note, Note::Drained { .. });
+        while self.notes.recv_timeout(CLOSE_TIMEOUT).is_ok_and(is_running) {}
+    }
+}
+
+/// Maximum time to wait for the agent's next event. It exceeds the agent's own timeouts.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

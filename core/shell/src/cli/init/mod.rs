@@ -1,0 +1,251 @@
+//! `pico init`: writes the configuration and keys of a new server.
+
+mod files;
+mod plan;
+
+use super::flag;
+use super::invite_format::{read_certificates, to_pem};
+use super::local_node::{CA_FILE_NAME, FILE_NAME};
+use crate::config::{Refusal, SERVER_KEYS};
+use crate::driver::process;
+use crate::http_client::Url;
+use crate::log;
+use crate::parse::certificate_name::{certificate_name, is_private};
+use crate::run::Failure;
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use files::NewFile;
+use pico_core::gossip::Key;
+use plan::{CLUSTER_KEYS, Plan, TOKEN_KEYS};
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::{self, Path, PathBuf};
+
+/// The flags that set the configuration key of the same name: the key, the value's placeholder,
+/// and the help.
+const KEY_FLAGS: [(&str, &str, &str); 11] = [
+    (EMAIL, "ADDRESS", "Contact address for the CA (optional)"),
+    (DIRECTORY, "URL", "Directory URL of the ACME CA [default: Let's Encrypt]"),
+    (ACME_ROOT_CAS, "FILE", "CAs to trust for that URL"),
+    ("acme.profile", "NAME", "Certificate profile, such as shortlived"),
+    (DNS_COMMAND, "COMMAND", "Program that publishes DNS challenges, instead of port 53"),
+    (DNS_ADDRESS, "HOST:PORT", "Address for DNS challenges [default: :53]"),
+    (PROXY_ADDRESS, "HOST:PORT", "Address for HTTPS and agents [default: :443]"),
+    (REDIRECT_ADDRESS, "HOST:PORT", "Address for plain HTTP [default: :80]"),
+    (UPSTREAM_ADDRESS, "HOST:PORT", "Address for local agents [default: 127.0.0.1:8002]"),
+    (ADMIN_ADDRESS, "HOST:PORT", "Address of the admin port [default: 127.0.0.1:8003]"),
+    (GOSSIP_ADDRESS, "HOST:PORT", "Address for other nodes [default: 127.0.0.1:8004]"),
+];
+
+pub(super) fn command() -> Command {
+    let option = |name: &'static str, shown: &'static str, help: &'static str| {
+        Arg::new(name).long(name).value_name(shown).help(help)
+    };
+    let domain = Arg::new(DOMAIN).value_name("DOMAIN").required(true).value_parser(domain);
+    Command::new("init")
+        .about("Write the configuration and keys of a new server with automatic HTTPS")
+        .after_help(format!("{EXAMPLES}\n\nUse --help to list the options for ports and the CA."))
+        .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
+        .args([
+            domain.help("Domain of the server; endpoints get the names under it"),
+            option(DIR, "DIR", "Directory for the files; /etc/pico sets up the systemd service")
+                .value_hint(ValueHint::DirPath)
+                .value_parser(super::path_parser())
+                .default_value("."),
+            flag(ACCEPT_TERMS, "Agree to the CA's terms of service").alias("acme.accept-terms"),
+            option(ADDRESS, "IP", "Public address for the DNS records [default: detected]")
+                .value_parser(value_parser!(IpAddr))
+                .action(ArgAction::Append),
+        ])
+        .args(KEY_FLAGS.map(|(key, shown, help)| option(key, shown, help).hide_short_help(true)))
+        .mut_arg(EMAIL, |email| email.long("email").alias(EMAIL).hide_short_help(false))
+        .mut_arg(DNS_COMMAND, |command| command.conflicts_with(DNS_ADDRESS))
+        .arg(
+            option(ISSUER_CA, "FILE", "Root certificate of a private CA, to include in invites")
+                .value_hint(ValueHint::FilePath)
+                .value_parser(super::path_parser())
+                .hide_short_help(true),
+        )
+}
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
+    let mut plan = plan(matches)?;
+    let mut files = Vec::new();
+    for name in [TOKEN_KEYS, CLUSTER_KEYS] {
+        files.push(NewFile::secret(name, Key::new(process::random()?).reveal() + "\n"));
+    }
+    if let Some(file) = matches.get_one::<PathBuf>(ISSUER_CA) {
+        let all =
+            read_certificates(file).map_err(|why| Refusal(format!("--{ISSUER_CA}: {why}")))?;
+        if read_certificates(&plan.directory.join(CA_FILE_NAME)).ok().as_ref() != Some(&all) {
+            files.push(NewFile::public(CA_FILE_NAME, to_pem(&all)));
+        }
+    }
+    if plan.is_system() {
+        let line = format!("PICO_CONFIG={}\n", plan.directory.join(FILE_NAME).display());
+        files.push(NewFile::public("server.env", line));
+    }
+    let names = [FILE_NAME].into_iter().chain(files.iter().map(|file| file.name));
+    files::check_absent(&plan.directory, names)?;
+    let owner = plan.is_system().then(files::service_user).transpose()?;
+    if !matches.get_flag(ACCEPT_TERMS) {
+        ask(&mut plan)?;
+    }
+    files.insert(0, NewFile::public(FILE_NAME, plan.configuration()));
+    files::create(&plan.directory, &files, owner)?;
+    let names: Vec<_> = files.iter().map(|file| file.name).collect();
+    log::write_stdout(&plan.instructions(&names))?;
+    if is_private(&plan.domain) && !plan.keys.contains_key(DIRECTORY) {
+        log::write_stderr(&format!(
+            "warning: Let's Encrypt issues no certificate for {}, which is not a public name; set \
+             acme.directory to a private CA",
+            plan.domain
+        ));
+    }
+    Ok(())
+}
+
+/// Validates the flags and fills in the defaults.
+fn plan(matches: &ArgMatches) -> Result<Plan, Failure> {
+    let mut keys = BTreeMap::new();
+    for (key, ..) in KEY_FLAGS {
+        let Some(text) = matches.get_one::<String>(key) else { continue };
+        let flag = if key == EMAIL { "email" } else { key };
+        keys.insert(key, checked(key, text).map_err(|why| Refusal(format!("--{flag}: {why}")))?);
+    }
+    let directory = matches.get_one::<PathBuf>(DIR).cloned().unwrap_or_default();
+    let directory = directory.canonicalize().or_else(|_| path::absolute(&directory))?;
+    let directory: PathBuf = directory.components().collect();
+    let text = directory.to_str().ok_or_else(|| "expected a path in UTF-8".to_owned());
+    text.and_then(check_literal).map_err(|why| Refusal(format!("--{DIR}: {why}")))?;
+    let given = matches.get_many::<IpAddr>(ADDRESS).unwrap_or_default();
+    let mut addresses: Vec<_> = given.copied().collect();
+    if addresses.is_empty() {
+        addresses.extend(own_address().filter(|ip| is_public(*ip)).map(IpAddr::from));
+    }
+    if !keys.contains_key(DNS_COMMAND) {
+        keys.entry(DNS_ADDRESS).or_insert_with(dns_address);
+    }
+    for (key, default) in
+        [(PROXY_ADDRESS, ":443"), (REDIRECT_ADDRESS, ":80"), (UPSTREAM_ADDRESS, "127.0.0.1:8002")]
+    {
+        keys.entry(key).or_insert_with(|| default.to_owned());
+    }
+    let domain = matches.get_one::<String>(DOMAIN).cloned().unwrap_or_default();
+    Ok(Plan { domain, directory, addresses, keys })
+}
+
+/// Checks a value as the server will, and returns the text for the configuration file.
+fn checked(key: &str, text: &str) -> Result<String, String> {
+    check_literal(text)?;
+    SERVER_KEYS.check_value(key, text)?;
+    if key.ends_with("-addr") && plan::port(text) == 0 {
+        return Err("expected a port from 1 to 65535".into());
+    }
+    if key == DIRECTORY && !(text.starts_with("https://") && Url::parse(text).is_ok()) {
+        return Err("expected an https:// URL".into());
+    }
+    if key == ACME_ROOT_CAS {
+        read_certificates(text.as_ref())?;
+    }
+    // The server may run in another working directory.
+    if key == ACME_ROOT_CAS || key == DNS_COMMAND && text.starts_with("./") {
+        return Ok(path::absolute(text).map_err(|why| why.to_string())?.display().to_string());
+    }
+    Ok(text.to_owned())
+}
+
+/// Checks that the configuration file can hold `text` unchanged.
+fn check_literal(text: &str) -> Result<(), String> {
+    if text.is_empty() || text.contains("${") || text.contains(char::is_control) {
+        return Err("expected a value that is not empty, and has no ${ or control character".into());
+    }
+    Ok(())
+}
+
+/// Asks for the email address and for agreement to the CA's terms, which has no default.
+fn ask(plan: &mut Plan) -> Result<(), Failure> {
+    let terms = match plan.keys.get(DIRECTORY) {
+        Some(url) => format!("the terms of service of the CA at {url}"),
+        None => "Let's Encrypt's Subscriber Agreement (https://letsencrypt.org/repository/)".into(),
+    };
+    let refusal = || {
+        let fix = format!("to agree, pass --{ACCEPT_TERMS}");
+        Refusal(format!("certificates require that you agree to {terms}; {fix}")).into()
+    };
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Err(refusal());
+    }
+    while !plan.keys.contains_key(EMAIL) {
+        let email = log::ask("Email address for the CA (optional): ")?;
+        if email.is_empty() {
+            break;
+        }
+        match checked(EMAIL, &email) {
+            Ok(email) => plan.keys.extend([(EMAIL, email)]),
+            Err(why) => log::write_stderr(&why),
+        }
+    }
+    let answer = log::ask(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
+    if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
+}
+
+/// Returns the default address for DNS challenges. systemd-resolved occupies port 53 on a loopback
+/// address, which rules out listening on all interfaces.
+fn dns_address() -> String {
+    let has_resolver = Path::new("/run/systemd/resolve/stub-resolv.conf").exists();
+    let own = has_resolver.then(own_address).flatten();
+    own.map_or_else(|| ":53".to_owned(), |ip| SocketAddr::from((ip, 53)).to_string())
+}
+
+/// Returns the IPv4 address of the interface that has the default route. Connecting a UDP socket
+/// only consults the routing table, and sends nothing.
+fn own_address() -> Option<Ipv4Addr> {
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
+    match socket.local_addr().ok()?.ip() {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    }
+}
+
+/// Returns `false` for an address behind NAT, including the shared range of RFC 6598.
+fn is_public(ip: Ipv4Addr) -> bool {
+    let is_shared = matches!(ip.octets(), [100, 64..128, ..]);
+    !(ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared)
+}
+
+fn domain(text: &str) -> Result<String, String> {
+    let name = certificate_name(text)?;
+    match name.strip_prefix("*.") {
+        Some(domain) => Err(format!("expected the domain without a wildcard: {domain}")),
+        None => certificate_name(&format!("*.{name}")).map(|_| name),
+    }
+}
+
+const DOMAIN: &str = "domain";
+const DIR: &str = "dir";
+const ACCEPT_TERMS: &str = "accept-terms";
+const ADDRESS: &str = "address";
+const ISSUER_CA: &str = "issuer-ca";
+const EMAIL: &str = "acme.email";
+const DIRECTORY: &str = "acme.directory";
+const ACME_ROOT_CAS: &str = "acme.root-cas";
+const DNS_COMMAND: &str = "acme.dns.command";
+const DNS_ADDRESS: &str = "acme.dns.bind-addr";
+const PROXY_ADDRESS: &str = "proxy.bind-addr";
+const REDIRECT_ADDRESS: &str = "proxy.redirect-addr";
+const UPSTREAM_ADDRESS: &str = "upstream.bind-addr";
+const ADMIN_ADDRESS: &str = "admin.bind-addr";
+const GOSSIP_ADDRESS: &str = "gossip.bind-addr";
+
+const NOTES: &str = "\
+Writes pico.yaml, tokens.keys and cluster.keys, and prints the DNS records to create. It never
+overwrites a file and contacts no other machine. On a terminal, it asks for an email address and
+for agreement to the CA's terms. With --accept-terms, it asks nothing.";
+
+const EXAMPLES: &str = "\
+Examples:
+  pico init example.com
+  pico init tunnels.example.com --accept-terms --email ops@example.com
+  sudo pico init example.com --dir /etc/pico";

@@ -1,0 +1,257 @@
+//! The text of an invite (`spec/profiles.md`).
+//!
+//! An invite consists only of lowercase letters and digits, so that no shell, chat program or
+//! Markdown renderer alters it.
+
+use crate::config::Profile;
+use crate::parse::address::split_tls;
+use crate::sys::reload::read;
+use crate::transport::tls::x509;
+use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::{BASE32_NOPAD, BASE64};
+use pico_core::head::valid_target;
+use pico_core::routing::PublicUrl;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use std::path::Path;
+
+/// Everything that a user needs to connect to a server.
+#[derive(Clone, PartialEq, Default)]
+pub(super) struct Invite {
+    /// The URLs and tokens. Its `root_cas` is unused.
+    pub(super) profile: Profile,
+    /// The private CAs to trust, in DER.
+    pub(super) root_cas: Vec<Vec<u8>>,
+}
+
+impl Invite {
+    /// Returns the invite's text. Fails if the invite is invalid or too large.
+    pub(super) fn encode(&self) -> Result<String, String> {
+        self.check()?;
+        let Profile { url, token, proxy_url, public_url, admin_url, admin_token, .. } =
+            &self.profile;
+        let texts = [
+            (URL, Some(url)),
+            (TOKEN, token.as_ref()),
+            (PROXY_URL, proxy_url.as_ref()),
+            (PUBLIC_URL, public_url.as_ref()),
+            (ADMIN_URL, admin_url.as_ref()),
+            (ADMIN_TOKEN, admin_token.as_ref()),
+        ];
+        let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
+        let mut bytes = Vec::new();
+        for (tag, value) in texts.chain(self.root_cas.iter().map(|der| (ROOT_CA, &der[..]))) {
+            let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
+            bytes.extend([&[tag][..], &length.to_be_bytes(), value].concat());
+        }
+        if bytes.len() > FIELDS_MAX {
+            return Err("the invite is too large; include fewer CAs or endpoints".into());
+        }
+        Ok(seal(bytes))
+    }
+
+    /// Finds an invite in `text`, which may be a whole message with line breaks in the invite.
+    /// Errors never quote the text.
+    pub(super) fn decode(text: &str) -> Result<Self, String> {
+        let text = text.to_ascii_uppercase();
+        let is_start = |word: &&str| {
+            let rest = word.strip_prefix("PICO").unwrap_or_default();
+            rest.starts_with(|c: char| c.is_ascii_digit()) && rest.len() > 8
+        };
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
+        let mut words = words.skip_while(|word| !is_start(word));
+        let first = words.next().ok_or(NOT_FOUND)?;
+        let first = first.strip_prefix(&PREFIX.to_ascii_uppercase()).ok_or(NEWER)?;
+        // Only the checksum shows where a wrapped invite ends and the rest of a message begins.
+        let mut joined = String::new();
+        for word in [first].into_iter().chain(words).take(LINES_MAX) {
+            joined += word;
+            let bytes = BASE32_NOPAD.decode(joined.as_bytes()).unwrap_or_default();
+            if let Some((fields, sum)) = bytes.split_last_chunk()
+                && checksum(fields) == *sum
+            {
+                let invite = Self::parse(fields).ok_or(DAMAGED)?;
+                invite.check().map_err(|why| format!("the invite is invalid: {why}"))?;
+                return Ok(invite);
+            }
+        }
+        Err(DAMAGED.into())
+    }
+
+    /// Returns the private CAs in PEM, if there are any.
+    pub(super) fn root_cas_pem(&self) -> Option<String> {
+        (!self.root_cas.is_empty()).then(|| to_pem(&self.root_cas))
+    }
+
+    /// Checks that all URLs, tokens and certificates are well-formed, and so safe to print.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let Profile { url, token, proxy_url, public_url, admin_url, admin_token, .. } =
+            &self.profile;
+        for url in [url].into_iter().chain(proxy_url).chain(admin_url) {
+            check_url(url)?;
+        }
+        if public_url.as_ref().is_some_and(|url| PublicUrl::parse(url).is_none()) {
+            return Err("expected a public URL like https://*.example.com".into());
+        }
+        if token.iter().chain(admin_token).any(|token| !valid_target(token.as_bytes())) {
+            return Err("expected a token of visible ASCII characters, without spaces".into());
+        }
+        if self.root_cas.iter().any(|der| x509::public_key(der).is_none()) {
+            return Err("expected an X.509 certificate as the CA".into());
+        }
+        Ok(())
+    }
+
+    fn parse(mut fields: &[u8]) -> Option<Self> {
+        let mut invite = Self::default();
+        while !fields.is_empty() {
+            let (&[tag, high, low], rest) = fields.split_first_chunk()?;
+            let value;
+            (value, fields) = rest.split_at_checked(u16::from_be_bytes([high, low]).into())?;
+            let (profile, text) = (&mut invite.profile, || String::from_utf8(value.into()).ok());
+            match tag {
+                URL => profile.url = text()?,
+                TOKEN => profile.token = Some(text()?),
+                PROXY_URL => profile.proxy_url = Some(text()?),
+                PUBLIC_URL => profile.public_url = Some(text()?),
+                ADMIN_URL => profile.admin_url = Some(text()?),
+                ADMIN_TOKEN => profile.admin_token = Some(text()?),
+                ROOT_CA => invite.root_cas.push(value.into()),
+                // A later version may add optional fields.
+                _ => {}
+            }
+        }
+        Some(invite)
+    }
+}
+
+/// Checks the URL of a server, and returns it without a trailing slash.
+pub(super) fn check_url(url: &str) -> Result<String, String> {
+    let has_scheme = url.starts_with("https://") || url.starts_with("http://");
+    if !has_scheme || !valid_target(url.as_bytes()) || url.contains(['?', '#']) {
+        return Err("expected a URL like https://example.com".into());
+    }
+    split_tls(url, &["http"]).map(|_| url.trim_end_matches('/').into())
+}
+
+/// Reads the certificates in a PEM file, and ignores any private key in it.
+pub(super) fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
+    let bytes = read(file).map_err(|why| format!("{}: {why}", file.display()))?;
+    let all = CertificateDer::pem_slice_iter(&bytes)
+        .map(|der| der.ok().filter(|der| x509::public_key(der).is_some()).map(|der| der.to_vec()));
+    let all = all.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
+    all.ok_or_else(|| format!("{}: expected CA certificates in PEM format", file.display()))
+}
+
+/// Formats certificates as a PEM file.
+pub(super) fn to_pem(certificates: &[Vec<u8>]) -> String {
+    let mut text = String::new();
+    for der in certificates {
+        text += "-----BEGIN CERTIFICATE-----\n";
+        text.extend(der.chunks(48).map(|line| BASE64.encode(line) + "\n"));
+        text += "-----END CERTIFICATE-----\n";
+    }
+    text
+}
+
+/// Appends the checksum to the fields, and encodes them.
+fn seal(mut fields: Vec<u8>) -> String {
+    fields.extend(checksum(&fields));
+    PREFIX.to_owned() + &BASE32_NOPAD.encode(&fields).to_ascii_lowercase()
+}
+
+fn checksum(fields: &[u8]) -> [u8; 4] {
+    digest(&SHA256, fields).as_ref().first_chunk().copied().unwrap_or_default()
+}
+
+/// The start of an invite. The digit is the version of the format.
+const PREFIX: &str = "pico1";
+
+const URL: u8 = 1;
+const TOKEN: u8 = 2;
+const PROXY_URL: u8 = 3;
+const PUBLIC_URL: u8 = 4;
+const ADMIN_URL: u8 = 5;
+const ADMIN_TOKEN: u8 = 6;
+const ROOT_CA: u8 = 7;
+
+/// Maximum size of an invite's fields in bytes.
+const FIELDS_MAX: usize = 16 * 1024;
+/// Maximum number of pieces into which an invite may be broken.
+const LINES_MAX: usize = 1024;
+
+const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the server's operator \
+    to run pico invite";
+const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
+const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rcgen::generate_simple_self_signed;
+
+    fn full() -> Invite {
+        let some = |text: &str| Some(text.to_owned());
+        let ca = generate_simple_self_signed(["ca.test".to_owned()]).unwrap();
+        let profile = Profile {
+            url: "https://example.com:8002".into(),
+            token: some("a.b.c"),
+            proxy_url: some("https://example.com"),
+            public_url: some("https://*.example.com"),
+            admin_url: some("http://127.0.0.1:8003"),
+            admin_token: some("d.e.f"),
+            root_cas: None,
+        };
+        Invite { profile, root_cas: vec![ca.cert.der().to_vec(); 2] }
+    }
+
+    #[test]
+    fn an_invite_survives_wrapping_quoting_and_surrounding_text() {
+        let invite = full();
+        let line = invite.encode().unwrap();
+        assert!(line.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()));
+        let wrap = |between: &str| {
+            let lines = line.as_bytes().chunks(70).map(|it| str::from_utf8(it).unwrap());
+            lines.collect::<Vec<_>>().join(between)
+        };
+        for text in [
+            format!("{line}\r\n"),
+            format!("Run `pico login {line}`. Have fun"),
+            format!("\u{201c}{}\u{201d}", line.to_uppercase()),
+            wrap("\n> "),
+            wrap("\u{200b}"),
+        ] {
+            assert!(Invite::decode(&text).unwrap() == invite, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_truncation_and_changed_letter_is_detected() {
+        let line = Invite { root_cas: Vec::new(), ..full() }.encode().unwrap();
+        for at in 0..line.len() {
+            assert!(Invite::decode(&line[..at]).is_err(), "{at}");
+            let other = if line[at..].starts_with('a') { "b" } else { "a" };
+            assert!(Invite::decode(&[&line[..at], other, &line[at + 1..]].concat()).is_err());
+        }
+        assert_eq!(Invite::decode(&line.replacen('1', "2", 1)).err().unwrap(), NEWER);
+    }
+
+    #[test]
+    fn unknown_fields_are_skipped_and_invalid_fields_are_errors() {
+        let url = b"\x01\x00\x0ehttps://a.test";
+        let decode = |more: &[u8]| Invite::decode(&seal([url, more].concat()));
+        assert_eq!(decode(b"\x63\x00\x01\xff").unwrap().profile.url, "https://a.test");
+        for wrong in [
+            &b"\x02"[..],
+            b"\x02\x00\x09short",
+            b"\x02\x00\x03a\nb",
+            b"\x03\x00\x0bhttps://\x1b[m",
+            b"\x05\x00\x0bhttps://a@b",
+            b"\x04\x00\x01x",
+            b"\x07\x00\x01x",
+        ] {
+            assert!(decode(wrong).is_err(), "{wrong:?}");
+        }
+        assert!(Invite::decode(&seal(b"\x02\x00\x05a.b.c".into())).is_err());
+    }
+}

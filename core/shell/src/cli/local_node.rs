@@ -1,0 +1,149 @@
+//! The configuration of the node on this machine, for commands that the operator runs next to it.
+
+use crate::config::{Profile, Refusal, SERVER_KEYS, Server, Setting};
+use crate::parse::address::format_host_port;
+use crate::parse::cluster_keys::read_key_file;
+use clap::{Arg, ArgMatches, Command, ValueHint};
+use pico_core::gossip::Key;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::{env, io};
+
+/// A node's configuration file. The files that it names are not opened until they are needed.
+pub(super) struct LocalNode {
+    pub(super) path: PathBuf,
+    pub(super) server: Server,
+    settings: Vec<Setting>,
+}
+
+/// Defines the flag that names the node's configuration file.
+pub(super) fn argument() -> Arg {
+    Arg::new(CONFIG)
+        .long(CONFIG)
+        .value_name("FILE")
+        .value_hint(ValueHint::FilePath)
+        .value_parser(super::path_parser())
+        .help("The node's configuration file [default: pico.yaml, here or in /etc/pico]")
+}
+
+impl LocalNode {
+    /// Reads the file in `--config`, if that flag is present.
+    pub(super) fn named(matches: &ArgMatches) -> Result<Option<Self>, Refusal> {
+        matches.get_one::<PathBuf>(CONFIG).map(|path| Self::read(path)).transpose()
+    }
+
+    /// Reads the first configuration file that exists in the usual places.
+    pub(super) fn discover() -> Result<Option<Self>, Refusal> {
+        let system = Path::new(SYSTEM_DIRECTORY);
+        let usual = [FILE_NAME.into(), system.join(FILE_NAME), system.join("server.yaml")];
+        let mut all = env::var_os("PICO_CONFIG").map(PathBuf::from).into_iter().chain(usual);
+        all.find(|path| path.is_file()).map(|path| Self::read(&path)).transpose()
+    }
+
+    /// Reads a file. Environment variables override it, as they do for `pico server`.
+    fn read(path: &Path) -> Result<Self, Refusal> {
+        let flags = Command::new("server").args(SERVER_KEYS.arguments());
+        let matches = flags.try_get_matches_from(["", &format!("--config={}", path.display())]);
+        let matches = matches.map_err(|error| Refusal(error.to_string()))?;
+        let (server, settings) = SERVER_KEYS.parse(SERVER_KEYS.sources(&matches))?;
+        Ok(Self { path: path.to_owned(), server, settings })
+    }
+
+    /// Returns the value of a key as the operator wrote it, or `None` if the key is not set.
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        let row = self.settings.iter().find(|row| row.key == key && row.from != "default")?;
+        Some(row.value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// Returns the URL of the ACME directory, which has a default.
+    pub(super) fn acme_directory(&self) -> &str {
+        let row = self.settings.iter().find(|row| row.key == "acme.directory");
+        row.map_or("", |row| &row.value)
+    }
+
+    /// Returns the names in `acme.domains`.
+    pub(super) fn acme_domains(&self) -> impl Iterator<Item = &str> {
+        self.get("acme.domains").into_iter().flat_map(|all| all.split(',')).map(str::trim)
+    }
+
+    /// Returns the key that signs tokens for `port`, or `None` if the port has no keys file.
+    pub(super) fn signing_key(&self, port: &str) -> Result<Option<Key>, Refusal> {
+        let name = format!("{port}.auth.keys-file");
+        let Some(file) = self.get(&name) else { return Ok(None) };
+        let keys = read_key_file(&name, file.as_ref()).map_err(|why| {
+            let is_denied = std::fs::File::open(file)
+                .is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
+            Refusal(why + if is_denied { "; run this command with sudo" } else { "" })
+        })?;
+        Ok(keys.first().copied())
+    }
+
+    /// Returns the file with the private CA that issues the node's certificates, if there is one.
+    pub(super) fn private_ca(&self) -> Option<PathBuf> {
+        Some(self.path.with_file_name(CA_FILE_NAME)).filter(|file| file.is_file())
+    }
+
+    /// Returns the value of `proxy.public-url`, which defaults to the first wildcard that has an
+    /// automatic certificate.
+    pub(super) fn public_url(&self) -> Option<String> {
+        let configured = self.get("proxy.public-url").map(|url| url.trim_end_matches('/').into());
+        configured.or_else(|| {
+            let wildcard = self.acme_domains().find(|name| name.starts_with("*."))?;
+            Some(https_url(wildcard, self.server.proxy.port()))
+        })
+    }
+
+    /// Returns the domain under which the node serves endpoints.
+    pub(super) fn domain(&self) -> Option<String> {
+        let url = self.public_url()?;
+        Some(url.split_once("*.")?.1.split(':').next()?.to_owned())
+    }
+
+    /// Returns a profile without tokens that has the node's public URLs. `url` overrides the URL
+    /// for agents. Returns `None` if that URL is unknown.
+    pub(super) fn profile(&self, url: Option<&str>) -> Option<Profile> {
+        let public_url = self.public_url();
+        let proxy_url = public_url.as_ref().map(|url| url.replacen("*.", "", 1));
+        let is_shared = self.server.node.agents_at_proxy;
+        let url = match url {
+            Some(url) => url.to_owned(),
+            None if is_shared => proxy_url.clone()?,
+            None => self.url("upstream", &self.domain()?, self.server.upstream.port()),
+        };
+        let proxy_url = proxy_url.filter(|_| !is_shared);
+        Some(Profile { url, proxy_url, public_url, ..Profile::default() })
+    }
+
+    /// Returns the URL at which this machine reaches the port `name`, which listens on `bound`.
+    pub(super) fn local_url(&self, name: &str, bound: SocketAddr) -> String {
+        let address = reachable(bound);
+        self.url(name, &address.ip().to_string(), address.port())
+    }
+
+    /// Returns the URL of the port `name` at `host` and `port`.
+    pub(super) fn url(&self, name: &str, host: &str, port: u16) -> String {
+        let is_on = |value: &str| !["false", "no", "off", "0"].contains(&&*value.to_lowercase());
+        let has_tls = self.get(&format!("{name}.tls.cert")).is_some()
+            || self.get(&format!("{name}.tls.acme")).is_some_and(is_on)
+            || name == "proxy" && self.get("acme.domains").is_some();
+        format!("{}://{}", if has_tls { "https" } else { "http" }, format_host_port(host, port))
+    }
+}
+
+/// Returns the address at which this machine reaches a socket that listens on `bound`.
+pub(super) fn reachable(bound: SocketAddr) -> SocketAddr {
+    if bound.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, bound.port()).into() } else { bound }
+}
+
+/// Formats an `https` URL, without the port if it is the default.
+pub(super) fn https_url(host: &str, port: u16) -> String {
+    if port == 443 { format!("https://{host}") } else { format!("https://{host}:{port}") }
+}
+
+const CONFIG: &str = "config";
+/// The name of the configuration file that `pico init` writes.
+pub(super) const FILE_NAME: &str = "pico.yaml";
+/// The name of the private CA's file, next to the configuration file.
+pub(super) const CA_FILE_NAME: &str = "ca.pem";
+/// The configuration directory of the Debian package and the systemd units.
+pub(super) const SYSTEM_DIRECTORY: &str = "/etc/pico";

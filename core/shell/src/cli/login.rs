@@ -1,0 +1,250 @@
+//! `pico login`, `pico logout` and `pico profile`: manage the user's profiles.
+
+use super::endpoint_name::patterns;
+use super::invite_format::{Invite, check_url, read_certificates};
+use super::table::Table;
+use crate::auth::{self, token};
+use crate::config::{PROFILE_NAME_MAX, Profile, Profiles, Refusal, Selection};
+use crate::log;
+use crate::parse::address::split_tls;
+use crate::parse::{secret, text};
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::reload::read_all;
+use clap::{Arg, ArgMatches, Command, ValueHint};
+use std::io::{self, IsTerminal as _};
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+/// Defines `pico login`, `pico logout` and `pico profile`.
+pub(super) fn commands() -> [Command; 3] {
+    let file = |name: &'static str, help: &'static str| {
+        let file = Arg::new(name).long(name).value_name("FILE").value_hint(ValueHint::FilePath);
+        file.value_parser(super::path_parser()).help(help)
+    };
+    let name = |help: &'static str| Arg::new(NAME).value_name("NAME").help(help);
+    let login = Command::new("login").about("Save a server's URL and token as a profile").args([
+        Arg::new(INVITE)
+            .value_name("INVITE")
+            .num_args(1..)
+            .help("The line from pico invite [default: read from standard input]"),
+        name("Name of the profile [default: USER@HOST]").long(Selection::FLAG),
+        Arg::new(URL)
+            .long(URL)
+            .value_name("URL")
+            .value_parser(check_url)
+            .conflicts_with(INVITE)
+            .help("Log in without an invite: the URL at which agents connect"),
+        file(TOKEN_FILE, "File with the token for --url").requires(URL).conflicts_with(INVITE),
+        file(ROOT_CAS, "CA certificates to trust for this server"),
+    ]);
+    let logout = Command::new("logout")
+        .about("Delete a profile and its token from this machine")
+        .arg(name("Name of the profile [default: the current profile]"));
+    let profile = Command::new("profile")
+        .about("List profiles, or switch to another")
+        .subcommand(Command::new("list").about("List the profiles; * marks the current one"))
+        .subcommand(
+            Command::new("use")
+                .about("Make a profile the current one")
+                .arg(name("Name of the profile").required(true)),
+        );
+    [login, logout, profile].map(|command| command.after_help(HELP))
+}
+
+/// Runs `pico login`.
+pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
+    let profiles = Profiles::of_user().map_err(Refusal)?;
+    let invite = read_invite(matches).map_err(Refusal)?;
+    let profile = &invite.profile;
+    if let Some(at) = expiry(profile).filter(|at| *at <= now()) {
+        let (at, fix) = (Clock::utc(at).unwrap_or_default(), "ask for a new invite");
+        return Err(Refusal(format!("the token expired at {at}; {fix}")).into());
+    }
+    let name = matches.get_one::<String>(NAME).cloned();
+    let name = name.unwrap_or_else(|| default_name(&profiles, profile));
+    let file = profiles.save(&name, profile, invite.root_cas_pem().as_deref()).map_err(Refusal)?;
+    profiles.set_current(&name).map_err(io::Error::other)?;
+    let user = subject(profile).map(|user| format!(" as {}", log::escape(&user)));
+    let ca = if invite.root_cas.is_empty() { "" } else { ", with the server's private CA" };
+    log::write_stdout(&format!(
+        "Logged in to {}{}; {}.\nSaved as the current profile, {name}, in {}{ca}.\n\
+         To expose a service on port 3000, run: pico http 3000",
+        profile.url,
+        user.unwrap_or_default(),
+        describe_token(profile),
+        file.display(),
+    ))?;
+    warn_if_unencrypted(profile);
+    Ok(())
+}
+
+/// Runs `pico logout`.
+pub(super) fn logout(matches: &ArgMatches) -> Result<(), Failure> {
+    let profiles = Profiles::of_user().map_err(Refusal)?;
+    let name = match (matches.get_one::<String>(NAME), Selection::of_environment()) {
+        (Some(name), _) => Some(name.clone()),
+        (None, Selection::Variable(name) | Selection::Flag(name)) => Some(name),
+        (None, Selection::Current) => profiles.current(),
+    };
+    let name =
+        name.ok_or_else(|| Refusal("no profile is current; see pico profile list".into()))?;
+    profiles.remove(&name).map_err(Refusal)?;
+    let mut text =
+        format!("Deleted the profile {name}. Its token stays valid until it is revoked.");
+    if profiles.current().is_none() && !profiles.names().is_empty() {
+        text += "\nNo profile is current; select one with pico profile use.";
+    }
+    log::write_stdout(&text)?;
+    Ok(())
+}
+
+/// Runs `pico profile`.
+pub(super) fn profile(matches: &ArgMatches) -> Result<(), Failure> {
+    let profiles = Profiles::of_user().map_err(Refusal)?;
+    let text = match matches.subcommand_matches("use").and_then(|it| it.get_one::<String>(NAME)) {
+        Some(name) => {
+            let url = profiles.load(name).map_err(Refusal)?.url;
+            profiles.set_current(name).map_err(io::Error::other)?;
+            format!("The current profile is {name} ({url}).")
+        }
+        None if profiles.names().is_empty() => "No profiles; add one with pico login.".into(),
+        None => list(&profiles),
+    };
+    log::write_stdout(&text)?;
+    Ok(())
+}
+
+fn list(profiles: &Profiles) -> String {
+    let mut table = Table::new(&["CURRENT", "PROFILE", "URL", "USER", "EXPIRES"]);
+    let current = profiles.current();
+    for name in profiles.names() {
+        let mark = if current.as_ref() == Some(&name) { "*" } else { "" };
+        let profile = profiles.load(&name).inspect_err(|why| log::write_stderr(why));
+        let profile = profile.unwrap_or_default();
+        let expires = expiry(&profile).and_then(Clock::utc).unwrap_or_default();
+        let user = subject(&profile).unwrap_or_default();
+        table.row([mark.to_owned(), name, profile.url, user, expires]);
+    }
+    table.text(None)
+}
+
+/// Builds the invite from the arguments, the flags or standard input.
+fn read_invite(matches: &ArgMatches) -> Result<Invite, String> {
+    let words = matches.get_many::<String>(INVITE).unwrap_or_default();
+    let words = words.cloned().collect::<Vec<_>>().join(" ");
+    let mut invite = match matches.get_one::<String>(URL) {
+        Some(url) => {
+            let file = matches.get_one::<PathBuf>(TOKEN_FILE);
+            let token = file.map(|file| secret::token("--token-file", file)).transpose()?;
+            let profile = Profile { url: url.clone(), token, ..Profile::default() };
+            Invite { profile, root_cas: Vec::new() }
+        }
+        None if !["", "-"].contains(&words.as_str()) => Invite::decode(&words)?,
+        None if io::stdin().is_terminal() => paste()?,
+        None => {
+            let bytes = read_all(io::stdin(), INPUT_MAX);
+            Invite::decode(&text::decode(&bytes.map_err(|why| format!("standard input: {why}"))?)?)?
+        }
+    };
+    if let Some(file) = matches.get_one::<PathBuf>(ROOT_CAS) {
+        invite
+            .root_cas
+            .extend(read_certificates(file).map_err(|why| format!("--root-cas: {why}"))?);
+    }
+    invite.check().map(|()| invite)
+}
+
+/// Reads lines from the terminal until they form an invite, or until a line is empty.
+fn paste() -> Result<Invite, String> {
+    let (mut text, mut question) = (String::new(), "Paste the invite: ");
+    loop {
+        let line = log::ask(question).map_err(|why| why.to_string())?;
+        text = format!("{text}\n{line}");
+        match Invite::decode(&text) {
+            Err(_) if !line.is_empty() => question = "Paste the rest, or press Enter: ",
+            result => return result,
+        }
+    }
+}
+
+/// Returns `USER@HOST`, with a number if a profile for another URL already has that name.
+fn default_name(profiles: &Profiles, profile: &Profile) -> String {
+    let host = split_tls(&profile.url, &["http"]).map(|((host, _), ..)| host).unwrap_or_default();
+    let name = subject(profile).map(|user| user + "@").unwrap_or_default() + &host;
+    let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !".@".contains(c), "-");
+    let name = name.trim_start_matches(['-', '.', '@']);
+    let name: String = name.chars().take(PROFILE_NAME_MAX - 8).collect();
+    let is_free = |name: &String| !profiles.load(name).is_ok_and(|old| old.url != profile.url);
+    let numbered = (2..1_000).map(|number| format!("{name}-{number}"));
+    [name.clone()].into_iter().chain(numbered).find(is_free).unwrap_or(name)
+}
+
+/// Describes which endpoints a profile's token allows, and when it expires.
+pub(super) fn describe_token(profile: &Profile) -> String {
+    if profile.token.is_none() {
+        return "no token".into();
+    }
+    let patterns = patterns(profile.token.as_deref());
+    let names: Vec<_> = patterns.iter().map(pico_core::auth::EndpointPattern::as_str).collect();
+    let names = if names.is_empty() { String::new() } else { format!(" for {}", names.join(", ")) };
+    match expiry(profile).and_then(|at| Some((at <= now(), Clock::utc(at)?))) {
+        Some((true, at)) => format!("the token{names} expired at {at}"),
+        Some((false, at)) => format!("the token{names} expires at {at}"),
+        None => format!("the token{names} has no known expiration time"),
+    }
+}
+
+/// Warns if a profile sends a token over the network without TLS.
+pub(super) fn warn_if_unencrypted(profile: &Profile) {
+    let urls = [
+        (Some(&profile.url), &profile.token),
+        (profile.proxy_url.as_ref(), &profile.token),
+        (profile.admin_url.as_ref(), &profile.admin_token),
+    ];
+    for url in urls.into_iter().filter_map(|(url, token)| token.as_ref().and(url)) {
+        if let Ok(((host, _), _, false)) = split_tls(url, &["http"])
+            && host != "localhost"
+            && !host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        {
+            log::write_stderr(&format!(
+                "warning: {url} has no TLS, so the token can be intercepted"
+            ));
+        }
+    }
+}
+
+fn subject(profile: &Profile) -> Option<String> {
+    Some(token::claims(profile.token.as_ref()?)?.get("sub")?.as_str()?.to_owned())
+}
+
+/// Returns when a profile's token expires, in Unix seconds, if the token reveals that.
+fn expiry(profile: &Profile) -> Option<u64> {
+    auth::date(&token::claims(profile.token.as_ref()?)?, "exp")
+}
+
+fn now() -> u64 {
+    Clock::milliseconds_since_1970() / 1_000
+}
+
+const INVITE: &str = "invite";
+const NAME: &str = "name";
+const URL: &str = "url";
+const TOKEN_FILE: &str = "token-file";
+const ROOT_CAS: &str = "root-cas";
+/// Maximum size of standard input in bytes.
+const INPUT_MAX: u64 = 64 * 1024;
+
+const HELP: &str = "\
+pico http, tcp, agent, forward and status use the current profile when they are given no URL.
+--profile or PICO_PROFILE selects another. Profiles are stored in ~/.config/pico, or in
+PICO_CONFIG_DIR if that is set.
+
+Examples:
+  pico login
+      Paste the invite, which keeps it out of the shell history
+  pico login --profile work < invite.txt
+  pico login --url https://pico.example.com:8002 --token-file my.token
+  pico profile list
+  pico profile use work
+  pico logout work";

@@ -1,0 +1,277 @@
+//! Profiles: the servers that the user has logged in to (`spec/profiles.md`).
+
+use super::ConfigErrors;
+use super::key::Keys;
+use super::layers::{Assignment, Layers};
+use crate::parse::secret;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::{env, process};
+
+/// The URLs of one server, and the tokens for them. It has no `Debug`, because tokens are secret.
+#[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    /// The URL at which agents register.
+    pub(crate) url: String,
+    /// The token for `url` and `proxy_url`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) token: Option<String>,
+    /// The URL of the proxy port, if it differs from `url`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) proxy_url: Option<String>,
+    /// The server's `proxy.public-url`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) public_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_url: Option<String>,
+    /// The token for `admin_url`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_token: Option<String>,
+    /// A file of CAs to trust for these URLs. It is stored relative to the profile's directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) root_cas: Option<PathBuf>,
+}
+
+/// The contents of a profile's file.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    version: u64,
+    #[serde(flatten)]
+    profile: Profile,
+}
+
+/// The directory of profiles. Every change replaces one file atomically, so concurrent commands
+/// need no lock.
+pub(crate) struct Profiles {
+    directory: PathBuf,
+}
+
+/// The profile that a command line asks for.
+#[derive(Clone)]
+pub(crate) enum Selection {
+    /// The current profile, if there is one.
+    Current,
+    /// The profile in `PICO_PROFILE`.
+    Variable(String),
+    /// The profile in `--profile`.
+    Flag(String),
+}
+
+/// The profile from which a command took its URL.
+#[derive(Clone, Debug)]
+pub(crate) struct ProfileInUse {
+    pub(crate) name: String,
+    pub(crate) url: String,
+}
+
+impl Profile {
+    /// Returns the URL at which clients connect.
+    pub(crate) fn proxy_url(&self) -> &str {
+        self.proxy_url.as_ref().unwrap_or(&self.url)
+    }
+}
+
+impl Profiles {
+    /// Locates the profiles in the user's configuration directory, which may not exist yet.
+    pub(crate) fn of_user() -> Result<Self, String> {
+        let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let base = variable(if cfg!(windows) { "APPDATA" } else { "XDG_CONFIG_HOME" });
+        let base = base.or_else(|| Some(variable("HOME")?.join(".config")));
+        // A relative path would select other profiles in each working directory.
+        let base = base.filter(|base| base.is_absolute()).map(|base| base.join("pico"));
+        let directory = variable("PICO_CONFIG_DIR").or(base).map(|it| it.join("profiles"));
+        let unknown = "cannot find the configuration directory; set HOME or PICO_CONFIG_DIR";
+        Ok(Self { directory: directory.ok_or(unknown)? })
+    }
+
+    /// Creates or replaces a profile. `root_cas` has the CAs to trust, in PEM. Returns the path of
+    /// the profile's file.
+    pub(crate) fn save(
+        &self,
+        name: &str,
+        profile: &Profile,
+        root_cas: Option<&str>,
+    ) -> Result<PathBuf, String> {
+        let (file, ca_file) = (self.file(name, JSON)?, self.file(name, PEM)?);
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        let created = builder.recursive(true).create(&self.directory);
+        created.map_err(|why| format!("cannot create {}: {why}", self.directory.display()))?;
+        let ca_name = root_cas.and(ca_file.file_name()).map(PathBuf::from);
+        let profile = Profile { root_cas: ca_name, ..profile.clone() };
+        let text = serde_json::to_string_pretty(&Stored { version: VERSION, profile });
+        root_cas.map_or_else(|| remove(&ca_file), |pem| write(&ca_file, pem))?;
+        write(&file, &(text.map_err(|why| why.to_string())? + "\n"))?;
+        Ok(file)
+    }
+
+    /// Makes an existing profile the current one.
+    pub(crate) fn set_current(&self, name: &str) -> Result<(), String> {
+        write(&self.directory.join(CURRENT), &format!("{name}\n"))
+    }
+
+    /// Deletes a profile, even if it is damaged. No other profile becomes current in its place,
+    /// because the next command would then expose a service on another server.
+    pub(crate) fn remove(&self, name: &str) -> Result<(), String> {
+        let file = self.existing(name)?;
+        if self.current().as_deref() == Some(name) {
+            remove(&self.directory.join(CURRENT))?;
+        }
+        remove(&file).and_then(|()| remove(&self.file(name, PEM)?))
+    }
+
+    /// Returns the name of the current profile, if it exists.
+    pub(crate) fn current(&self) -> Option<String> {
+        let name = secret::read_secret_line(CURRENT, &self.directory.join(CURRENT)).ok();
+        name.filter(|name| self.existing(name).is_ok())
+    }
+
+    /// Returns the names of all profiles, in order.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| {
+            let name = entry.file_name().to_str()?.strip_suffix(JSON)?.to_owned();
+            check_name(&name).is_ok().then_some(name)
+        });
+        let mut names: Vec<_> = names.collect();
+        names.sort();
+        names
+    }
+
+    /// Reads a profile. Errors never quote the file, which contains tokens.
+    pub(crate) fn load(&self, name: &str) -> Result<Profile, String> {
+        let file = self.existing(name)?;
+        let text = secret::read(&format!("profile {name}"), &file)?;
+        let damaged = || {
+            let fix = format!("log in again, or remove it with pico logout {name}");
+            format!("{} is not a valid profile; {fix}", file.display())
+        };
+        let value: serde_json::Value = serde_json::from_str(&text).map_err(|_| damaged())?;
+        if value["version"].as_u64().ok_or_else(damaged)? > VERSION {
+            return Err(format!("{} is from a newer version of Pico; upgrade", file.display()));
+        }
+        let Stored { mut profile, .. } = serde_json::from_value(value).map_err(|_| damaged())?;
+        profile.root_cas = profile.root_cas.map(|name| self.directory.join(name));
+        Ok(profile)
+    }
+
+    fn existing(&self, name: &str) -> Result<PathBuf, String> {
+        let unknown = || format!("no profile is named {name}; see pico profile list");
+        Some(self.file(name, JSON)?).filter(|file| file.is_file()).ok_or_else(unknown)
+    }
+
+    fn file(&self, name: &str, extension: &str) -> Result<PathBuf, String> {
+        check_name(name).map(|()| self.directory.join(format!("{name}{extension}")))
+    }
+}
+
+impl Selection {
+    /// Loads the selected profile with its name. Returns `None` if the user is not logged in.
+    pub(crate) fn load(&self) -> Result<Option<(String, Profile)>, String> {
+        let name = match self {
+            Self::Current => Profiles::of_user().ok().and_then(|all| all.current()),
+            Self::Variable(name) | Self::Flag(name) => Some(name.clone()),
+        };
+        let Some(name) = name else { return Ok(None) };
+        let profile = Profiles::of_user()?.load(&name)?;
+        Ok(Some((name, profile)))
+    }
+}
+
+impl<S> Keys<S> {
+    /// Returns the prefix of the keys that a profile sets, if the command connects to a server.
+    pub(super) fn profile_prefix(&self) -> Option<&'static str> {
+        [AGENT_PREFIX, ""].into_iter().find(|prefix| self.find(&format!("{prefix}url")).is_some())
+    }
+
+    /// Takes the server's URL, the token and the CAs from a profile, where no other source has set
+    /// them. If another source has set the URL, the profile is not even read, so its token cannot
+    /// reach another server.
+    pub(super) fn apply_profile(
+        &self,
+        settings: &mut S,
+        selection: &Selection,
+        layers: &mut Layers,
+        errors: &mut ConfigErrors,
+    ) {
+        let Some(prefix) = self.profile_prefix() else { return };
+        if let Some(Assignment { from, .. }) = layers.given.get(&*format!("{prefix}url")) {
+            if let Selection::Flag(_) = selection {
+                errors.add(format!("--profile: conflicts with the URL from {from}; remove one"));
+            }
+            return;
+        }
+        let Some((name, profile)) = errors.take(selection.load()).flatten() else { return };
+        let url =
+            if prefix == AGENT_PREFIX { &profile.url } else { profile.proxy_url() }.to_owned();
+        let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
+        let root_cas = profile.root_cas.filter(|_| url.starts_with("https://"));
+        let root_cas = root_cas.map(|file| file.display().to_string());
+        let from = format!("profile {name}");
+        for (key, text) in
+            [("url", Some(url.clone())), ("token", token), ("tls.root-cas", root_cas)]
+        {
+            let key = self.find(&format!("{prefix}{key}")).filter(|key| !layers.is_given(key.name));
+            let Some((key, text)) = key.zip(text) else { continue };
+            errors.take((key.set)(settings, &text).map_err(|why| format!("{from}: {why}")));
+            let given = Assignment { texts: vec![text], from: from.clone(), locations: Vec::new() };
+            layers.given.insert(key.name, given);
+        }
+        layers.profile = Some(ProfileInUse { name, url });
+    }
+}
+
+/// Checks that a profile's name is a safe file name. The error omits the name, which may be an
+/// invite that was given by mistake.
+fn check_name(name: &str) -> Result<(), String> {
+    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.len() <= NAME_MAX
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_@".contains(c));
+    is_valid.then_some(()).ok_or_else(|| {
+        format!("expected a profile name of up to {NAME_MAX} letters, digits, '.', '-', '_' or '@'")
+    })
+}
+
+/// Creates a file that must not exist yet, and that only its owner can read.
+pub(crate) fn create_private(file: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create_new(true).open(file)
+}
+
+/// Replaces a file atomically with one that only its owner can read.
+fn write(file: &Path, text: &str) -> Result<(), String> {
+    let temporary = file.with_file_name(format!(".new-{}", process::id()));
+    remove(&temporary)?;
+    let written = create_private(&temporary).and_then(|mut new| {
+        new.write_all(text.as_bytes())?;
+        new.sync_all()?;
+        fs::rename(&temporary, file)
+    });
+    written.map_err(|why| {
+        let _ = fs::remove_file(&temporary);
+        format!("cannot write {}: {why}", file.display())
+    })
+}
+
+fn remove(file: &Path) -> Result<(), String> {
+    match fs::remove_file(file) {
+        Err(why) if why.kind() != io::ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {why}", file.display()))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// The version of the file format.
+const VERSION: u64 = 1;
+/// The file that holds the name of the current profile.
+const CURRENT: &str = "current";
+const JSON: &str = ".json";
+const PEM: &str = ".pem";
+pub(crate) const NAME_MAX: usize = 128;
+const AGENT_PREFIX: &str = "connect.";

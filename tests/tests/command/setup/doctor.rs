@@ -1,0 +1,155 @@
+//! `pico doctor`, with a mock DNS server.
+
+use super::{Machine, Run};
+use pico_sim::e2e::{Pebble, Runtime, Scripted, dead_address, reserved_address, until};
+use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
+use std::{fs, thread};
+
+pico_sim::once!(
+    a_working_server_passes_from_both_sides,
+    the_first_missing_dns_record_is_named,
+    each_later_failure_is_named,
+    a_wrong_clock_is_named,
+    a_server_from_init_passes_unless_its_ca_cannot_validate,
+);
+
+const A: u8 = 1;
+const NS: u8 = 2;
+const DOMAIN: (&str, u8, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
+const WILDCARD: (&str, u8, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
+const DELEGATION: (&str, u8, &[u8]) = ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
+
+/// Starts a DNS server with these records: each has a name, a type and data.
+fn dns(records: &[(&'static str, u8, &'static [u8])]) -> SocketAddr {
+    let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), records.to_vec());
+    let address = socket.local_addr().unwrap();
+    thread::spawn(move || {
+        let mut buffer = [0; 512];
+        while let Ok((length, client)) = socket.recv_from(&mut buffer) {
+            let (mut response, mut at, mut labels) = (buffer[..length].to_vec(), 12, Vec::new());
+            while buffer[at] > 0 {
+                labels.push(str::from_utf8(&buffer[at + 1..][..buffer[at].into()]).unwrap());
+                at += 1 + usize::from(buffer[at]);
+            }
+            let names = [labels.join("."), format!("*.{}", labels[1..].join("."))];
+            response[2] |= 0x80;
+            for &(name, kind, data) in &records {
+                if kind == buffer[at + 2] && names.contains(&name.to_owned()) {
+                    let length = u8::try_from(data.len()).unwrap();
+                    response.extend([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, length]);
+                    response.extend(data);
+                    response[7] += 1;
+                }
+            }
+            socket.send_to(&response, client).unwrap();
+        }
+    });
+    address
+}
+
+fn doctor(machine: &Machine, dns: SocketAddr) -> Run {
+    machine.run(&format!("doctor --dns-server {dns}"))
+}
+
+/// Returns the checks that have this result.
+fn checks<'a>(run: &'a Run, result: &str) -> Vec<&'a str> {
+    let lines = run.out.lines().filter_map(|line| line.strip_prefix(result));
+    lines.filter_map(|line| line.split_whitespace().next()).collect()
+}
+
+/// Asserts that `check` is the only failure, and that the report of it contains `word`.
+#[track_caller]
+fn fails(run: &Run, check: &str, word: &str) {
+    assert_eq!((checks(run, "FAILED"), run.code), (vec![check], Some(1)), "{run:?}");
+    let (_, report) = run.out.split_once("FAILED").unwrap();
+    assert!(report.contains(word) && report.lines().count() == 2, "{word}: {report}");
+}
+
+fn a_working_server_passes_from_both_sides(on: &'static Runtime) {
+    let [host, laptop] = ["well-host", "well-laptop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("pico.test", "proxy.auth.keys-file: tokens.keys");
+    laptop.log_in(&host, "alice");
+    let dns = dns(&[DOMAIN, WILDCARD]);
+    for (machine, other) in [(&host, "Cluster"), (&laptop, "Clock")] {
+        let run = doctor(machine, dns);
+        assert_eq!(checks(&run, "ok"), ["DNS", "Ports", "Certificate", other, "Tunnel"], "{run:?}");
+        run.ok();
+    }
+    host.run("revoke subject alice").ok();
+    fails(&doctor(&laptop, dns), "Tunnel", "new invite");
+}
+
+fn the_first_missing_dns_record_is_named(on: &'static Runtime) {
+    let host = Machine::new(on, "dns-host");
+    host.init("pico.test").ok();
+    fails(&doctor(&host, dead_address()), "DNS", "--dns-server");
+    fails(&doctor(&host, dns(&[WILDCARD])), "DNS", " pico.test. A");
+    fails(&doctor(&host, dns(&[DOMAIN])), "DNS", "*.pico.test. A");
+    let record = "_acme-challenge.pico.test. NS pico.test.";
+    fails(&doctor(&host, dns(&[DOMAIN, WILDCARD])), "DNS", record);
+    fails(&doctor(&host, dns(&[DOMAIN, WILDCARD, DELEGATION])), "Ports", "pico server --config");
+}
+
+fn each_later_failure_is_named(on: &'static Runtime) {
+    let [host, laptop] = ["ill-host", "ill-laptop"].map(|name| Machine::new(on, name));
+    let join = format!("cluster: {{ join: ['{}'], join-timeout: 10ms }}", dead_address());
+    let server = host.serve("pico.test", &join);
+    let dns = dns(&[DOMAIN, WILDCARD]);
+    fails(&doctor(&host, dns), "Cluster", "cluster.join");
+    fs::remove_file(host.path("ca.pem")).unwrap();
+    laptop.log_in(&host, "alice");
+    fails(&doctor(&host, dns), "Certificate", "ca.pem");
+    fails(&doctor(&laptop, dns), "Certificate", "--root-cas");
+    let proxy = server.proxy.to_string();
+    drop(server);
+    fails(&doctor(&laptop, dns), "Ports", &proxy);
+}
+
+fn a_wrong_clock_is_named(on: &'static Runtime) {
+    let (laptop, server) = (Machine::new(on, "clock-laptop"), Scripted::start());
+    laptop.run(&format!("login --url http://{}", server.address)).ok();
+    let serving = thread::spawn(move || {
+        let (_port_check, mut client) = (server.accept(), server.accept());
+        client.next_head();
+        let head = "HTTP/1.1 404 Not Found\r\ndate: Sun, 06 Nov 1994 08:49:37 GMT\r\n";
+        client.send(format!("{head}content-length: 0\r\n\r\n")).unwrap();
+    });
+    fails(&doctor(&laptop, dns(&[])), "Clock", "ahead of");
+    serving.join().unwrap();
+}
+
+fn a_server_from_init_passes_unless_its_ca_cannot_validate(on: &'static Runtime) {
+    let ca = Machine::new(on, "acme-ca");
+    let Some(pebble) = Pebble::start(on, &ca.directory, Duration::from_hours(24)) else { return };
+    let dns = dns(&[DOMAIN, WILDCARD, DELEGATION]);
+    for is_reachable in [false, true] {
+        let host = Machine::new(on, "acme-host");
+        let [https, http, responder, upstream, admin] = [(); 5].map(|()| reserved_address());
+        let mut init = host.command(&format!(
+            "init pico.test --accept-terms --address 127.0.0.1 --proxy.bind-addr {https} \
+             --proxy.redirect-addr {http} --acme.dns.bind-addr {responder} \
+             --upstream.bind-addr {upstream} --admin.bind-addr {admin} --gossip.bind-addr {}",
+            dead_address()
+        ));
+        init.args(["--acme.directory", &pebble.directory]);
+        init.arg("--acme.root-cas").arg(&pebble.directory_ca).arg("--issuer-ca").arg(&pebble.root);
+        Run::of(&mut init, "").ok();
+        if is_reachable {
+            pebble.network.route(vec![http], vec![responder]);
+        }
+        let _server = host.start("server --config pico.yaml --workers 1");
+        let state = if is_reachable { "\"valid\"" } else { "\"failing\"" };
+        until("both orders to end", || {
+            // Each attempt starts a process, so attempts are spaced.
+            thread::park_timeout(Duration::from_millis(200));
+            host.run("status certificates --json").out.matches(state).count() == 2
+        });
+        let run = doctor(&host, dns);
+        if is_reachable {
+            assert_eq!((checks(&run, "ok").len(), run.code), (6, Some(0)), "{run:?}");
+        } else {
+            fails(&run, "Certificate", "pico status certificates");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! `pico init`.
+
+use super::{Machine, Run, setting};
+use pico_sim::e2e::Runtime;
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use std::fs::{self, File};
+use std::io::Write as _;
+
+pico_sim::once!(
+    the_configuration_is_valid_and_secure_from_any_directory,
+    nothing_is_written_without_agreement_or_with_bad_input,
+    no_file_is_overwritten,
+    a_terminal_is_asked_and_only_yes_agrees,
+);
+
+const INIT: &str = "init example.com --address 203.0.113.7 --acme.dns.bind-addr :53";
+
+fn the_configuration_is_valid_and_secure_from_any_directory(on: &'static Runtime) {
+    let machine = Machine::new(on, "init");
+    let mut init = machine.command(
+        "init Example.COM. --accept-terms --address 203.0.113.7 --address 2001:db8::7 \
+         --acme.dns.bind-addr :53 --email ops@example.com --dir",
+    );
+    let out = Run::of(init.arg("a \"b\" #c"), "").ok();
+    let lines: Vec<_> = out.lines().map(|it| it.split_whitespace().collect::<Vec<_>>()).collect();
+    for record in [
+        ["example.com.", "A", "203.0.113.7"],
+        ["*.example.com.", "AAAA", "2001:db8::7"],
+        ["_acme-challenge.example.com.", "NS", "example.com."],
+    ] {
+        assert!(lines.contains(&record.to_vec()), "{record:?}: {out}");
+    }
+    let keys = ["tokens.keys", "cluster.keys"].map(|name| format!("a \"b\" #c/{name}"));
+    assert_eq!(keys.each_ref().map(|name| machine.mode(name)), [0o600; 2]);
+    let [tokens, cluster] = keys.map(|name| machine.path(&name));
+    assert_ne!(fs::read(&tokens).unwrap(), fs::read(&cluster).unwrap());
+
+    let mut show = machine.command("config show server --json --config");
+    let show = Run::of(show.arg(tokens.with_file_name("pico.yaml")).current_dir("/"), "");
+    assert_eq!(show.err, "", "the configuration must cause no warning");
+    for (key, value) in [
+        ("acme.domains", "example.com, *.example.com"),
+        ("acme.email", "ops@example.com"),
+        ("proxy.bind-addr", ":443"),
+        ("proxy.redirect-addr", ":80"),
+        ("proxy.public-url", "https://*.example.com"),
+        ("proxy.agents", "true"),
+        ("upstream.bind-addr", "127.0.0.1:8002"),
+        ("upstream.auth.keys-file", tokens.to_str().unwrap()),
+        ("admin.auth.keys-file", tokens.to_str().unwrap()),
+        ("cluster.keys-file", cluster.to_str().unwrap()),
+    ] {
+        assert_eq!(setting(&show.out, key)[0], value);
+    }
+}
+
+fn nothing_is_written_without_agreement_or_with_bad_input(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-refused");
+    Run::of(&mut machine.command(INIT), "\nyes\n").refused("--accept-terms");
+    for domain in ["*.example.com", "https://example.com", "203.0.113.7", "a..b", "a\"b.com"] {
+        machine.run(&format!("init {domain} --accept-terms")).refused("DOMAIN");
+    }
+    for (flag, value) in [
+        ("--email", "nobody"),
+        ("--proxy.bind-addr", "443"),
+        ("--proxy.bind-addr", ":0"),
+        ("--acme.directory", "http://ca.test/dir"),
+        ("--acme.root-cas", "missing.pem"),
+        ("--issuer-ca", "missing.pem"),
+        ("--acme.dns.command", "also"),
+        ("--dir", "${HOME}"),
+    ] {
+        machine.run(&format!("{INIT} --accept-terms {flag} {value}")).refused(flag);
+    }
+    assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 0);
+}
+
+fn no_file_is_overwritten(on: &'static Runtime) {
+    for name in ["pico.yaml", "tokens.keys", "cluster.keys"] {
+        let machine = Machine::new(on, "init-again");
+        fs::write(machine.path(name), "mine").unwrap();
+        machine.run(&format!("{INIT} --accept-terms")).refused(name);
+        assert_eq!(fs::read_to_string(machine.path(name)).unwrap(), "mine");
+        assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 1);
+    }
+}
+
+fn a_terminal_is_asked_and_only_yes_agrees(on: &'static Runtime) {
+    for (answers, code) in [("\n\n", 2), ("\nno\n", 2), ("nobody\nme@example.com\nY\n", 0)] {
+        let machine = Machine::new(on, "init-terminal");
+        let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC);
+        let mut terminal = File::from(terminal.unwrap());
+        grantpt(&terminal).and_then(|()| unlockpt(&terminal)).unwrap();
+        let name = ptsname(&terminal, Vec::new()).unwrap().into_string().unwrap();
+        let open = || File::options().read(true).write(true).open(&name).unwrap();
+        let mut command = machine.command(INIT);
+        command.stdin(open()).stderr(open());
+        terminal.write_all(answers.as_bytes()).unwrap();
+        assert_eq!(command.output().unwrap().status.code(), Some(code), "{answers}");
+        let written = fs::read_to_string(machine.path("pico.yaml")).ok();
+        assert_eq!(
+            written.map(|text| text.contains("me@example.com")),
+            (code == 0).then_some(true)
+        );
+    }
+}

@@ -1,0 +1,140 @@
+//! `pico invite`, and what a user and an operator can then do without flags.
+
+use super::{Machine, Run, setting};
+use pico_sim::e2e::{Process, Runtime, Server, Service, until, until_some};
+
+pico_sim::once!(
+    an_invited_user_exposes_a_service_under_a_stable_name,
+    a_token_covers_only_its_users_names_until_it_is_revoked,
+    tcp_and_forward_use_the_profile,
+    only_the_operator_and_admins_see_the_status,
+    invites_follow_the_configuration,
+);
+
+/// Waits until an agent is online, and returns its endpoint.
+fn online(agent: &mut Process) -> String {
+    agent.wait_for("the endpoint to come online", |line| {
+        Some(line.split_once(" online ")?.0.rsplit(' ').next()?.to_owned())
+    })
+}
+
+/// Returns the status of a request to an endpoint whose agent is online.
+fn status(server: &Server, endpoint: &str, headers: &str) -> u16 {
+    until_some("a route", || {
+        let mut client = server.client();
+        client.head("GET", "/", endpoint, headers);
+        let response = client.response("GET");
+        (response.code() != "no_upstream").then_some(response.status)
+    })
+}
+
+fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
+    let [host, laptop] = ["stable-host", "stable-laptop"].map(|name| Machine::new(on, name));
+    let (server, service) = (host.serve("localhost", ""), Service::start("shop"));
+    let port = service.address.port();
+    let mut names = Vec::new();
+    for _ in 0..2 {
+        laptop.log_in(&host, "Alice");
+        let mut agent = laptop.start(&format!("http {port}"));
+        let name = online(&mut agent);
+        let url = format!("https://{name}.localhost:{}", server.proxy.port());
+        agent.wait_for("the profile", |line| line.contains("alice@localhost").then_some(()));
+        agent.wait_for("the public URL", |line| line.contains(&url).then_some(()));
+        until("a response", || status(&server, &name, "") == 200);
+        names.push(name);
+    }
+    assert!(names[0] == names[1] && names[0].starts_with("alice-"), "{names:?}");
+
+    let mut agent = laptop.start(&format!("http {port} --name shop --basic-auth ann:$2y$a:b"));
+    assert_eq!(online(&mut agent), "alice-shop");
+    for (credentials, expected) in [("", 401), ("ann:wrong", 401), ("ann:$2y$a:b", 200)] {
+        let encoded = data_encoding::BASE64.encode(credentials.as_bytes());
+        let header = format!("authorization: Basic {encoded}\r\n");
+        assert_eq!(status(&server, "alice-shop", &header), expected, "{credentials}");
+    }
+    for wrong in ["hunter2", ":hunter2", "hunter2:", ""] {
+        let error = laptop.run(&format!("http {port} --basic-auth={wrong}")).refused("USER");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+}
+
+fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime) {
+    let [host, laptop] = ["names-host", "names-laptop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("localhost", "");
+    for name in ["alice-b", "alice.b", "a*", "é"] {
+        host.run(&format!("invite {name}")).refused("NAME");
+    }
+    laptop.log_in(&host, "alice --endpoint docs");
+    let refused = |name: &str, code: &str| {
+        let run = laptop.run(&format!("agent http {name} 1"));
+        assert!(run.code == Some(1) && run.out.contains(code), "{name}: {run:?}");
+    };
+    for name in ["aliceb", "aliceb-7f3k", "bob-alice-x", "docs-x"] {
+        refused(name, "forbidden");
+    }
+    for name in ["alice", "docs"] {
+        online(&mut laptop.start(&format!("agent http {name} 1")));
+    }
+    host.run("revoke subject alice").ok();
+    refused("alice", "unauthenticated");
+    laptop.log_in(&host, "alice");
+    online(&mut laptop.start("http 1"));
+}
+
+fn tcp_and_forward_use_the_profile(on: &'static Runtime) {
+    let [host, laptop] = ["tcp-host", "tcp-laptop"].map(|name| Machine::new(on, name));
+    let _server = host.serve("localhost", "proxy.auth.keys-file: tokens.keys");
+    let service = Service::start("over-tcp");
+    laptop.log_in(&host, "alice");
+    let mut agent = laptop.start(&format!("tcp {}", service.address));
+    let mut forward = laptop.command(&format!("forward {} --stdio", online(&mut agent)));
+    let run = Run::of(&mut forward, "GET / HTTP/1.1\r\nhost: a\r\n\r\n");
+    assert!(run.out.contains("over-tcp") && run.err.contains("alice@localhost"), "{run:?}");
+}
+
+fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
+    let [host, laptop] = ["status-host", "status-laptop"].map(|name| Machine::new(on, name));
+    let server = host.serve("localhost", "cluster.node-id: first");
+    let run = host.run("status");
+    assert!(run.out.contains("first") && run.err.contains("pico.yaml"), "{run:?}");
+
+    laptop.log_in(&host, "alice");
+    assert!(laptop.run("status").ok().contains("alice-*"));
+    let explicit = format!("status nodes --url http://{}", server.admin);
+    assert!(laptop.run(&explicit).err.contains("unauthenticated"));
+
+    laptop.log_in(&host, "ops --admin");
+    let run = laptop.run("status nodes");
+    assert!(run.out.contains("first") && run.err.contains("ops@localhost"), "{run:?}");
+    // With a URL, neither a profile nor a file that was only found supplies a token.
+    for machine in [&laptop, &host] {
+        assert!(machine.run(&explicit).err.contains("unauthenticated"));
+    }
+}
+
+fn invites_follow_the_configuration(on: &'static Runtime) {
+    let [host, laptop] = ["follow-host", "follow-laptop"].map(|name| Machine::new(on, name));
+    host.init("example.com").ok();
+    let port = setting(&host.run("config show server --json --config pico.yaml").ok(), KEY);
+    let url = format!("https://example.com:{}", port[0].rsplit(':').next().unwrap());
+    let shown = |command: &str, key| {
+        setting(&laptop.run(&format!("config show {command} --json")).ok(), key)[0].clone()
+    };
+    laptop.log_in(&host, "alice");
+    assert_eq!([shown("agent", "connect.url"), shown("forward", "url")], [&*url; 2]);
+    assert_eq!(shown("agent", "connect.tls.root-cas"), "");
+
+    // An invite carries only the certificates of a file.
+    host.run("cert server example.com").ok();
+    let both = ["ca.key", "ca.pem"].map(|name| std::fs::read(host.path(name)).unwrap()).concat();
+    std::fs::write(host.path("both.pem"), both).unwrap();
+    laptop.log_in(&host, "alice --root-cas both.pem --url https://other.example.com");
+    assert_eq!(shown("agent", "connect.url"), "https://other.example.com");
+    let stored = std::fs::read_to_string(shown("agent", "connect.tls.root-cas")).unwrap();
+    assert_eq!(stored, std::fs::read_to_string(host.path("ca.pem")).unwrap());
+
+    std::fs::write(host.path("open.yaml"), "proxy.public-url: https://*.example.com").unwrap();
+    host.run("invite alice --config open.yaml").refused("upstream.auth.keys-file");
+}
+
+const KEY: &str = "proxy.bind-addr";

@@ -1,0 +1,160 @@
+//! `pico login`, the stored profiles, and their precedence.
+
+use super::{Machine, Run, setting};
+use pico_sim::e2e::{Process, Runtime, Scripted};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pico_sim::once!(
+    the_sample_invite_yields_the_sample_profile,
+    a_bad_invite_is_refused_without_being_shown,
+    profiles_are_listed_switched_and_deleted,
+    other_sources_override_the_profile,
+    a_profiles_token_reaches_only_its_own_url,
+    a_damaged_or_newer_profile_matters_only_if_it_is_used,
+);
+
+const SAMPLE: &str = "alice@example.com";
+
+fn vector(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors").join(name)
+}
+
+fn sample_invite(name: &str) -> String {
+    let text = fs::read_to_string(vector("invites.txt")).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned()
+}
+
+/// Returns a machine whose profiles are a copy of the committed sample.
+fn with_sample(on: &'static Runtime, name: &str) -> Machine {
+    let machine = Machine::new(on, name);
+    fs::create_dir_all(machine.path("config/profiles")).unwrap();
+    for file in fs::read_dir(vector("profiles")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), machine.path("config/profiles").join(file.file_name())).unwrap();
+    }
+    machine
+}
+
+fn the_sample_invite_yields_the_sample_profile(on: &'static Runtime) {
+    let invite = sample_invite("full");
+    let (start, end) = invite.split_at(100);
+    for (arguments, input) in
+        [(&*invite, ""), (&format!("pico login {start} {end}"), ""), ("", &invite), ("-", &invite)]
+    {
+        let machine = Machine::new(on, "sample-invite");
+        let out = Run::of(&mut machine.command(&format!("login {arguments}")), input).ok();
+        assert!(!out.contains("eyJ"), "{out}");
+        for name in ["current", &format!("{SAMPLE}.json"), &format!("{SAMPLE}.pem")] {
+            let file = format!("config/profiles/{name}");
+            let expected = fs::read_to_string(vector("profiles").join(name)).unwrap();
+            assert_eq!(fs::read_to_string(machine.path(&file)).unwrap(), expected);
+            assert_eq!(machine.mode(&file), 0o600);
+        }
+        assert_eq!(machine.mode("config/profiles"), 0o700);
+    }
+}
+
+fn a_bad_invite_is_refused_without_being_shown(on: &'static Runtime) {
+    let (machine, invite) = (Machine::new(on, "bad-invite"), sample_invite("full"));
+    for (arguments, word) in [
+        (format!("login {}", &invite[..invite.len() - 1]), "incomplete"),
+        (format!("login {}", invite.replacen('1', "2", 1)), "newer"),
+        (format!("login {}", &invite[5..]), "pico1"),
+        (format!("login {}", sample_invite("expired")), "expired"),
+        (format!("login {invite} --profile ../up"), "profile name"),
+        (format!("login --url {invite}"), "URL"),
+        (format!("logout {invite}"), "profile name"),
+        (invite.clone(), "secret"),
+        ("login".into(), "pico1"),
+    ] {
+        assert!(!machine.run(&arguments).refused(word).contains(&invite[10..40]), "{word}");
+    }
+    assert!(!machine.path("config").exists());
+}
+
+fn profiles_are_listed_switched_and_deleted(on: &'static Runtime) {
+    let machine = with_sample(on, "switch");
+    let url = || setting(&machine.run("config show agent --json").ok(), "connect.url")[0].clone();
+    machine.run("login --url https://work.test/ --profile work").ok();
+    assert_eq!(url(), "https://work.test");
+    let list = machine.run("profile list").ok();
+    let marks: Vec<_> = list.lines().skip(1).map(|line| line.starts_with('*')).collect();
+    assert!(marks == [false, true] && !list.contains("eyJ"), "{list}");
+    machine.run("profile use nothing").refused("nothing");
+    machine.run(&format!("profile use {SAMPLE}")).ok();
+    assert_eq!(url(), "https://example.com:8002");
+
+    machine.run("logout").ok();
+    assert_eq!(url(), "http://localhost:8002", "no other profile may become current");
+    machine.run("logout work").ok();
+    assert_eq!(fs::read_dir(machine.path("config/profiles")).unwrap().count(), 0);
+    machine.run("logout").refused("profile");
+
+    // A default name never replaces the profile of another server.
+    for port in [1, 2, 1] {
+        machine.run(&format!("login --url https://work.test:{port}")).ok();
+    }
+    assert_eq!(fs::read_dir(machine.path("config/profiles")).unwrap().count(), 3);
+}
+
+fn other_sources_override_the_profile(on: &'static Runtime) {
+    let machine = with_sample(on, "precedence");
+    machine.run("login --url https://work.test --profile work").ok();
+    machine.run(&format!("profile use {SAMPLE}")).ok();
+    fs::write(machine.path("url.yaml"), "connect.url: https://file.test").unwrap();
+    fs::write(machine.path("no-url.yaml"), "workers: 2").unwrap();
+    fs::write(machine.path("token"), "mine").unwrap();
+    let (own, unset) = (&*format!("profile {SAMPLE}"), "default");
+    for (arguments, variable, expected) in [
+        ("", ("PICO_CONNECT_URL", ""), [own, own, own]),
+        ("--config no-url.yaml", ("A", ""), [own, own, own]),
+        ("--config url.yaml", ("A", ""), ["url.yaml:1:14", unset, unset]),
+        ("--connect.url http://a:1", ("PICO_PROFILE", SAMPLE), ["--connect.url", unset, unset]),
+        ("", ("PICO_CONNECT_URL", "http://a:1"), ["PICO_CONNECT_URL", unset, unset]),
+        ("", ("PICO_CONNECT_TOKEN", "mine"), [own, "PICO_CONNECT_TOKEN", own]),
+        ("--connect.token-file token", ("A", ""), [own, unset, own]),
+        ("", ("PICO_PROFILE", "work"), ["profile work", unset, unset]),
+        ("--profile work", ("PICO_PROFILE", SAMPLE), ["profile work", unset, unset]),
+    ] {
+        let mut command = machine.command(&format!("config show agent --json {arguments}"));
+        let shown = Run::of(command.env(variable.0, variable.1), "").ok();
+        let keys = ["connect.url", "connect.token", "connect.tls.root-cas"];
+        assert_eq!(keys.map(|key| setting(&shown, key)[1].clone()), expected, "{arguments}");
+        assert!(!shown.contains("eyJ"));
+    }
+    let forward = machine.run("config show forward --json").ok();
+    assert_eq!(setting(&forward, "url"), ["https://example.com", own]);
+    machine.run("http 1 --profile work --connect.url http://127.0.0.1:1").refused("--profile");
+    machine.run("http 1 --profile nothing").refused("nothing");
+}
+
+fn a_profiles_token_reaches_only_its_own_url(on: &'static Runtime) {
+    let machine = Machine::new(on, "own-url");
+    let [own, other] = [(); 2].map(|()| Scripted::start());
+    fs::write(machine.path("token"), "hush").unwrap();
+    machine.run(&format!("login --url http://{} --token-file token", own.address)).ok();
+    let to_other = |command: &str| format!("{command} http://{}", other.address);
+    for (server, arguments) in [
+        (&own, "http 1".to_owned()),
+        (&other, to_other("status nodes --url")),
+        (&other, to_other("forward db --stdio --url")),
+        (&other, to_other("http 1 --connect.url")),
+    ] {
+        let _process = Process::start_with_input("pico", &mut machine.command(&arguments));
+        let head = server.accept().next_head().text();
+        assert_eq!(head.contains("hush"), server.address == own.address, "{arguments}: {head}");
+    }
+}
+
+fn a_damaged_or_newer_profile_matters_only_if_it_is_used(on: &'static Runtime) {
+    let machine = with_sample(on, "damaged");
+    let file = machine.path(&format!("config/profiles/{SAMPLE}.json"));
+    fs::write(&file, r#"{"version": 1, "url": "http://a:1", "later": []}"#).unwrap();
+    machine.run("config show agent").ok();
+    for (text, word) in [(r#"{"version": 2}"#, "newer"), (r#"{"version": "hush"#, "logout")] {
+        fs::write(&file, text).unwrap();
+        assert!(!machine.run("config show agent").refused(word).contains("hush"));
+        machine.run("config show agent --connect.url http://a:1").ok();
+    }
+    machine.run("logout").ok();
+}
