@@ -1,6 +1,9 @@
 # Configuration for pico-server.service. For all keys, see `pico config reference` or
 # `man pico-server`.
 # After a change: pico config check /etc/pico/server.yaml && systemctl restart pico-server
+#
+# For a public server with automatic HTTPS, run `pico init DOMAIN --dir /etc/pico` instead of editing
+# this file. The service then reads /etc/pico/pico.yaml.
 
 # Keeps token revocations across restarts. systemd creates this directory.
 state-dir: /var/lib/pico

@@ -5,6 +5,14 @@ imagePullSecrets: []
 server:
   # Number of nodes. Set to 0 to install only an agent.
   replicas: 3
+  # Sets up what `pico init DOMAIN` does: automatic HTTPS for this domain and all names under it,
+  # agents on port 443, and tokens for agents and operators. Requires acceptTerms and secrets.tokens.
+  # The nodes then form a StatefulSet, and keep their certificates on persistent volumes.
+  domain: ""
+  # Set to true to agree to the terms of service of the CA, which is Let's Encrypt by default.
+  acceptTerms: false
+  # The volume of each node, if `domain` is set. An empty class selects the cluster's default.
+  storage: { size: 1Gi, className: "" }
   # Configuration for `pico server` (spec/configuration.md). Write dotted keys as nested maps.
   # `helm install` sets cluster.name to RELEASE.NAMESPACE, and upgrades keep the name. With
   # `helm template` or Argo CD, the name is `pico` unless you set it here.

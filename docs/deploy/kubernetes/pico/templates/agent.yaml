@@ -4,6 +4,9 @@
 {{- $it := merge (dict "part" "agent") . }}
 {{- $scheme := empty .Values.server.secrets.tls | ternary "http" "https" }}
 {{- $connect := dict "url" (printf "%s://%s:8002" $scheme $name) }}
+{{- with .Values.server.domain }}
+{{- $_ := set $connect "url" (printf "https://%s" .) }}
+{{- end }}
 {{- if and $agent.secrets.token $agent.tokenAudience }}
 {{- fail "set only one of agent.secrets.token and agent.tokenAudience" }}
 {{- end }}

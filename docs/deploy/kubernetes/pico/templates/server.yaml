@@ -18,6 +18,31 @@
 {{- $auth := dict "auth" (dict "keys-file" "/etc/pico/tokens.keys") }}
 {{- $config = merge $config (dict "upstream" $auth) }}
 {{- end }}
+{{- with $server.domain }}
+{{- if ne (toString $server.acceptTerms) "true" }}
+{{- fail "server.domain requires server.acceptTerms=true, with which you agree to the CA's terms of service" }}
+{{- end }}
+{{- if not $server.secrets.tokens }}
+{{- fail "server.domain requires server.secrets.tokens, or anyone could register endpoints" }}
+{{- end }}
+{{- $config = merge $config (dict
+  "acme" (dict
+    "domains" (list . (printf "*.%s" .))
+    "accept-terms" true
+    "dns" (dict "bind-addr" ":8053"))
+  "proxy" (dict
+    "redirect-addr" ":8080"
+    "redirect-port" 443
+    "public-url" (printf "https://*.%s" .)
+    "agents" true)
+  "upstream" (dict "bind-addr" "127.0.0.1:8002")
+  "admin" (dict "auth" (dict "keys-file" "/etc/pico/tokens.keys"))
+  "state-dir" "/var/lib/pico/state")
+}}
+{{- if dig "acme" "dns" "command" "" $server.config }}
+{{- $_ := unset $config.acme "dns" }}
+{{- end }}
+{{- end }}
 {{- $files := dict }}
 {{- range $port, $rules := $server.tokenRules }}
 {{- if $rules }}
@@ -57,8 +82,15 @@ spec:
   type: {{ $server.service.type }}
   selector: {{- include "pico.labels" $it | nindent 4 }}
   ports:
+    {{- if $server.domain }}
+    - { name: clients, port: 443, targetPort: clients }
+    - { name: redirect, port: 80, targetPort: redirect }
+    - { name: dns, port: 53, targetPort: dns }
+    - { name: dns-udp, port: 53, targetPort: dns-udp, protocol: UDP }
+    {{- else }}
     - { name: clients, port: {{ if $server.secrets.tls }}443{{ else }}80{{ end }}, targetPort: clients }
     - { name: agents, port: 8002, targetPort: agents }
+    {{- end }}
 ---
 # The headless Service for node discovery. A node becomes ready only after it has tried to join the
 # cluster. Without publishNotReadyAddresses, nodes that start together would not find each other.
@@ -86,7 +118,7 @@ spec:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ if $server.domain }}StatefulSet{{ else }}Deployment{{ end }}
 metadata:
   name: {{ $name }}-server
   labels: {{- include "pico.labels" $it | nindent 4 }}
@@ -94,9 +126,23 @@ spec:
   replicas: {{ $server.replicas }}
   selector:
     matchLabels: {{- include "pico.labels" $it | nindent 6 }}
+  {{- if $server.domain }}
+  serviceName: {{ $name }}-nodes
+  podManagementPolicy: Parallel
+  # Without these volumes, restarting all nodes would order new certificates, and CAs limit orders.
+  volumeClaimTemplates:
+    - metadata: { name: state }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: {{ $server.storage.size }} } }
+        {{- with $server.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+  {{- else }}
   # Replace one node at a time, and give agents time to rebalance in between.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  {{- end }}
   minReadySeconds: 10
   template:
     metadata:
@@ -126,6 +172,11 @@ spec:
             - { name: admin, containerPort: 8003 }
             - { name: gossip, containerPort: 8004 }
             - { name: gossip-udp, containerPort: 8004, protocol: UDP }
+            {{- if $server.domain }}
+            - { name: redirect, containerPort: 8080 }
+            - { name: dns, containerPort: 8053 }
+            - { name: dns-udp, containerPort: 8053, protocol: UDP }
+            {{- end }}
           readinessProbe:
             httpGet: { path: /ready, port: admin }
             periodSeconds: 2
@@ -137,6 +188,9 @@ spec:
           resources: {{- toYaml $server.resources | nindent 12 }}
           volumeMounts:
             - { name: pico, mountPath: /etc/pico, readOnly: true }
+            {{- if $server.domain }}
+            - { name: state, mountPath: /var/lib/pico }
+            {{- end }}
             {{- with $server.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
