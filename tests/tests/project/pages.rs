@@ -26,16 +26,19 @@ use std::thread;
 
 /// The prefixes of long-running commands, each with the text that the command prints when it is
 /// ready.
-const STAYING: [(&str, &str); 5] = [
+const STAYING: [(&str, &str); 6] = [
     ("pico server", r#""ready""#),
     ("pico agent", " online "),
+    ("pico http", " online "),
     ("pico forward", r#""forwarding""#),
     ("pico cluster", "quit"),
     ("python3 -m http.server", "Serving"),
 ];
 
 /// A shell prelude that emulates three machines with three IP addresses. Its `machine` function
-/// selects the address of the next server. The `pico` binary is already built and on the `PATH`.
+/// selects the address of the next server. `newcomer` stands in for DNS, for the CA and for what a
+/// reader types into `pico init` and `pico login`. The `pico` binary is already built and on the
+/// `PATH`.
 const SETUP: &str = r#"
 set -e
 ip link set lo up
@@ -46,9 +49,22 @@ done >hosts
 echo 127.0.0.1 localhost >>hosts
 mount --bind hosts /etc/hosts
 set +e
-export PATH=$PWD/bin:$PATH PYTHONUNBUFFERED=1 NO_COLOR=1
+export PATH=$PWD/bin:$PATH PYTHONUNBUFFERED=1 NO_COLOR=1 PICO_CONFIG_DIR=$PWD/config
 machine() {
   export PICO_PROXY_BIND_ADDR=$1:8001 PICO_UPSTREAM_BIND_ADDR=$1:8002 PICO_ADMIN_BIND_ADDR=$1:8003
+}
+newcomer() {
+  echo 10.0.0.1 example.com >>hosts
+  pico cert server example.com '*.example.com'
+  export PICO_PROXY_TLS_CERT=example.com.pem PICO_PROXY_TLS_KEY=example.com.key
+  export PICO_ACME_DIRECTORY=https://127.0.0.1:1/
+  pico() {
+    case $* in
+      init*) command pico "$@" --accept-terms ;;
+      login) command pico invite alice | command pico login ;;
+      *) command pico "$@" ;;
+    esac
+  }
 }
 cargo() {
   if [ "$1 $2 $3" = "run --release --" ]; then pico "${@:4}"; fi
