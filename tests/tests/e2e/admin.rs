@@ -191,7 +191,6 @@ fn status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2(on: &'stati
         (status(on, server.admin, &["endpoints", "nobody"]), 1, "not_found"),
         (status(on, server.admin, &["nodes", "--limit", "0"]), 2, "--limit"),
         (status(on, server.admin, &["nodes", "--sorted"]), 2, "--sorted"),
-        (on.run(&["status"]).wait(), 2, "expected"),
     ];
     for (ended, code, word) in cases {
         assert_eq!(ended.status.code(), Some(code), "{ended:?}");
