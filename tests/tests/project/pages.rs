@@ -11,7 +11,7 @@
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`.
 //! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
-//! - `toml` and `html`: part of a Cargo manifest or of a web page, which is not checked.
+//! - `toml`: part of a Cargo manifest, which is not checked.
 //!
 //! An HTML comment in a page is a setup command that is hidden from readers.
 #![cfg(unix)]
@@ -154,7 +154,7 @@ fn steps(section: &str, title: &str) -> Vec<Step> {
             }
             "text" => steps.push(Step::Print(block)),
             "yaml" => steps.push(Step::Write(block)),
-            "rust" | "toml" | "html" => {}
+            "rust" | "toml" => {}
             _ => panic!("{title}: no check exists for a {language:?} block"),
         }
     }

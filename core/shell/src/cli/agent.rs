@@ -38,6 +38,12 @@ pub(super) fn run<P: Platform>(
     if let Some(profile) = &agent.login {
         screen.using_profile(&profile.name, &profile.url);
         log::using_profile(&profile.name, &profile.url);
+        if let [only] = &agent.options().listeners[..]
+            && only.tcp.is_some()
+        {
+            let (endpoint, url) = (&only.endpoint, &profile.proxy_url);
+            screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT --url {url}"));
+        }
     }
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.using_proxy(&proxy.to_string(), from);

@@ -5,7 +5,7 @@ use super::screen::Show;
 use super::watch::Watch;
 use super::{agent, endpoint_name, flag};
 use crate::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
-use crate::log::Part;
+use crate::log::{self, Part};
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -169,9 +169,12 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
         (false, false) => Show::Auto,
     };
     // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
-    let asked = effective.iter().any(|row| row.key == "log.level" && row.from != "default");
-    if show != Show::Nothing && !asked {
+    let is_set = |key: &str| effective.iter().any(|row| row.key == key && row.from != "default");
+    if show != Show::Nothing && !is_set("log.level") {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
+    }
+    if matches!((form, show), (Form::Short, Show::Auto)) && !is_set("connect.url") {
+        log::write_stderr("using the server on this machine; to use another, run pico login");
     }
     Ok((agent, show))
 }

@@ -64,6 +64,8 @@ pub(crate) enum Selection {
 pub(crate) struct ProfileInUse {
     pub(crate) name: String,
     pub(crate) url: String,
+    /// The URL at which clients connect.
+    pub(crate) proxy_url: String,
 }
 
 impl Profile {
@@ -205,8 +207,8 @@ impl<S> Keys<S> {
             return;
         }
         let Some((name, profile)) = errors.take(selection.load()).flatten() else { return };
-        let url =
-            if prefix == AGENT_PREFIX { &profile.url } else { profile.proxy_url() }.to_owned();
+        let proxy_url = profile.proxy_url().to_owned();
+        let url = if prefix == AGENT_PREFIX { profile.url } else { proxy_url.clone() };
         let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
         let root_cas = profile.root_cas.filter(|_| url.starts_with("https://"));
         let root_cas = root_cas.map(|file| file.display().to_string());
@@ -220,7 +222,7 @@ impl<S> Keys<S> {
             let given = Assignment { texts: vec![text], from: from.clone(), locations: Vec::new() };
             layers.given.insert(key.name, given);
         }
-        layers.profile = Some(ProfileInUse { name, url });
+        layers.profile = Some(ProfileInUse { name, url, proxy_url });
     }
 }
 

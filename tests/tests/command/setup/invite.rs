@@ -87,6 +87,7 @@ fn tcp_and_forward_use_the_profile(on: &'static Runtime) {
     let service = Service::start("over-tcp");
     laptop.log_in(&host, "alice");
     let mut agent = laptop.start(&format!("tcp {}", service.address));
+    agent.wait_for("a hint", |line| line.contains("pico forward alice-").then_some(()));
     let mut forward = laptop.command(&format!("forward {} --stdio", online(&mut agent)));
     let run = Run::of(&mut forward, "GET / HTTP/1.1\r\nhost: a\r\n\r\n");
     assert!(run.out.contains("over-tcp") && run.err.contains("alice@localhost"), "{run:?}");

@@ -8,7 +8,7 @@ use super::{Outcome, Problem, cluster};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
 use crate::cli::endpoint_name;
-use crate::cli::local_node::{CA_FILE_NAME, LocalNode, reachable};
+use crate::cli::local_node::{CA_FILE_NAME, LocalNode, SYSTEM_DIRECTORY, reachable};
 use crate::http_client::{Client, Error, Request, Response, Url};
 use crate::log::tls::last_outbound_rejection;
 use crate::run::Failure;
@@ -383,12 +383,16 @@ impl<P: Platform> Checks<P> {
         let Some(node) = self.subject.node() else { return Ok(()) };
         let admin = reachable(node.server.admin);
         connect(admin).map_err(|why| {
-            let start = format!("pico server --config {}", quoted(&node.path));
+            let fix = if node.path.starts_with(SYSTEM_DIRECTORY) {
+                "run systemctl restart pico-server; journalctl -u pico-server shows errors".into()
+            } else {
+                format!("run pico server --config {}", quoted(&node.path))
+            };
             Problem::new(
                 format!(
                     "the node is not running: cannot connect to its admin port, {admin}: {why}"
                 ),
-                format!("start it with {start}, or with systemctl start pico-server"),
+                fix,
             )
         })
     }

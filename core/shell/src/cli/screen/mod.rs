@@ -104,12 +104,18 @@ impl Screen {
 
     /// Shows the profile from which the agent takes its server and token.
     pub(crate) fn using_profile(&self, name: &str, url: &str) {
-        let line = format!("Profile    {name} ({url})");
+        self.hint(&format!("Profile    {name} ({url})"));
+        if let Self::Json = self {
+            log::print(&json::using_profile(name, url));
+        }
+    }
+
+    /// Shows a line that is only for people, and so not part of the JSON output.
+    pub(crate) fn hint(&self, line: &str) {
         match self {
-            Self::Live(live) => live.print_line(&line),
-            Self::Plain(..) => log::print(&stamped(&line)),
-            Self::Json => log::print(&json::using_profile(name, url)),
-            Self::Nothing => {}
+            Self::Live(live) => live.print_line(line),
+            Self::Plain(..) => log::print(&stamped(line)),
+            Self::Json | Self::Nothing => {}
         }
     }
 
