@@ -14,6 +14,7 @@ mod direct_tcp;
 mod duties;
 mod error_page;
 mod fields;
+mod first_run;
 mod folder;
 mod forward;
 mod grpc;
