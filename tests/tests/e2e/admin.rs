@@ -184,7 +184,7 @@ fn status_is_a_table_or_json_and_fits_eighty_columns(on: &'static Runtime) {
 fn status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2(on: &'static Runtime) {
     let server = node(on, "n1", &[]);
     let dead = dead_address();
-    let cases: [(Ended, i32, &str); 7] = [
+    let cases: [(Ended, i32, &str); 6] = [
         (status(on, dead, &["nodes"]), 1, "connection refused"),
         (status(on, server.proxy, &["nodes"]), 1, "missing_endpoint"),
         (status(on, server.admin, &["nodes", "--node", "n9"]), 1, "unknown_node"),
