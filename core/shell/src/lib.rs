@@ -44,6 +44,8 @@ pub mod admin;
 
 pub mod run;
 
+mod embed;
+
 #[cfg(feature = "cli")]
 mod cli;
 
@@ -89,9 +91,9 @@ pub mod internal {
 pub use cli::main;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
-pub use compat::paths::{balancer, bench};
+pub use compat::paths::bench;
 #[doc(hidden)]
-pub use compat::paths::{command, tls, wire};
+pub use compat::paths::{balancer, command, tls, wire};
 pub use driver::mail::Post;
 pub use driver::{Driver, Notes, Wiring};
 pub use sys::clock::Clock;

@@ -17,7 +17,6 @@ mod forward;
 mod init;
 mod invite;
 mod invite_format;
-pub mod load_balancer;
 mod local_node;
 mod login;
 mod man;

@@ -1,7 +1,8 @@
 //! The released module paths.
 
 #[cfg(feature = "cli")]
-pub use crate::cli::{bench, load_balancer as balancer};
+pub use crate::cli::bench;
+pub use crate::embed::load_balancer as balancer;
 
 /// The entry point of the `pico` program, and the former paths of the items in [`run`](crate::run).
 pub mod command {

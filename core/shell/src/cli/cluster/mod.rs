@@ -4,10 +4,10 @@
 mod commands;
 mod node;
 
-use super::load_balancer::BalancerThread;
 use super::table::{Table, width};
 use crate::config::{CLUSTER_KEYS, Cluster, Refusal};
 use crate::driver::process;
+use crate::embed::load_balancer::BalancerThread;
 use crate::log::{self, Logs};
 use crate::run::{Failure, server};
 use crate::sys::listen;

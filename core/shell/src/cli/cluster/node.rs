@@ -1,7 +1,7 @@
 //! One node of a local cluster: its child process and its last known state.
 
-use crate::cli::load_balancer::Backend;
 use crate::config::Cluster;
+use crate::embed::load_balancer::Backend;
 use crate::sys::listen;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;

@@ -3,10 +3,10 @@
 use super::grpc::Grpc;
 use super::service::Service;
 use super::tcp::{self, Forwarder};
-use crate::cli::load_balancer::{Backend, BalancerThread};
 use crate::driver::Notes;
 use crate::driver::mail::Post;
 use crate::driver::process::MachineThread;
+use crate::embed::load_balancer::{Backend, BalancerThread};
 use crate::run::{Failure, agent, server};
 use crate::sys::listen;
 use crate::sys::platform::Platform;

@@ -1,0 +1,3 @@
+//! Components for programs that embed Pico.
+
+pub mod load_balancer;
