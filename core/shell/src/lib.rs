@@ -61,6 +61,14 @@ pub mod internal {
 
     pub use crate::auth::verifier::Verifier;
 
+    /// The implementation of the `pico` crate.
+    pub mod embed {
+        pub use crate::embed::{
+            Client, ClientOptions, Error, ErrorKind, Event, Events, Front, Node, Protocol,
+            TokenCallback, TokenFuture, Tunnel,
+        };
+    }
+
     /// Connections between a driver and other code in the same process.
     pub mod in_process {
         pub use crate::driver::in_process::{Listener, Stream};

@@ -106,6 +106,11 @@ impl Forward {
         }
     }
 
+    /// Returns the server's address as messages show it.
+    pub(crate) fn server_name(&self) -> String {
+        format_host_port(&self.server.host, self.server.port)
+    }
+
     fn read_token(&mut self) -> Result<(), String> {
         if let Some(file) = &self.token_file {
             if self.token.is_some() {

@@ -143,6 +143,26 @@ impl ListenerItem {
 }
 
 impl<S> Keys<S> {
+    /// Returns sources that consist of a file and of keys with their values, which override it. The
+    /// values of a repeated list key add up.
+    pub(crate) fn given(
+        &self,
+        file: Option<&str>,
+        settings: &[(String, String)],
+    ) -> Result<Sources, Refusal> {
+        let mut sources = file.map(Sources::file).unwrap_or_default();
+        for (name, value) in settings {
+            let key = self.find(name).ok_or_else(|| Refusal(self.unknown_key(name)))?;
+            let given = sources.overrides.entry(key.name).or_default();
+            if !key.is_list() {
+                given.texts.clear();
+            }
+            given.texts.push(value.clone());
+            given.from.clone_from(name);
+        }
+        Ok(sources)
+    }
+
     /// Fills `settings` from the file, the environment and the flags, collecting all errors.
     pub(super) fn load(
         &self,

@@ -11,7 +11,6 @@ mod cluster;
 pub(crate) mod endpoints;
 #[cfg(feature = "cli")]
 mod flags;
-#[cfg(feature = "cli")]
 mod forward;
 mod key;
 #[cfg(feature = "cli")]
@@ -43,7 +42,6 @@ pub use server::Server;
 pub(crate) use server::{Acme, FixedPort};
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
-#[cfg(feature = "cli")]
 pub(crate) use {
     agent::tcp_endpoint,
     forward::{Forward, KEYS as FORWARD_KEYS, local_address},

@@ -301,6 +301,12 @@ impl<L> Mailbox<L> {
     }
 }
 
+impl<L> Drop for Mailbox<L> {
+    fn drop(&mut self) {
+        self.ready.close();
+    }
+}
+
 /// Returns the index of a state machine's mailbox.
 pub(crate) fn mailbox_index(of: Address) -> usize {
     match of {

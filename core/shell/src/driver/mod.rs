@@ -36,7 +36,7 @@ use ready::{SourceWaker, Token};
 use sockets::Sockets;
 use std::future::Future;
 use std::io;
-use std::net::{TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -83,7 +83,7 @@ pub struct Driver<P: Platform, H: Host> {
 }
 
 /// The driver's single runtime timer, which covers all of its deadlines.
-struct DeadlineTimer<P: Platform> {
+pub(crate) struct DeadlineTimer<P: Platform> {
     timer: P::Timer,
     set: Option<Instant>,
     waker: Waker,
@@ -107,8 +107,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
             acceptors.push(Acceptor::open(index, port, bound, &ready)?);
         }
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
-        let waker = ready.waker(Token::Alarm);
-        let alarm = DeadlineTimer { timer: P::timer(), set: None, waker };
+        let alarm = DeadlineTimer::new(ready.waker(Token::Alarm));
         let sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, notes);
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }
@@ -119,9 +118,14 @@ impl<P: Platform, H: Host> Driver<P, H> {
     }
 
     /// Returns the state machine between turns, to take output that the driver does not handle.
-    #[cfg(feature = "cli")]
     pub(crate) fn host_mut(&mut self) -> &mut H {
         &mut self.host
+    }
+
+    /// Passes an in-process connection to the state machine, as if it had been accepted on the proxy
+    /// port.
+    pub(crate) fn adopt(&mut self, end: in_process::DriverEnd, peer: SocketAddr) {
+        self.sockets.adopt(end, peer);
     }
 
     fn turn(&mut self, task: &Waker) -> Poll<()> {
@@ -174,8 +178,12 @@ impl<P: Platform, H: Host> Drop for Driver<P, H> {
 }
 
 impl<P: Platform> DeadlineTimer<P> {
+    pub(crate) fn new(waker: Waker) -> Self {
+        Self { timer: P::timer(), set: None, waker }
+    }
+
     /// Polls the timer and clears the stored deadline if the timer has fired.
-    fn poll(&mut self) {
+    pub(crate) fn poll(&mut self) {
         if self.set.is_some() && self.timer.poll(&mut Context::from_waker(&self.waker)).is_ready() {
             self.set = None;
         }
@@ -186,7 +194,7 @@ impl<P: Platform> DeadlineTimer<P> {
     ///
     /// An earlier deadline is left in place: an early tick is harmless and costs less than
     /// resetting the timer.
-    fn set(&mut self, deadline: Option<Instant>, clock: Clock) -> bool {
+    pub(crate) fn set(&mut self, deadline: Option<Instant>, clock: Clock) -> bool {
         let Some(deadline) = deadline else { return true };
         if self.set.is_some_and(|set| set <= deadline) {
             return true;

@@ -191,8 +191,14 @@ pub(crate) fn raise_descriptors() -> Option<u64> {
         let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
         // If the OS refuses, continue with the current limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
-        getrlimit(Resource::Nofile).current
     }
+    descriptor_limit()
+}
+
+/// Returns the soft limit on file descriptors, or `None` if there is no limit.
+pub(crate) fn descriptor_limit() -> Option<u64> {
+    #[cfg(unix)]
+    return rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     #[cfg(not(unix))]
     None
 }

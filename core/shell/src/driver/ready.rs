@@ -28,26 +28,33 @@ pub enum Token {
 }
 
 /// The list of ready event sources, and the waker of the task that polls them.
-#[derive(Debug, Default)]
-pub(crate) struct Ready(Mutex<State>);
+#[derive(Debug)]
+pub(crate) struct Ready<T = Token>(Mutex<State<T>>);
 
-#[derive(Debug, Default)]
-struct State {
-    sources: Vec<Arc<SourceWaker>>,
+#[derive(Debug)]
+struct State<T> {
+    sources: Vec<Arc<SourceWaker<T>>>,
     task: Option<Waker>,
     woken: bool,
+    closed: bool,
 }
 
-impl Ready {
+impl<T> Default for Ready<T> {
+    fn default() -> Self {
+        Self(Mutex::new(State { sources: Vec::new(), task: None, woken: false, closed: false }))
+    }
+}
+
+impl<T: Send + Sync + 'static> Ready<T> {
     /// Creates a waker that adds `token` to this list, unless the token is already queued.
-    pub(crate) fn waker(self: &Arc<Self>, token: Token) -> Waker {
+    pub(crate) fn waker(self: &Arc<Self>, token: T) -> Waker {
         let (queued, ready) = (AtomicBool::new(false), Arc::clone(self));
         Waker::from(Arc::new(SourceWaker { token, queued, ready }))
     }
 
     /// Starts a turn of `task` by swapping the ready sources with the empty vector `spare`. Any
     /// source that becomes ready afterwards wakes `task` again.
-    pub(crate) fn take(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker>>) {
+    pub(crate) fn take(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker<T>>>) {
         let mut state = self.lock();
         mem::swap(&mut state.sources, spare);
         state.woken = false;
@@ -57,8 +64,19 @@ impl Ready {
         }
     }
 
-    fn push(&self, waker: Arc<SourceWaker>) {
+    /// Empties the list for good. A queued source refers to its list, so both would otherwise leak.
+    pub(crate) fn close(&self) {
         let mut state = self.lock();
+        state.closed = true;
+        let _unlocked = (mem::take(&mut state.sources), state.task.take());
+        drop(state);
+    }
+
+    fn push(&self, waker: Arc<SourceWaker<T>>) {
+        let mut state = self.lock();
+        if state.closed {
+            return;
+        }
         state.sources.push(waker);
         if state.woken {
             return;
@@ -72,29 +90,29 @@ impl Ready {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The waker of one event source, such as a socket or a timer.
 #[derive(Debug)]
-pub(crate) struct SourceWaker {
-    token: Token,
+pub(crate) struct SourceWaker<T = Token> {
+    token: T,
     queued: AtomicBool,
-    ready: Arc<Ready>,
+    ready: Arc<Ready<T>>,
 }
 
-impl SourceWaker {
+impl<T: Copy> SourceWaker<T> {
     /// Clears the queued flag and returns the source's token. Call this before polling the source,
     /// so that no wakeup is lost.
-    pub(crate) fn take(&self) -> Token {
+    pub(crate) fn take(&self) -> T {
         self.queued.store(false, Ordering::Release);
         self.token
     }
 }
 
-impl Wake for SourceWaker {
+impl<T: Send + Sync + 'static> Wake for SourceWaker<T> {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }

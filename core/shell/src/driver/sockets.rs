@@ -13,6 +13,7 @@ use super::Notes;
 use super::acceptor::Acceptor;
 use super::connection::{Connection, Socket};
 use super::datagrams::Datagrams;
+use super::in_process::DriverEnd;
 use super::mail::Post;
 use super::names::Resolver;
 use super::read_buffer::ReadBuffer;
@@ -23,12 +24,13 @@ use crate::sys::platform::Platform;
 use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
 use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
-use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Wire};
+use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox, Turn, Wall};
 use scheduler::{BURST, Io, Scheduler, Slot};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,6 +150,13 @@ impl<P: Platform, L> Sockets<P, L> {
                 return Ok(Input::Accepted { conn, port, peer });
             }
         }
+    }
+
+    pub(super) fn adopt(&mut self, end: DriverEnd, peer: SocketAddr) {
+        let (conn, port) = (self.ids.issue(), Port::Proxy);
+        let channel = Wires::plain().accept(port, peer);
+        self.add_connection(conn, Socket::Pipe(end), channel);
+        self.scheduler.push(Input::Accepted { conn, port, peer });
     }
 
     fn add_connection(&mut self, conn: ConnId, socket: Socket<P>, channel: Channel) {

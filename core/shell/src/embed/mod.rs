@@ -1,3 +1,22 @@
-//! Components for programs that embed Pico.
+//! The runtime-independent implementation of the `pico` crate: agents, forwarders and nodes that run
+//! on background threads, and handles to them that any executor can await.
+//!
+//! Nothing here installs a signal handler, a logger or a crypto provider, or changes a limit of the
+//! process.
 
+mod client;
+pub(crate) mod connection;
+mod error;
+mod events;
+mod job;
 pub mod load_balancer;
+mod node;
+mod tokens;
+mod watch;
+mod worker;
+
+pub use client::{Client, ClientOptions, Protocol, Tunnel};
+pub use error::{Error, ErrorKind};
+pub use events::{Event, Events};
+pub use node::{Front, Node};
+pub use tokens::{TokenCallback, TokenFuture};

@@ -10,7 +10,6 @@ mod access;
 pub(crate) mod acme;
 mod escape;
 mod event;
-#[cfg(feature = "cli")]
 pub(crate) mod forward;
 mod host_event;
 mod levels;
@@ -183,6 +182,11 @@ pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
 pub(crate) fn token_refused(port: Port, why: &dyn Display, suppressed: u64) {
     let port = format!("{port:?}").to_lowercase();
     tracing::warn!(target: PROCESS, port, %why, suppressed, "a token was refused");
+}
+
+/// Logs that an embedded client could not obtain a new token.
+pub(crate) fn token_renewal_failed(why: &dyn Display) {
+    tracing::warn!(target: PROCESS, %why, "cannot renew the token");
 }
 
 /// Logs that an issuer's JWKS could not be fetched and any cached keys remain in use.

@@ -24,6 +24,13 @@ pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
     READ.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_owned(), contents);
 }
 
+/// Makes the next [`read_once`] read `file` again, unless it is a pipe or a device.
+pub(crate) fn forget_cached(file: &Path) {
+    if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
+        READ.lock().unwrap_or_else(PoisonError::into_inner).remove(file);
+    }
+}
+
 /// The cache of [`read_once`].
 static READ: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
 

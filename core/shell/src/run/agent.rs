@@ -128,6 +128,19 @@ impl Plan {
         Ok(if all { Ended::Refused } else { Ended::Drained })
     }
 
+    /// Starts an agent with one worker, and returns the future that runs it. Call this inside
+    /// [`Platform::block_on`]. The caller is responsible for new tokens.
+    pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
+        let users = users_file::watch(&self.agent.users, self.post.clone())?;
+        let post = self.post.clone().with_services(&self.agent.in_process.dialers);
+        let (machine, wiring) = self.workers(post)?.swap_remove(0);
+        let driver = Driver::<P, _>::new(machine, wiring)?;
+        Ok(async move {
+            driver.await;
+            drop(users);
+        })
+    }
+
     /// Starts the threads that reload the agent's files. If `signals` is set, SIGHUP reloads a
     /// watched configuration file immediately.
     #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has SIGHUP"))]

@@ -22,11 +22,13 @@ use pico_core::host::{Address, Input, Port};
 use pico_core::id::{Boot, WorkerId};
 use pico_core::internal::records::Record;
 use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
+use pico_core::note::Note;
 use pico_core::server::Membership;
 use pico_core::{Machine as _, Seed, Wall};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 /// A node whose ports are bound and that is ready to run.
 pub struct Plan {
@@ -357,4 +359,28 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
         pace: Pace { catch_up: server.join_timeout, ..Pace::default() },
     };
     Ok(Membership { gossip, join: server.join.clone(), abort: server.abort })
+}
+
+/// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
+/// new sink and a cell that receives the error message.
+pub(crate) fn watch_for_exit(
+    notes: Notes,
+    join_timeout: Duration,
+) -> (Notes, Arc<OnceLock<String>>) {
+    let end = Arc::new(OnceLock::new());
+    let seen = Arc::clone(&end);
+    let watching: Notes = Arc::new(move |note| {
+        if let Note::Namesake { .. } = note {
+            let why = "exiting because a newer node in the cluster has the same cluster.node-id; \
+                       give each node a unique ID";
+            seen.get_or_init(|| why.into());
+        } else if let Note::Deserted = note {
+            let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
+            seen.get_or_init(|| {
+                format!("{why} {join_timeout:?}; check the addresses, firewall and cluster keys")
+            });
+        }
+        notes(note);
+    });
+    (watching, end)
 }

@@ -8,21 +8,11 @@ pub(super) use ports::Ports;
 use super::flag;
 use crate::config::{AGENT_KEYS, FORWARD_KEYS, Forward, Refusal, Warning};
 use crate::config::{local_address, tcp_endpoint};
-use crate::driver::mail::Post;
-use crate::driver::{Wiring, process};
+use crate::driver::process;
 use crate::log;
-use crate::parse::address::format_host_port;
 use crate::run::Failure;
-use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use crate::transport::wire::Wires;
 use clap::{Arg, ArgMatches, Command};
-use pico_core::host::Address;
-use pico_core::id::WorkerId;
-use pico_core::internal::forward::Forwarder;
-use pico_core::routing::EndpointId;
-use std::io;
-use std::sync::Arc;
 
 /// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
 pub(super) fn command() -> Command {
@@ -69,23 +59,6 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     process::raise_descriptors();
     Ok(Ports::bind(config)?.run::<P>(true)?)
-}
-
-/// Creates the state machine for one endpoint.
-fn forwarder(config: &Forward, endpoint: &EndpointId) -> io::Result<Forwarder> {
-    let limits = Arc::new(config.limits.clone());
-    Ok(Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits))
-}
-
-/// Returns the driver configuration for the state machine with the mailbox `me`.
-fn wiring<L>(config: &Forward, post: &Post<L>, me: u16) -> Wiring<L> {
-    let wires = Wires::plain().dialling(config.profile.iter().cloned().collect());
-    Wiring { wires, ..Wiring::plain(Clock::start(), post, Address::Worker(WorkerId(me))) }
-}
-
-/// Returns the server's address as messages show it.
-fn server_name(config: &Forward) -> String {
-    format_host_port(&config.server.host, config.server.port)
 }
 
 const ENDPOINT: &str = "endpoint";

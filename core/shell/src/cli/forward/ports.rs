@@ -1,16 +1,14 @@
 //! Forwards the connections to local ports.
 
-use super::{forwarder, server_name, wiring};
 use crate::config::Forward;
-use crate::driver::Driver;
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Task};
+use crate::embed::connection::forwarder;
 use crate::log;
 use crate::parse::secret;
 use crate::run::watch::Watcher;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
-use pico_core::host::Port;
 use pico_core::internal::agent::Token;
 use pico_core::internal::forward::Message;
 use pico_core::routing::EndpointId;
@@ -56,14 +54,13 @@ impl Ports {
     pub(in crate::cli) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
         let (_watcher, drain) = (self.watch_token()?, self.drain());
         let Self { config, sockets, post } = self;
-        let server = &server_name(&config);
+        let server = &config.server_name();
         P::block_on(async {
             let signals = signals.then(P::signals).transpose()?;
             let mut tasks: Vec<Task<'_>> = Vec::new();
             for ((endpoint, socket), me) in sockets.into_iter().zip(0..=u16::MAX) {
-                let (address, mut wiring) = (socket.local_addr()?, wiring(&config, &post, me));
-                wiring.ports.push((Port::Proxy, socket));
-                let mut driver = Driver::<P, _>::new(forwarder(&config, &endpoint)?, wiring)?;
+                let address = socket.local_addr()?;
+                let mut driver = forwarder::<P>(&config, &endpoint, (&post, me), Some(socket))?;
                 log::forward::listening(&endpoint, address);
                 tasks.push(Box::pin(poll_fn(move |cx| {
                     let result = Pin::new(&mut driver).poll(cx);

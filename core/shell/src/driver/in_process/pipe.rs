@@ -230,8 +230,6 @@ impl Drop for DriverEnd {
     fn drop(&mut self) {
         self.0.with(|state| {
             state.woken = [state.to_program.close(End::Reset), state.to_driver.abandon()];
-            // A driver's wakers refer to its ready list, which must not outlive it.
-            (state.to_driver.reader, state.to_program.writer) = (None, None);
         });
     }
 }

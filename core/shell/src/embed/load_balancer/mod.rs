@@ -12,6 +12,7 @@ use pico_core::id::ConnId;
 use relay::{Key, Kind};
 pub(crate) use runner::BalancerThread;
 use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// A layer 4 load balancer that forwards connections to the nodes that are ready.
@@ -27,8 +28,13 @@ pub struct Balancer {
     retires_late: Duration,
     /// The index of the next node in round-robin order.
     turn: usize,
+    /// The source of `nodes`, if the balancer does not probe them.
+    directory: Option<Directory>,
     io: Io<Self>,
 }
+
+/// The nodes that are ready, as maintained by whoever starts and stops them.
+pub(crate) type Directory = Arc<Mutex<Vec<Option<Backend>>>>;
 
 /// The listen addresses of a node behind the load balancer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,13 +62,19 @@ impl Balancer {
     /// Creates a load balancer for `backends`, each of which is unused until it passes a readiness
     /// probe. `retires_late` is the deregistration delay.
     pub fn new(now: Instant, backends: Vec<Backend>, retires_late: Duration) -> Self {
-        let mut balancer = Self { nodes: Vec::new(), retires_late, turn: 0, io: Io::default() };
+        let (nodes, io) = (Vec::new(), Io::default());
+        let mut balancer = Self { nodes, retires_late, turn: 0, directory: None, io };
         let now = balancer.io.clock.advance(now);
         for (at, backend) in backends.into_iter().enumerate() {
             balancer.nodes.push(Node { backend, ready: false, until: now, probe: None });
             balancer.io.timers.set(Key::Ask(at), now);
         }
         balancer
+    }
+
+    /// Creates a load balancer that uses the nodes in `directory`, without probing them.
+    pub(crate) fn following(now: Instant, directory: Directory) -> Self {
+        Self { directory: Some(directory), ..Self::new(now, Vec::new(), Duration::ZERO) }
     }
 
     /// Returns whether the node with this zero-based index currently receives new connections.
@@ -103,6 +115,11 @@ impl Balancer {
     /// already dialed for this connection. A node is dialed a second time only if fewer than
     /// [`DIALS_MAX`] attempts have been made.
     fn choose(&mut self, tried: &[usize]) -> Option<usize> {
+        if let Some(directory) = &self.directory {
+            let ready = |&backend| Node { backend, ready: true, until: Instant::ZERO, probe: None };
+            let directory = directory.lock().unwrap_or_else(PoisonError::into_inner);
+            self.nodes = directory.iter().flatten().map(ready).collect();
+        }
         let count = self.nodes.len();
         let used = |at: &usize| self.uses(*at);
         let mut in_turn = (self.turn..self.turn + count).map(|at| at % count).filter(used);

@@ -1,0 +1,285 @@
+//! The handles through which a program controls a client's thread.
+
+use super::events::{Events, Subscriber};
+use super::job::{Job, Status, Work};
+use super::tokens::{Source, TokenCallback, Tokens};
+use super::watch::Watch;
+use super::worker::{self, Inbox, Input};
+use super::{Error, ErrorKind};
+use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Refusal, Warning};
+use crate::driver::in_process::{Listener, Stream};
+use crate::sys::platform::Platform;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::{Builder, JoinHandle};
+use std::time::Duration;
+use std::{fmt, io};
+
+/// The configuration of a [`Client`].
+pub struct ClientOptions {
+    /// Configuration keys of the agent, with their values.
+    pub settings: Vec<(String, String)>,
+    /// The source of tokens, if it is not one of `settings`.
+    pub token_callback: Option<TokenCallback>,
+    /// The URL of the proxy port, if it differs from `connect.url`.
+    pub tcp_server: Option<String>,
+    /// How long a tunnel or a connection may take to open.
+    pub timeout: Duration,
+}
+
+/// What an endpoint serves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Protocol {
+    /// HTTP requests.
+    Http,
+    /// Raw TCP connections.
+    Tcp,
+}
+
+/// A handle to a thread that runs tunnels and connections. The thread shuts down gracefully when
+/// the last clone is dropped.
+#[derive(Clone)]
+pub struct Client(Arc<Shared>);
+
+struct Shared {
+    agent: Agent,
+    /// The keys of `pico forward` that correspond to the agent's, until they are needed.
+    forward_settings: Vec<(String, String)>,
+    forward: OnceLock<Forward>,
+    last_job: AtomicU64,
+    inbox: Inbox,
+    exited: Arc<Watch<bool>>,
+    /// The thread, and a channel that disconnects when the thread exits.
+    thread: Option<(JoinHandle<()>, Mutex<Receiver<io::Error>>)>,
+}
+
+/// A handle to an endpoint's tunnels. Dropping it drains them.
+#[derive(Debug)]
+pub struct Tunnel {
+    id: u64,
+    client: Client,
+    status: Arc<Watch<Status>>,
+    /// Whether dropping the handle drains the job.
+    drains: bool,
+}
+
+/// Reports the exit of a client's thread, even after a panic.
+struct Exit(Arc<Watch<bool>>, Sender<io::Error>);
+
+impl Client {
+    /// Checks the configuration and starts the thread, without connecting.
+    pub fn start<P: Platform>(options: ClientOptions) -> Result<Self, Error> {
+        let ClientOptions { settings, token_callback, tcp_server, timeout } = options;
+        let mut agent = load(&settings)?;
+        let source = match (token_callback, agent.token_file.take()) {
+            (Some(_), _) if agent.settings.token.is_some() => {
+                let why = "a token callback conflicts with a token or a token file; set only one";
+                return Err(Error::new(ErrorKind::Config, why));
+            }
+            (Some(callback), _) => Source::Callback(callback),
+            (None, Some(file)) => Source::File(file),
+            (None, None) => Source::Fixed,
+        };
+        let tokens = Tokens::new(source, agent.settings.token.take());
+        agent.settings.fresh_tokens = tokens.is_renewable();
+        let (forward_settings, forward) =
+            (forward_settings(&settings, tcp_server), OnceLock::new());
+
+        let (inbox, mailbox) = worker::mailbox();
+        let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
+        let (exit, (started, starts)) = (Exit(Arc::clone(&exited), sender), channel());
+        let thread = Builder::new().name("pico-client".into()).spawn(move || {
+            let exit = exit;
+            let result = P::block_on(async move {
+                _ = started.send(());
+                worker::run::<P>((own, mailbox), tokens, timeout).await;
+            });
+            result.unwrap_or_else(|error| _ = exit.1.send(error));
+        })?;
+        if starts.recv().is_err() {
+            return Err(errors.recv().map_or_else(|_| Error::closed(), Error::from));
+        }
+        let (last_job, thread) = (AtomicU64::new(0), Some((thread, Mutex::new(errors))));
+        let shared = Shared { agent, forward_settings, forward, last_job, inbox, exited, thread };
+        Ok(Self(Arc::new(shared)))
+    }
+
+    /// Brings an endpoint online whose connections go to the returned listener.
+    pub async fn listen(
+        &self,
+        endpoint: &str,
+        protocol: Protocol,
+    ) -> Result<(Tunnel, Listener), Error> {
+        let mut agent = self.agent(endpoint, protocol, "localhost:80")?;
+        let listener = agent.serve_in_process(0, "in-process");
+        Ok((self.open(endpoint, Work::Tunnel(agent)).await?.0, listener))
+    }
+
+    /// Brings an endpoint online whose connections go to the service at the address `service`.
+    pub async fn forward(
+        &self,
+        endpoint: &str,
+        protocol: Protocol,
+        service: &str,
+    ) -> Result<Tunnel, Error> {
+        let agent = self.agent(endpoint, protocol, service)?;
+        Ok(self.open(endpoint, Work::Tunnel(agent)).await?.0)
+    }
+
+    /// Opens a connection to a TCP endpoint.
+    pub async fn connect(&self, endpoint: &str) -> Result<Stream, Error> {
+        let id =
+            config::tcp_endpoint(endpoint).map_err(|why| Refusal(format!("endpoint: {why}")))?;
+        let config = if let Some(config) = self.0.forward.get() {
+            config
+        } else {
+            let (config, _) = Forward::load(FORWARD_KEYS.given(None, &self.0.forward_settings)?)?;
+            self.0.forward.get_or_init(|| config)
+        };
+        let (mut job, stream) =
+            self.open(endpoint, Work::Connection(Box::new(config.clone()), id)).await?;
+        // From now on, the connection ends with its stream.
+        job.drains = false;
+        stream.ok_or_else(Error::closed)
+    }
+
+    /// Subscribes to the client's events.
+    pub fn events(&self) -> Events {
+        let (subscriber, events) = Subscriber::new();
+        self.0.inbox.send(Input::Subscribe(subscriber));
+        events
+    }
+
+    /// Drains all tunnels and connections, and waits until they have closed.
+    pub async fn shutdown(&self) {
+        self.0.inbox.send(Input::Shutdown);
+        self.0.exited.wait(|exited| exited.then_some(())).await;
+    }
+
+    /// Returns the configuration of an agent with one listener.
+    fn agent(&self, endpoint: &str, protocol: Protocol, addr: &str) -> Result<Box<Agent>, Refusal> {
+        let mut agent = Box::new(self.0.agent.clone());
+        // The errors name the arguments of `pico agent`.
+        let rename = |Refusal(why)| {
+            Refusal(why.replace("ENDPOINT:", "endpoint:").replace("SERVICE", "service"))
+        };
+        match protocol {
+            Protocol::Http => config::listener(endpoint, addr)
+                .and_then(|(listener, tls)| agent.set_only_listener(listener, tls)),
+            Protocol::Tcp => config::tcp_listener(endpoint, addr)
+                .and_then(|listener| agent.set_only_tcp_listener(listener)),
+        }
+        .map_err(rename)?;
+        agent.warnings().iter().for_each(Warning::log);
+        Ok(agent)
+    }
+
+    /// Starts a job and waits until it has opened.
+    async fn open(&self, endpoint: &str, work: Work) -> Result<(Tunnel, Option<Stream>), Error> {
+        let (id, status) = (self.0.last_job.fetch_add(1, Ordering::Relaxed), Arc::default());
+        self.0.inbox.send(Input::Start(Box::new(Job::new(
+            id,
+            endpoint,
+            work,
+            Arc::clone(&status),
+        ))));
+        let handle = Tunnel { id, client: self.clone(), status, drains: true };
+        let opened = |status: &mut Status| {
+            status.opened.take().or_else(|| status.closed.then(|| Err(Error::closed())))
+        };
+        let stream = handle.status.wait(opened).await?;
+        Ok((handle, stream))
+    }
+}
+
+/// Loads the agent's configuration, which may have only the keys that a client uses.
+fn load(settings: &[(String, String)]) -> Result<Agent, Refusal> {
+    let sources = AGENT_KEYS.given(None, settings)?;
+    let applies = |key: &str| {
+        key.starts_with("connect.") || key.starts_with("service.") || key == "grace-period"
+    };
+    if let Some((key, _)) = settings.iter().find(|(key, _)| !applies(key)) {
+        return Err(Refusal(format!(
+            "{key} applies only to the pico command; a client accepts connect.*, service.* and \
+             grace-period"
+        )));
+    }
+    let (mut agent, _) = Agent::load(sources, false)?;
+    agent.settings.log_requests = false;
+    Ok(agent)
+}
+
+/// Translates the agent's keys into those of `pico forward`, without the token.
+fn forward_settings(agent: &[(String, String)], url: Option<String>) -> Vec<(String, String)> {
+    let translate = |(key, value): &(String, String)| {
+        let key = key.strip_prefix("connect.").unwrap_or(key);
+        let is_shared = !key.starts_with("token") && FORWARD_KEYS.names().any(|name| name == key);
+        is_shared.then(|| (key.to_owned(), value.clone()))
+    };
+    // A connection gets the same grace period as a tunnel.
+    let mut all = vec![("grace-period".to_owned(), "1m".to_owned())];
+    all.extend(agent.iter().filter_map(translate).chain(url.map(|url| ("url".into(), url))));
+    all
+}
+
+impl Tunnel {
+    /// Returns the client that runs the tunnel.
+    pub const fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Returns the endpoint's first public URL, if the server has sent any.
+    pub fn url(&self) -> Option<String> {
+        self.status.read(|status| status.urls.first().cloned())
+    }
+
+    /// Asks the server to send no new calls.
+    pub fn drain(&self) {
+        self.client.0.inbox.send(Input::Drain(self.id));
+    }
+
+    /// Waits until the tunnels have closed for good.
+    pub async fn closed(&self) {
+        self.status.wait(|status| status.closed.then_some(())).await;
+    }
+}
+
+impl Drop for Tunnel {
+    fn drop(&mut self) {
+        if self.drains {
+            self.drain();
+        }
+    }
+}
+
+impl Drop for Shared {
+    /// Waits briefly for the thread, because the program may be about to exit while its last
+    /// responses are still on their way to the server.
+    fn drop(&mut self) {
+        self.inbox.send(Input::Shutdown);
+        if let Some((thread, exit)) = self.thread.take()
+            && let Ok(exit) = exit.into_inner()
+            && !matches!(exit.recv_timeout(FLUSH_TIMEOUT), Err(RecvTimeoutError::Timeout))
+        {
+            _ = thread.join();
+        }
+    }
+}
+
+impl Drop for Exit {
+    fn drop(&mut self) {
+        self.0.update(|exited| *exited = true);
+    }
+}
+
+/// Omits the settings, which contain secrets.
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let server = &self.0.agent.settings.server;
+        f.debug_struct("Client").field("server", server).finish_non_exhaustive()
+    }
+}
+
+/// How long dropping the last handle to a client waits for the client's thread.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,0 +1,60 @@
+//! Forwards one in-process stream to a TCP endpoint.
+
+use crate::config::Forward;
+use crate::driver::in_process::DriverEnd;
+use crate::driver::mail::Post;
+use crate::driver::{Driver, Wiring, process};
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Wires;
+use pico_core::host::{Address, Port};
+use pico_core::id::WorkerId;
+use pico_core::internal::forward::{Failure, Forwarder, Message, Report};
+use pico_core::routing::EndpointId;
+use std::future::poll_fn;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+/// The address that stands for the peer of a stream that has none.
+pub(crate) const NO_ADDRESS: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// Creates the driver of a forwarder to `endpoint`, whose mailbox in `post` has the index `me`.
+pub(crate) fn forwarder<P: Platform>(
+    config: &Forward,
+    endpoint: &EndpointId,
+    (post, me): (&Post<Message>, u16),
+    listener: Option<std::net::TcpListener>,
+) -> io::Result<Driver<P, Forwarder>> {
+    let limits = Arc::new(config.limits.clone());
+    let machine = Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits);
+    let wires = Wires::plain().dialling(config.profile.iter().cloned().collect());
+    let ports = listener.map(|listener| (Port::Proxy, listener)).into_iter().collect();
+    let me = Address::Worker(WorkerId(me));
+    Driver::new(machine, Wiring { ports, wires, ..Wiring::plain(Clock::start(), post, me) })
+}
+
+/// Forwards `stream` until it has closed. Calls `on_open` once the service has accepted the
+/// connection.
+pub(crate) async fn run<P: Platform>(
+    mut driver: Driver<P, Forwarder>,
+    stream: DriverEnd,
+    mut on_open: impl FnMut(),
+) -> Result<(), Failure> {
+    driver.adopt(stream, NO_ADDRESS);
+    poll_fn(|cx| {
+        let stopped = Pin::new(&mut driver).poll(cx);
+        while let Some(report) = driver.host_mut().poll_report() {
+            match report {
+                Report::Opened(_) => on_open(),
+                Report::Closed(outcome) => return Poll::Ready(outcome.failure.map_or(Ok(()), Err)),
+                Report::Draining(_) => {}
+            }
+        }
+        stopped.map(|()| Err(Failure::Stopped))
+    })
+    .await
+}

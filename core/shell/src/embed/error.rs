@@ -1,0 +1,177 @@
+//! The errors of embedded clients and nodes.
+
+use crate::config::Refusal;
+use crate::log::{self, outage};
+use crate::run::Failure;
+use pico_core::Reason;
+use pico_core::host::Fault;
+use pico_core::internal::forward;
+use pico_core::note::{ProxyError, Why};
+use std::{fmt, io};
+
+/// An error from a client or a server.
+///
+/// Use [`kind`](Self::kind) to decide what to do. The message is meant for people, never contains a
+/// token, and can change between versions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Error {
+    kind: ErrorKind,
+    message: String,
+}
+
+/// The category of an [`Error`].
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A setting, a file that a setting names, or an argument is invalid.
+    Config,
+    /// The token callback failed, or the token file could not be read again.
+    Token,
+    /// The token is missing, invalid, expired or revoked.
+    Unauthorized,
+    /// The token or an access rule does not allow this endpoint.
+    Forbidden,
+    /// No working connection to the server could be established, or the connection was lost.
+    Unreachable,
+    /// The TLS handshake failed, for example because the server's certificate is not trusted.
+    Tls,
+    /// The server cannot serve the request now: it is overloaded, a quota is exceeded, or the
+    /// endpoint to connect to is offline.
+    Unavailable,
+    /// The server rejected the request for another reason, for example because the URL leads to the
+    /// wrong port.
+    Rejected,
+    /// The client, listener or server has shut down.
+    Closed,
+    /// The operating system refused a resource, such as a thread or a socket.
+    Io,
+}
+
+impl Error {
+    /// Returns the category of the error.
+    pub const fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// Creates an error. The message may contain untrusted text.
+    #[doc(hidden)]
+    pub fn new(kind: ErrorKind, message: &str) -> Self {
+        Self { kind, message: log::escape_lines(message).into() }
+    }
+
+    pub(super) fn closed() -> Self {
+        Self::new(ErrorKind::Closed, "the client has shut down")
+    }
+
+    pub(super) const fn concerns_token(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unauthorized | ErrorKind::Forbidden)
+    }
+
+    /// Describes why an endpoint has no tunnel to `server`.
+    pub(super) fn of_outage(why: Why, server: &str, endpoint: &str) -> Self {
+        let kind = match why {
+            Why::Fault(fault) => of_fault(fault),
+            Why::Status(status) => of_status(status),
+            Why::Reason(Reason::Unauthenticated) => ErrorKind::Unauthorized,
+            Why::Reason(Reason::Forbidden) => ErrorKind::Forbidden,
+            Why::Reason(_) => ErrorKind::Unreachable,
+        };
+        let why = outage::describe_outage(why, endpoint);
+        Self::new(kind, &format!("{endpoint}: no tunnel to {server}: {why}{}", token_hint(kind)))
+    }
+
+    /// Describes the server's permanent rejection of an endpoint.
+    pub(super) fn of_rejection(status: u16, code: &str, endpoint: &str) -> Self {
+        let (kind, why) = (of_status(status), outage::refusal(status, code, endpoint));
+        Self::new(kind, &format!("{endpoint}: the server returned {why}{}", token_hint(kind)))
+    }
+
+    /// Describes why a connection to a TCP endpoint could not be opened.
+    pub(super) fn of_connection(failure: &forward::Failure, server: &str, endpoint: &str) -> Self {
+        use forward::Failure as F;
+        let kind = match failure {
+            F::Unreachable(fault) => of_fault(*fault),
+            F::NoResponse | F::Handshake(_) | F::Reset(_) => ErrorKind::Unreachable,
+            F::Refused { status, .. } => of_status(*status),
+            F::Unsupported => ErrorKind::Rejected,
+            F::Canceled | F::Stopped => ErrorKind::Closed,
+            F::Overloaded => ErrorKind::Unavailable,
+        };
+        // The description names flags of `pico forward`.
+        let why = log::forward::describe(failure, server)
+            .replace("(--tls.", "(connect.tls.")
+            .replace(" with --token-file", "")
+            .replace("--url", "tcp_server");
+        Self::new(kind, &format!("{endpoint}: {why}"))
+    }
+}
+
+const fn of_fault(fault: Fault) -> ErrorKind {
+    let is_tls = matches!(fault, Fault::Tls(_) | Fault::Proxy(ProxyError::Tls(_)));
+    if is_tls { ErrorKind::Tls } else { ErrorKind::Unreachable }
+}
+
+const fn of_status(status: u16) -> ErrorKind {
+    match status {
+        401 => ErrorKind::Unauthorized,
+        403 => ErrorKind::Forbidden,
+        429 | 500 | 502.. => ErrorKind::Unavailable,
+        _ => ErrorKind::Rejected,
+    }
+}
+
+fn token_hint(kind: ErrorKind) -> &'static str {
+    if kind == ErrorKind::Unauthorized {
+        "; the token is missing, invalid, expired or revoked"
+    } else if kind == ErrorKind::Forbidden {
+        "; the token does not allow this endpoint"
+    } else {
+        ""
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Self {
+        Self::new(ErrorKind::Io, &error.to_string())
+    }
+}
+
+#[doc(hidden)]
+impl From<Refusal> for Error {
+    fn from(Refusal(why): Refusal) -> Self {
+        Self::new(ErrorKind::Config, &why)
+    }
+}
+
+#[doc(hidden)]
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Usage(refusal) => refusal.into(),
+            Failure::Runtime(error) => error.into(),
+        }
+    }
+}
+
+/// Wraps the error, which [`io::Error::downcast`] returns.
+impl From<Error> for io::Error {
+    fn from(error: Error) -> Self {
+        let kind = match error.kind {
+            ErrorKind::Config => io::ErrorKind::InvalidInput,
+            ErrorKind::Unauthorized | ErrorKind::Forbidden => io::ErrorKind::PermissionDenied,
+            ErrorKind::Unreachable => io::ErrorKind::HostUnreachable,
+            ErrorKind::Unavailable | ErrorKind::Rejected => io::ErrorKind::ConnectionRefused,
+            ErrorKind::Closed => io::ErrorKind::NotConnected,
+            ErrorKind::Token | ErrorKind::Tls | ErrorKind::Io => io::ErrorKind::Other,
+        };
+        Self::new(kind, error)
+    }
+}

@@ -1,0 +1,242 @@
+//! One tunnel or one outgoing connection of a client, from its first attempt until it has closed.
+
+use super::connection::{self, NO_ADDRESS};
+use super::events::Event;
+use super::watch::Watch;
+use super::worker::{Inbox, Input};
+use super::{Error, ErrorKind};
+use crate::config::{Agent, Forward};
+use crate::driver::in_process::{self, Stream};
+use crate::driver::mail::Post;
+use crate::driver::process::Task;
+use crate::log;
+use crate::run::agent::Plan;
+use crate::sys::platform::Platform;
+use pico_core::Instant;
+use pico_core::internal::agent::{self, Token};
+use pico_core::internal::forward;
+use pico_core::note::Note;
+use pico_core::routing::EndpointId;
+use std::sync::Arc;
+
+/// The state of a job that its handle can see.
+#[derive(Default, Debug)]
+pub(super) struct Status {
+    /// The result of opening, until the handle takes it. A connection yields its stream.
+    pub(super) opened: Option<Result<Option<Stream>, Error>>,
+    pub(super) urls: Vec<String>,
+    pub(super) closed: bool,
+}
+
+/// What a job runs.
+pub(super) enum Work {
+    /// An agent with one listener.
+    Tunnel(Box<Agent>),
+    /// A connection to a TCP endpoint.
+    Connection(Box<Forward>, EndpointId),
+}
+
+/// The state of a job on the client's thread. Dropping it reports the job as closed.
+pub(super) struct Job {
+    id: u64,
+    endpoint: String,
+    status: Arc<Watch<Status>>,
+    /// A tunnel's work is consumed by its only attempt, because an agent retries by itself.
+    work: Option<Work>,
+    running: Option<Running>,
+    /// The state of opening, until it has succeeded or failed.
+    pub(super) opening: Option<Opening>,
+    /// Whether a tunnel has come online or changed its URLs since this was last published.
+    has_news: bool,
+    draining: bool,
+    /// Whether any event has been published about the job.
+    published: bool,
+}
+
+/// The state of a job whose handle is waiting.
+#[derive(Default)]
+pub(super) struct Opening {
+    pub(super) deadline: Option<Instant>,
+    /// Why the last attempt failed.
+    pub(super) error: Option<Error>,
+    /// The token of the last attempt.
+    pub(super) token: Option<String>,
+    /// Whether the job has needed a new token. It fails if that token is rejected too.
+    pub(super) renewed: bool,
+    pub(super) awaits_token: bool,
+}
+
+/// The mailbox of a job's state machine.
+enum Running {
+    Tunnel(Post<agent::Message>),
+    /// A connection, with its stream until the service has accepted it.
+    Connection(Post<forward::Message>, Option<Stream>),
+}
+
+impl Job {
+    pub(super) fn new(id: u64, endpoint: &str, work: Work, status: Arc<Watch<Status>>) -> Self {
+        Self {
+            id,
+            endpoint: endpoint.to_owned(),
+            status,
+            work: Some(work),
+            running: None,
+            opening: Some(Opening::default()),
+            has_news: false,
+            draining: false,
+            published: false,
+        }
+    }
+
+    pub(super) const fn id(&self) -> u64 {
+        self.id
+    }
+
+    pub(super) const fn is_tunnel_running(&self) -> bool {
+        matches!(self.running, Some(Running::Tunnel(_)))
+    }
+
+    /// Starts an attempt with `token`, and returns its task. Returns `None` for a tunnel that is
+    /// already running.
+    pub(super) fn attempt<P: Platform>(
+        &mut self,
+        token: Option<&str>,
+        inbox: &Inbox,
+    ) -> Result<Option<Task<'static>>, Error> {
+        let (id, token, inbox) = (self.id, token.map(str::to_owned), inbox.clone());
+        if let Some(opening) = &mut self.opening {
+            (opening.token, opening.awaits_token) = (token.clone(), false);
+        }
+        match self.work.take() {
+            None => Ok(None),
+            Some(Work::Tunnel(mut config)) => {
+                config.settings.token = token;
+                let own = inbox.clone();
+                let notes = Arc::new(move |note| own.send(Input::Note(id, Box::new(note))));
+                let plan = Plan::new(*config, notes)?.with_events(|event| log::agent_event(&event));
+                self.running = Some(Running::Tunnel(plan.mailboxes()));
+                let agent = plan.start::<P>()?;
+                Ok(Some(Box::pin(async move {
+                    agent.await;
+                    inbox.send(Input::Ended(id, Error::closed()));
+                })))
+            }
+            Some(Work::Connection(mut config, endpoint)) => {
+                config.token = token;
+                let (post, (end, stream)) = (Post::new(1), in_process::pair(NO_ADDRESS));
+                let driver = connection::forwarder::<P>(&config, &endpoint, (&post, 0), None)?;
+                let (server, name) = (config.server_name(), self.endpoint.clone());
+                self.running = Some(Running::Connection(post, Some(stream)));
+                self.work = Some(Work::Connection(config, endpoint));
+                Ok(Some(Box::pin(async move {
+                    let ended =
+                        connection::run(driver, end, || inbox.send(Input::Opened(id))).await;
+                    let error = ended.err().map(|why| Error::of_connection(&why, &server, &name));
+                    inbox.send(Input::Ended(id, error.unwrap_or_else(Error::closed)));
+                })))
+            }
+        }
+    }
+
+    /// Passes a new token to a running tunnel.
+    pub(super) fn set_token(&self, token: &str) {
+        if let Some(Running::Tunnel(post)) = &self.running {
+            post.send_to_workers(agent::Message::Token(Token(token.to_owned())));
+        }
+    }
+
+    /// Starts a graceful shutdown.
+    pub(super) fn drain(&mut self) {
+        self.draining = true;
+        match &self.running {
+            Some(Running::Tunnel(post)) => post.send_to_workers(agent::Message::Drain),
+            Some(Running::Connection(post, _)) => post.send_to_workers(forward::Message::Drain),
+            None => {}
+        }
+    }
+
+    /// Reports to the handle that the job is open.
+    pub(super) fn open(&mut self) {
+        let stream = match &mut self.running {
+            Some(Running::Connection(_, stream)) => stream.take(),
+            Some(Running::Tunnel(_)) | None => None,
+        };
+        if self.opening.take().is_some() {
+            self.status.update(|status| status.opened = Some(Ok(stream)));
+        }
+    }
+
+    /// Ends the job. If the handle is still waiting, it receives `error`. Returns the last event.
+    pub(super) fn end(mut self, error: Error) -> Option<Event> {
+        if self.opening.take().is_some() {
+            self.status.update(|status| status.opened = Some(Err(error)));
+        }
+        self.published.then(|| Event::Closed { endpoint: self.endpoint.clone() })
+    }
+
+    /// Returns the error for a job that has not opened in time.
+    pub(super) fn timeout(&mut self) -> Error {
+        let Opening { error, awaits_token, .. } = self.opening.get_or_insert_default();
+        let (kind, cause) = if *awaits_token {
+            (ErrorKind::Token, "the token callback")
+        } else {
+            (ErrorKind::Unreachable, "the server")
+        };
+        let message = format!("{}: timed out waiting for {cause}", self.endpoint);
+        error.take().unwrap_or_else(|| Error::new(kind, &message))
+    }
+
+    /// Handles an event of a tunnel's agent. Returns the event to publish, and the error if the
+    /// agent failed to connect.
+    pub(super) fn on_note(&mut self, note: Note) -> (Option<Event>, Option<Error>) {
+        // A listener that has been dropped refuses calls on purpose.
+        if !(self.draining && matches!(note, Note::ServiceUnreachable { .. })) {
+            log::event(&note);
+        }
+        let endpoint = self.endpoint.clone();
+        #[expect(clippy::wildcard_enum_match_arm, reason = "other events are only logged")]
+        let (event, error) = match note {
+            Note::Online { .. } => {
+                self.has_news = true;
+                (None, None)
+            }
+            Note::PublicUrls { urls, .. } => {
+                self.status.update(|status| status.urls = urls);
+                self.has_news = true;
+                (None, None)
+            }
+            Note::Offline { server, why, retry: retry_in, .. } => {
+                self.has_news = false;
+                let error = Error::of_outage(why, &server, &endpoint);
+                let event = Event::Reconnecting { endpoint, error: error.clone(), retry_in };
+                (Some(event), Some(error))
+            }
+            Note::Rejected { status, code, .. } => {
+                (None, Some(Error::of_rejection(status, &code, &endpoint)))
+            }
+            Note::Draining { calls: in_flight } => {
+                self.has_news = false;
+                (Some(Event::Draining { endpoint, in_flight }), None)
+            }
+            _ => (None, None),
+        };
+        self.published |= event.is_some();
+        (event, error)
+    }
+
+    /// Returns the `Online` event if one is due. The agent reports the URLs separately, so call this
+    /// after all of its pending notes.
+    pub(super) fn take_online(&mut self) -> Option<Event> {
+        std::mem::take(&mut self.has_news).then(|| {
+            self.published = true;
+            let urls = self.status.read(|status| status.urls.clone());
+            Event::Online { endpoint: self.endpoint.clone(), urls }
+        })
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.status.update(|status| status.closed = true);
+    }
+}

@@ -1,0 +1,172 @@
+//! A node on background threads, and a load balancer for a cluster of them.
+
+use super::watch::Watch;
+use super::{Error, ErrorKind};
+use crate::config::{SERVER_KEYS, Server};
+use crate::driver::mail::Post;
+use crate::driver::{Notes, process};
+use crate::embed::load_balancer::{Backend, Balancer, Directory};
+use crate::log;
+use crate::parse::text;
+use crate::run::server::{Plan, watch_for_exit};
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use crate::transport::wire::Wires;
+use pico_core::host::Port;
+use pico_core::internal::server::{Message, ToNode};
+use pico_core::note::Note;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::sync::{Arc, PoisonError};
+use std::thread::{Builder, JoinHandle};
+use std::{fmt, io};
+
+/// A handle to a running node. Dropping it starts a graceful shutdown.
+pub struct Node {
+    /// The addresses of the proxy, upstream, admin and gossip ports.
+    pub addresses: [SocketAddr; 4],
+    /// Whether the proxy port uses TLS.
+    pub is_tls: bool,
+    post: Post<Message>,
+    status: Arc<Watch<Status>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Default, Debug)]
+struct Status {
+    joined: bool,
+    ended: Option<Result<(), Error>>,
+}
+
+/// Reports the end of a node's thread, even after a panic.
+struct Exit(Arc<Watch<Status>>, Result<(), Error>);
+
+impl Node {
+    /// Binds the ports and starts a node. `settings` are configuration keys with their values, and
+    /// take precedence over `file`.
+    pub fn start<P: Platform>(
+        file: Option<&str>,
+        settings: &[(String, String)],
+    ) -> Result<Self, Error> {
+        let loaded = Server::load(SERVER_KEYS.given(file, settings)?, false);
+        // The next node must see the file as it is then.
+        file.inspect(|file| text::forget_cached(Path::new(file)));
+        let (mut server, _) = loaded?;
+        if let Some(descriptors) = process::descriptor_limit() {
+            server.fit(descriptors);
+        }
+        let is_tls = server.tls_ports.iter().any(|tls| tls.port() == Port::Proxy);
+        let status = Arc::<Watch<Status>>::default();
+        let (seen, log) = (Arc::clone(&status), log::events());
+        let notes: Notes = Arc::new(move |note| {
+            if let Note::Joined { .. } = note {
+                seen.update(|status| status.joined = true);
+            }
+            log(note);
+        });
+        let (notes, fatal) = watch_for_exit(notes, server.join_timeout);
+        let plan = Plan::bind(server, notes)?.with_events(|event| log::node_event(&event));
+        plan.log_ports()?;
+        let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
+        let (addresses, post) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
+        let exit = Exit(Arc::clone(&status), Err(Error::new(ErrorKind::Io, "the node panicked")));
+        let thread = Builder::new().name("pico-node".into()).spawn(move || {
+            let mut exit = exit;
+            exit.1 = plan.run::<P>(false).map_err(Error::from).and_then(|()| {
+                fatal.get().map_or(Ok(()), |why| Err(Error::new(ErrorKind::Config, why)))
+            });
+        })?;
+        Ok(Self { addresses, is_tls, post, status, thread: Some(thread) })
+    }
+
+    /// Waits until the node has joined its cluster, or has stopped waiting for it.
+    pub async fn ready(&self) -> Result<(), Error> {
+        let stopped = || Err(Error::new(ErrorKind::Closed, "the node has shut down"));
+        let check = |status: &mut Status| match status.ended.clone() {
+            Some(ended) => Some(ended.and_then(|()| stopped())),
+            None => status.joined.then_some(Ok(())),
+        };
+        self.status.wait(check).await
+    }
+
+    /// Starts a graceful shutdown.
+    pub fn drain(&self) {
+        self.post.to_node(ToNode::Drain);
+    }
+
+    /// Waits until the node has stopped.
+    pub async fn stopped(&self) -> Result<(), Error> {
+        self.status.wait(|status| status.ended.clone()).await
+    }
+
+    /// Stops the node as a crash would, and blocks until its sockets are closed.
+    pub fn kill(&mut self) {
+        self.post.cut();
+        _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.drain();
+    }
+}
+
+impl Drop for Exit {
+    fn drop(&mut self) {
+        self.0.update(|status| status.ended = Some(self.1.clone()));
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("addresses", &self.addresses).finish_non_exhaustive()
+    }
+}
+
+/// A load balancer on a free loopback port, in front of the proxy ports of some nodes. Dropping it
+/// closes its connections.
+pub struct Front {
+    /// The address that clients connect to.
+    pub address: SocketAddr,
+    directory: Directory,
+    thread: Option<process::MachineThread<()>>,
+}
+
+impl Front {
+    /// Starts a load balancer with `slots` empty places for nodes.
+    pub fn start<P: Platform>(slots: usize) -> io::Result<Self> {
+        let listener = listen::bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let (address, directory) = (listener.local_addr()?, Arc::new(vec![None; slots].into()));
+        let (ports, shared) = (vec![(Port::Proxy, listener)], Arc::clone(&directory));
+        let make = |now| Balancer::following(now, shared);
+        let thread =
+            process::MachineThread::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
+        Ok(Self { address, directory, thread: Some(thread) })
+    }
+
+    /// Sets the node that receives the new connections of a slot, or empties the slot.
+    pub fn set(&self, slot: usize, node: Option<&Node>) {
+        let backend = node.map(|&Node { addresses: [proxy, upstream, admin, _], .. }| Backend {
+            proxy,
+            upstream,
+            admin,
+        });
+        self.directory.lock().unwrap_or_else(PoisonError::into_inner)[slot] = backend;
+    }
+}
+
+impl Drop for Front {
+    fn drop(&mut self) {
+        if let Some(thread) = self.thread.take() {
+            thread.send(());
+            _ = thread.join();
+        }
+    }
+}
+
+impl fmt::Debug for Front {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Front").field("address", &self.address).finish_non_exhaustive()
+    }
+}

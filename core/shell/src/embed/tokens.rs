@@ -1,0 +1,202 @@
+//! Decides when a client reads its token file or calls its token callback.
+
+use super::{Error, ErrorKind};
+use crate::auth;
+use crate::config::read_token;
+use crate::sys::clock::Clock;
+use pico_core::Instant;
+use pico_core::head::valid_target;
+use std::future::Future;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::time::Duration;
+
+/// A function that obtains a new token. Neither it nor its future may block or panic.
+pub type TokenCallback = Box<dyn Fn() -> TokenFuture + Send + Sync>;
+
+/// The token that a [`TokenCallback`] obtains, or the description of its failure.
+pub type TokenFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
+
+/// Where new tokens come from.
+pub(super) enum Source {
+    /// The token, if there is one, never changes.
+    Fixed,
+    File(PathBuf),
+    Callback(TokenCallback),
+}
+
+/// A client's current token, and the schedule of its renewal.
+pub(super) struct Tokens {
+    source: Source,
+    current: Option<String>,
+    /// When the next renewal starts, if one is planned.
+    due: Option<Instant>,
+    /// When the renewal in progress times out.
+    running_until: Option<Instant>,
+    /// When the last renewal ended.
+    renewed: Option<Instant>,
+    /// The minimum time between calls of the callback. It doubles while calls follow each other
+    /// closely, so that a token that is always rejected cannot flood its issuer.
+    pause: Duration,
+}
+
+/// What the renewal of a token needs next.
+pub(super) enum Step {
+    /// Run this future, and pass its result to [`Tokens::finish`].
+    Start(TokenFuture),
+    /// Cancel the future, and pass this result to [`Tokens::finish`].
+    Finish(Result<String, String>),
+}
+
+impl Tokens {
+    pub(super) fn new(source: Source, current: Option<String>) -> Self {
+        let due = matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
+        Self { source, current, due, running_until: None, renewed: None, pause: PAUSE_MIN }
+    }
+
+    pub(super) fn current(&self) -> Option<&str> {
+        self.current.as_deref()
+    }
+
+    pub(super) const fn is_renewable(&self) -> bool {
+        !matches!(self.source, Source::Fixed)
+    }
+
+    /// Returns whether the callback has yet to supply a token.
+    pub(super) const fn is_missing(&self) -> bool {
+        self.is_renewable() && self.current.is_none()
+    }
+
+    /// Plans a renewal as early as possible, unless one is in progress.
+    pub(super) fn request(&mut self, now: Instant) {
+        let earliest = match (&self.source, self.renewed) {
+            _ if self.running_until.is_some() => return,
+            (Source::Fixed, _) => return,
+            (Source::Callback(_), Some(renewed)) => now.max(renewed + self.pause),
+            (Source::Callback(_) | Source::File(_), _) => now,
+        };
+        self.due = Some(self.due.map_or(earliest, |due| due.min(earliest)));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.running_until.or(self.due)
+    }
+
+    /// Starts a renewal or lets it time out, if the deadline has passed.
+    pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
+        if self.running_until.is_some_and(|until| until <= now) {
+            return Some(Step::Finish(Err(format!("no result within {CALLBACK_TIMEOUT:?}"))));
+        }
+        self.due.take_if(|due| *due <= now)?;
+        match &self.source {
+            Source::Fixed => None,
+            Source::File(file) => Some(Step::Finish(read_token(file))),
+            Source::Callback(callback) => {
+                self.running_until = Some(now + CALLBACK_TIMEOUT);
+                let is_soon = self.renewed.is_some_and(|at| now.since(at) <= PAUSE_MAX * 2);
+                self.pause = if is_soon { PAUSE_MAX.min(self.pause * 2) } else { PAUSE_MIN };
+                Some(Step::Start(callback()))
+            }
+        }
+    }
+
+    /// Ends a renewal and plans the next. Returns whether the token has changed.
+    pub(super) fn finish(
+        &mut self,
+        now: Instant,
+        result: Result<String, String>,
+    ) -> Result<bool, Error> {
+        (self.running_until, self.renewed) = (None, Some(now));
+        let mut result = result.and_then(|token| check(&token));
+        if let Source::File(_) = self.source {
+            self.due = Some(now + POLL_INTERVAL);
+        } else {
+            result = result.map_err(|why| format!("the token callback failed: {why}"));
+            let delay = match &result {
+                Ok(token) => renewal_delay(token, Clock::wall().as_unix())
+                    .map(|delay| if delay.is_zero() { self.pause } else { delay.max(PAUSE_MIN) }),
+                Err(_) => self.current.is_some().then_some(self.pause),
+            };
+            self.due = delay.map(|delay| now + delay);
+        }
+        let token = result.map_err(|why| Error::new(ErrorKind::Token, &why))?;
+        Ok(self.current.replace(token) != self.current)
+    }
+}
+
+fn check(token: &str) -> Result<String, String> {
+    let token = token.trim();
+    let is_valid = !token.is_empty() && valid_target(token.as_bytes());
+    let wrong = "a token must consist of visible ASCII characters, without spaces";
+    is_valid.then(|| token.to_owned()).ok_or_else(|| wrong.into())
+}
+
+/// Returns half of the token's remaining lifetime, which leaves time to retry a failed renewal.
+/// Returns `None` if the token does not expire.
+fn renewal_delay(token: &str, unix_now: u64) -> Option<Duration> {
+    let (expires, _) = auth::token_expiry(token, unix_now)?;
+    Some((Duration::from_secs(expires.saturating_sub(unix_now)) / 2).min(RENEWAL_DELAY_MAX))
+}
+
+/// The polling interval of the token file.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const CALLBACK_TIMEOUT: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// Limits the error of the monotonic clock, which stops while a machine sleeps.
+const RENEWAL_DELAY_MAX: Duration = Duration::from_hours(24);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data_encoding::BASE64URL_NOPAD;
+
+    fn tokens() -> Tokens {
+        Tokens::new(Source::Callback(Box::new(|| Box::pin(std::future::pending()))), None)
+    }
+
+    /// Runs the planned renewal at its deadline, and returns that time.
+    fn renew(tokens: &mut Tokens, result: Result<&str, &str>) -> Instant {
+        let now = tokens.deadline().unwrap();
+        assert!(matches!(tokens.tick(now), Some(Step::Start(_))));
+        let finished = tokens.finish(now, result.map(Into::into).map_err(Into::into));
+        assert_eq!(finished.is_ok(), result.is_ok());
+        now
+    }
+
+    #[test]
+    fn a_token_is_renewed_before_it_expires_and_a_failure_is_retried() {
+        let claims = format!(r#"{{"exp":{}}}"#, Clock::wall().as_unix() + 36_000);
+        let token = format!("e30.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()));
+        let mut tokens = tokens();
+        assert_eq!(tokens.deadline(), None);
+        tokens.request(Instant::ZERO);
+        renew(&mut tokens, Ok(&token));
+        let failed = renew(&mut tokens, Err("down"));
+        assert!((17_000..=18_000).contains(&failed.since(Instant::ZERO).as_secs()));
+        assert_eq!(tokens.current(), Some(&*token));
+        assert_eq!(renew(&mut tokens, Ok("opaque")), failed + PAUSE_MIN);
+        assert_eq!(tokens.deadline(), None);
+    }
+
+    #[test]
+    fn repeated_rejections_slow_the_callback_down() {
+        let (mut tokens, mut now, mut gap) = (tokens(), Instant::ZERO, Duration::ZERO);
+        for _ in 0..12 {
+            tokens.request(now);
+            let before = std::mem::replace(&mut now, renew(&mut tokens, Ok("rejected")));
+            gap = now.since(before);
+        }
+        assert_eq!(gap, PAUSE_MAX);
+    }
+
+    #[test]
+    fn a_callback_that_hangs_times_out() {
+        let mut tokens = tokens();
+        tokens.request(Instant::ZERO);
+        assert!(matches!(tokens.tick(Instant::ZERO), Some(Step::Start(_))));
+        tokens.request(Instant::ZERO);
+        assert!(tokens.tick(Instant::ZERO).is_none());
+        assert!(matches!(tokens.tick(tokens.deadline().unwrap()), Some(Step::Finish(Err(_)))));
+    }
+}

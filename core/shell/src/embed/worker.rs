@@ -1,0 +1,293 @@
+//! The thread of a client, which runs a driver for each of its jobs and renews its token.
+
+use super::events::{Event, Publisher, Subscriber};
+use super::job::Job;
+use super::tokens::{Step, Tokens};
+use super::{Error, ErrorKind};
+use crate::driver::DeadlineTimer;
+use crate::driver::process::Task;
+use crate::driver::ready::{Ready, SourceWaker};
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use pico_core::Instant;
+use pico_core::note::Note;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// A message to a client's thread, from a handle or from one of the thread's own tasks.
+pub(super) enum Input {
+    Start(Box<Job>),
+    Drain(u64),
+    Subscribe(Subscriber),
+    Shutdown,
+    Note(u64, Box<Note>),
+    /// The service has accepted a connection.
+    Opened(u64),
+    /// A job's task has finished, with this error for a handle that is still waiting.
+    Ended(u64, Error),
+    Token(Result<String, String>),
+}
+
+/// Sends messages to a client's thread.
+#[derive(Clone, Debug)]
+pub(super) struct Inbox {
+    sender: Sender<Input>,
+    waker: Waker,
+}
+
+/// The receiving side of an [`Inbox`].
+pub(super) struct Mailbox {
+    inputs: Receiver<Input>,
+    ready: Arc<Ready<Source>>,
+}
+
+/// What has woken a client's thread.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Source {
+    /// The inbox or the timer.
+    Control,
+    TokenCallback,
+    Job(u64),
+}
+
+pub(super) fn mailbox() -> (Inbox, Mailbox) {
+    let ((sender, inputs), ready) = (channel(), Arc::<Ready<_>>::default());
+    (Inbox { sender, waker: ready.waker(Source::Control) }, Mailbox { inputs, ready })
+}
+
+impl Inbox {
+    /// Sends a message, or drops it if the thread has exited.
+    pub(super) fn send(&self, input: Input) {
+        _ = self.sender.send(input);
+        self.waker.wake_by_ref();
+    }
+}
+
+impl Drop for Mailbox {
+    fn drop(&mut self) {
+        self.ready.close();
+    }
+}
+
+/// The state of a client's thread. Jobs are declared after tasks, so that they are reported as
+/// closed after their sockets are.
+struct Worker<P: Platform> {
+    tasks: BTreeMap<Source, (Task<'static>, Waker)>,
+    jobs: BTreeMap<u64, Job>,
+    /// The jobs that have received notes since the inbox was last empty.
+    noted: Vec<u64>,
+    tokens: Tokens,
+    /// The last failure to renew the token, so that a broken file is reported only once.
+    token_error: Option<Error>,
+    events: Publisher,
+    /// How long a job may take to open.
+    timeout: Duration,
+    stopping: bool,
+    clock: Clock,
+    timer: DeadlineTimer<P>,
+    inbox: Inbox,
+    mailbox: Mailbox,
+}
+
+/// Runs a client until it has shut down.
+pub(super) async fn run<P: Platform>(
+    (inbox, mailbox): (Inbox, Mailbox),
+    tokens: Tokens,
+    timeout: Duration,
+) {
+    inbox.waker.wake_by_ref();
+    let mut worker = Worker::<P> {
+        tasks: BTreeMap::new(),
+        jobs: BTreeMap::new(),
+        noted: Vec::new(),
+        tokens,
+        token_error: None,
+        events: Publisher::default(),
+        timeout,
+        stopping: false,
+        clock: Clock::start(),
+        timer: DeadlineTimer::new(inbox.waker.clone()),
+        inbox,
+        mailbox,
+    };
+    let mut woken = Vec::new();
+    poll_fn(|cx| worker.poll(cx, &mut woken)).await;
+}
+
+impl<P: Platform> Worker<P> {
+    fn poll(&mut self, cx: &Context<'_>, woken: &mut Vec<Arc<SourceWaker<Source>>>) -> Poll<()> {
+        self.mailbox.ready.take(cx.waker(), woken);
+        for source in woken.drain(..).map(|source| source.take()) {
+            if source == Source::Control {
+                self.control();
+            } else if let Some((task, waker)) = self.tasks.get_mut(&source)
+                && task.as_mut().poll(&mut Context::from_waker(waker)).is_ready()
+            {
+                self.tasks.remove(&source);
+            }
+        }
+        if self.stopping && self.jobs.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+    }
+
+    /// Handles the inbox and all expired deadlines.
+    fn control(&mut self) {
+        self.timer.poll();
+        let now = self.clock.now();
+        while let Ok(input) = self.mailbox.inputs.try_recv() {
+            self.handle(now, input);
+        }
+        for id in std::mem::take(&mut self.noted) {
+            let Some(job) = self.jobs.get_mut(&id) else { continue };
+            if let Some(event) = job.take_online() {
+                self.events.publish(Some(id), event);
+                job.open();
+            }
+        }
+        match self.tokens.tick(now) {
+            Some(Step::Start(token)) => {
+                let inbox = self.inbox.clone();
+                let task = async move { inbox.send(Input::Token(token.await)) };
+                self.spawn(Source::TokenCallback, Box::pin(task));
+            }
+            Some(Step::Finish(result)) => self.on_token(now, result),
+            None => {}
+        }
+        let deadline = |job: &Job| job.opening.as_ref()?.deadline;
+        for id in self.select(|job| deadline(job).is_some_and(|at| at <= now)) {
+            if let Some(error) = self.jobs.get_mut(&id).map(Job::timeout) {
+                self.end(id, error);
+            }
+        }
+        let next = self.jobs.values().filter_map(deadline).chain(self.tokens.deadline()).min();
+        if !self.timer.set(next, self.clock) {
+            self.inbox.waker.wake_by_ref();
+        }
+    }
+
+    fn handle(&mut self, now: Instant, input: Input) {
+        match input {
+            Input::Start(_) if self.stopping => {}
+            Input::Start(job) => self.start(now, *job),
+            Input::Drain(id) => self.drain(id),
+            Input::Subscribe(subscriber) => self.events.subscribe(subscriber),
+            Input::Shutdown => {
+                self.stopping = true;
+                self.select(|_| true).into_iter().for_each(|id| self.drain(id));
+            }
+            Input::Note(id, note) => {
+                let Some(job) = self.jobs.get_mut(&id) else { return };
+                let is_final = matches!(*note, Note::Rejected { .. });
+                // The agent retries at once if the rejected token has already been replaced.
+                let is_outdated = matches!(*note, Note::Offline { retry: Duration::ZERO, .. });
+                let (event, error) = job.on_note(*note);
+                let error = error.filter(|error| !(is_outdated && error.concerns_token()));
+                self.noted.push(id);
+                if let Some(event) = event {
+                    self.events.publish(Some(id), event);
+                }
+                if let Some(error) = error {
+                    self.on_failure(now, id, error, is_final);
+                }
+            }
+            Input::Opened(id) => self.jobs.get_mut(&id).into_iter().for_each(Job::open),
+            Input::Ended(id, error) => self.on_failure(now, id, error, true),
+            Input::Token(result) => self.on_token(now, result),
+        }
+    }
+
+    fn start(&mut self, now: Instant, mut job: Job) {
+        let (id, is_missing) = (job.id(), self.tokens.is_missing());
+        let opening = job.opening.get_or_insert_default();
+        opening.deadline = (self.timeout < FOREVER).then(|| now + self.timeout);
+        (opening.awaits_token, opening.renewed) = (is_missing, is_missing);
+        self.jobs.insert(id, job);
+        if is_missing { self.tokens.request(now) } else { self.attempt(id) }
+    }
+
+    fn attempt(&mut self, id: u64) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        match job.attempt::<P>(self.tokens.current(), &self.inbox) {
+            Ok(task) => task.into_iter().for_each(|task| self.spawn(Source::Job(id), task)),
+            Err(error) => self.end(id, error),
+        }
+    }
+
+    fn drain(&mut self, id: u64) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        // A tunnel can have calls before it is reported as online.
+        if job.opening.is_some() && !job.is_tunnel_running() {
+            return self.end(id, Error::closed());
+        }
+        job.drain();
+    }
+
+    /// Handles a failed attempt. `is_final` is set unless the job's agent retries by itself.
+    fn on_failure(&mut self, now: Instant, id: u64, error: Error, is_final: bool) {
+        let Some(job) = self.jobs.get_mut(&id) else { return };
+        let may_renew = error.concerns_token() && self.tokens.is_renewable();
+        match &mut job.opening {
+            Some(opening) if may_renew && (!opening.renewed || opening.awaits_token) => {
+                (opening.renewed, opening.awaits_token, opening.error) = (true, true, Some(error));
+                if opening.token.as_deref() == self.tokens.current() {
+                    self.tokens.request(now);
+                } else {
+                    self.attempt(id);
+                }
+            }
+            _ if is_final => self.end(id, error),
+            Some(_) if error.concerns_token() || error.kind() == ErrorKind::Tls => {
+                self.end(id, error);
+            }
+            Some(opening) => opening.error = Some(error),
+            None if may_renew => self.tokens.request(now),
+            None => {}
+        }
+    }
+
+    /// Handles the result of renewing the token.
+    fn on_token(&mut self, now: Instant, result: Result<String, String>) {
+        self.tasks.remove(&Source::TokenCallback);
+        let result = self.tokens.finish(now, result);
+        if let (Ok(true), Some(token)) = (&result, self.tokens.current()) {
+            self.jobs.values().for_each(|job| job.set_token(token));
+        }
+        let before = std::mem::replace(&mut self.token_error, result.clone().err());
+        if let Some(error) = self.token_error.clone().filter(|it| Some(it) != before.as_ref()) {
+            log::token_renewal_failed(&error);
+            self.events.publish(None, Event::TokenFailed { error });
+        }
+        for id in self.select(|job| job.opening.as_ref().is_some_and(|it| it.awaits_token)) {
+            let rejection = self.jobs.get(&id).and_then(|job| job.opening.as_ref()?.error.clone());
+            match (result.clone(), rejection) {
+                (Err(error), _) | (Ok(false), Some(error)) => self.end(id, error),
+                (Ok(_), _) => self.attempt(id),
+            }
+        }
+    }
+
+    /// Removes a job and closes its sockets. A handle that is still waiting receives `error`.
+    fn end(&mut self, id: u64, error: Error) {
+        self.tasks.remove(&Source::Job(id));
+        if let Some(event) = self.jobs.remove(&id).and_then(|job| job.end(error)) {
+            self.events.publish(Some(id), event);
+        }
+    }
+
+    fn spawn(&mut self, source: Source, task: Task<'static>) {
+        let waker = self.mailbox.ready.waker(source);
+        waker.wake_by_ref();
+        self.tasks.insert(source, (task, waker));
+    }
+
+    fn select(&self, wanted: impl Fn(&Job) -> bool) -> Vec<u64> {
+        self.jobs.values().filter(|job| wanted(job)).map(Job::id).collect()
+    }
+}
+
+/// Timeouts of this length or more never expire.
+const FOREVER: Duration = Duration::from_hours(100 * 365 * 24);

@@ -1,0 +1,11 @@
+//! Tests of the `pico` crate, with real nodes in the test's own process.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+mod errors;
+#[path = "../../../examples/integration_test.rs"]
+mod example;
+mod kit;
+mod lifecycle;
+mod serving;
+mod tcp;
+mod tokens;
