@@ -16,7 +16,14 @@ from crates import Crates
 from surface import Surface
 
 ROOT = Path(__file__).resolve().parents[2]
-CRATES = ["pico_core", "pico_shell", "pico_runtime_tokio", "pico_runtime_async_std"]
+# Each library, with its directory. An old release may lack some of them.
+CRATES = {
+    "pico": "pico",
+    "pico_core": "core",
+    "pico_shell": "core/shell",
+    "pico_runtime_tokio": "runtime-tokio",
+    "pico_runtime_async_std": "runtime-async-std",
+}
 # rustdoc's JSON output is unstable. Both APIs come from one toolchain, so its version does not
 # affect the comparison.
 RUSTDOC_FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
@@ -25,7 +32,8 @@ RUSTDOC_FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidde
 def document(tree: Path) -> Crates:
     """Returns the rustdoc JSON of each library in the workspace at `tree`."""
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-    files = {crate: target / "unlinked/doc" / f"{crate}.json" for crate in CRATES}
+    crates = [crate for crate, folder in CRATES.items() if (tree / folder / "src/lib.rs").exists()]
+    files = {crate: target / "unlinked/doc" / f"{crate}.json" for crate in crates}
     for file in files.values():
         file.unlink(missing_ok=True)
     environment = {
@@ -34,7 +42,8 @@ def document(tree: Path) -> Crates:
         "RUSTC_BOOTSTRAP": ",".join(CRATES),
         "RUSTDOCFLAGS": " ".join(RUSTDOC_FLAGS),
     }
-    packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
+    packages = [f"--package={crate.replace('_', '-')}" for crate in crates]
+    packages += ["--all-features"]
     command = [str(ROOT / ".ci/unlinked"), "doc", "--quiet", "--locked", "--no-deps", "--lib"]
     subprocess.run([*command, *packages], cwd=tree, env=environment, check=True)
     return Crates({crate: json.loads(file.read_text()) for crate, file in files.items()})

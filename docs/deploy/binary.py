@@ -53,8 +53,8 @@ def install(folder, *flags):
     rustflags = [*os.environ.get("RUSTFLAGS", "").split(), *flags]
     compiler = f"CC_{TARGET.replace('-', '_')}"
     subprocess.run(
-        ["cargo", "install", "--locked", "--path", "pico", "--target", TARGET, "--root", folder,
-         "--target-dir", folder.parent, "--no-track", "--force"],
+        ["cargo", "install", "--locked", "--path", "pico", "--profile", "dist", "--target", TARGET,
+         "--root", folder, "--target-dir", folder.parent, "--no-track", "--force"],
         cwd=ROOT, check=True, env={**os.environ, compiler: "musl-gcc",
                                    "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(rustflags)})
     return folder / "bin/pico"
