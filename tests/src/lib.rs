@@ -34,7 +34,8 @@ pub mod tls;
 
 mod runtimes;
 
-/// Runs the examples in the embedding guide as doctests.
+/// Runs the examples in the embedding guides as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/embed.md")]
+#[doc = include_str!("../../docs/crates.md")]
 mod embed {}
