@@ -52,8 +52,11 @@ impl Failure {
             _ if is_limited && is_for_name => Cause::Deferred,
             _ if is_limited => Cause::Overloaded,
             500.. if retry_after.is_some() => Cause::Overloaded,
-            // Without a problem document, the response is probably from a proxy.
-            400..500 if !matches!(problem.kind(), "" | "badNonce") => Cause::Rejected,
+            // Without a problem document, the response is probably from a proxy. A new account
+            // may not have reached all servers of the CA.
+            400..500 if !matches!(problem.kind(), "" | "badNonce" | "accountDoesNotExist") => {
+                Cause::Rejected
+            }
             _ => Cause::Temporary,
         };
         let text = format!("the CA responded with status {}: {problem}", response.status);

@@ -64,7 +64,7 @@ impl Manager {
 
     /// Returns the certificates of the wanted names, including expired ones.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
-        self.wanted.keys().filter_map(|name| self.local.store.served(name))
+        self.wanted.keys().filter_map(|name| self.local.store.served(name, self.local.wall()))
     }
 
     /// Returns the state of each wanted name.
@@ -76,7 +76,11 @@ impl Manager {
             Status {
                 name: name.clone(),
                 method: *method,
-                validity: self.local.store.served(name).map(|it| (it.not_before, it.not_after)),
+                validity: self
+                    .local
+                    .store
+                    .served(name, self.local.wall())
+                    .map(|it| (it.not_before, it.not_after)),
                 next_attempt: ordering.is_none().then(|| self.next_attempt(name)),
                 ordering_node: ordering.map(|(node, _)| node.into()),
                 failures: attempts.map_or(0, |attempts| attempts.failures),
@@ -163,12 +167,14 @@ impl Manager {
         let wanted =
             |(name, method): (&String, &Method)| Wanted { name: name.clone(), method: *method };
         let orders = self.wanted.iter().filter(|(name, _)| schedule.order_at(name) <= schedule.now);
-        if let Some(entry) = orders.min_by_key(|(name, _)| schedule.priority(name)) {
-            return Ok(Work::Order(wanted(entry)));
-        }
+        let order = orders.min_by_key(|(name, _)| schedule.priority(name));
+        // An order that keeps failing may always be due, and must not starve the checks.
+        let is_urgent = order.is_some_and(|(name, _)| schedule.priority(name).0 == 0);
         let is_due = |name: &str| schedule.check_at(name).is_some_and(|at| at <= schedule.now);
-        if let Some(entry) = self.wanted.iter().find(|(name, _)| is_due(name)) {
-            return Ok(Work::Check(wanted(entry)));
+        let check = self.wanted.iter().find(|(name, _)| !is_urgent && is_due(name));
+        let check = check.map(wanted).map(Work::Check);
+        if let Some(work) = check.or_else(|| order.map(wanted).map(Work::Order)) {
+            return Ok(work);
         }
         let times = |name| schedule.check_at(name).into_iter().chain([schedule.order_at(name)]);
         Err(self

@@ -6,7 +6,6 @@ use crate::wall::Wall;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// An input of a [`Manager`](super::Manager).
@@ -127,6 +126,13 @@ pub enum Event {
         /// When this node will try again.
         retry_at: Wall,
     },
+    /// The command could not remove a TXT record.
+    CleanupFailed {
+        /// The certificate's name.
+        name: String,
+        /// The cause.
+        error: String,
+    },
     /// The CA's suggested renewal time is unavailable.
     RenewalInfoFailed {
         /// The certificate's name.
@@ -134,41 +140,6 @@ pub enum Event {
         /// The cause.
         error: String,
     },
-}
-
-impl Event {
-    /// Returns the name of the certificate that the event concerns.
-    pub fn name(&self) -> &str {
-        match self {
-            Self::Ordering { name }
-            | Self::Issued { name, .. }
-            | Self::OrderFailed { name, .. }
-            | Self::RenewalInfoFailed { name, .. } => name,
-        }
-    }
-
-    /// Returns whether the event deserves a warning.
-    pub const fn is_failure(&self) -> bool {
-        matches!(self, Self::OrderFailed { .. } | Self::RenewalInfoFailed { .. })
-    }
-}
-
-impl fmt::Display for Event {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ordering { name } => write!(f, "ordering a certificate for {name}"),
-            Self::Issued { name, not_after } => {
-                write!(f, "obtained a certificate for {name}, valid until {not_after}")
-            }
-            Self::OrderFailed { name, error, retry_at } => write!(
-                f,
-                "failed to obtain a certificate for {name}: {error}; retrying on {retry_at}"
-            ),
-            Self::RenewalInfoFailed { name, error } => {
-                write!(f, "failed to fetch the renewal information for {name}: {error}")
-            }
-        }
-    }
 }
 
 /// The state of one name.

@@ -140,11 +140,21 @@ impl Order {
     fn recover(&mut self, cx: &mut Context<'_>, response: &Response) -> Result<Next, Failure> {
         let failure = Failure::of(response, true, cx.now);
         let is_rejected = failure.cause == Cause::Rejected;
+        let is_missing = response.status == 404;
         let next = match &self.stage {
             // The order has expired, or belongs to another account.
-            Stage::Resume(_) if is_rejected || response.status == 404 => Stage::Create,
+            Stage::Resume(_) if is_rejected || is_missing => Stage::Create,
             // CAs refuse `replaces` with many different errors.
             Stage::Create if is_rejected && self.replaces.take().is_some() => Stage::Create,
+            // Let's Encrypt reads from replicas, which may not have a new object yet.
+            Stage::Poll(_) | Stage::Authorize(_) | Stage::Validate(_) | Stage::Accept { .. }
+                if is_missing =>
+            {
+                return self.poll_later(cx, self.stage.clone(), response);
+            }
+            Stage::Finalize | Stage::Download if is_missing => {
+                return self.poll_later(cx, Stage::Poll(self.open_order()?.url.clone()), response);
+            }
             // In these two cases, another node that shares the order may have been faster.
             Stage::Accept { authorization, .. } if is_rejected => {
                 return self.poll_later(cx, Stage::Validate(authorization.clone()), response);

@@ -59,7 +59,7 @@ impl Schedule<'_> {
     /// that keeps failing cannot starve the others.
     pub(super) fn priority(&self, name: &str) -> (u32, u64) {
         let failures = self.store.attempts(name).map_or(0, |attempts| attempts.failures);
-        (failures, self.store.served(name).map_or(u64::MAX, |it| it.not_after.as_unix()))
+        (failures, self.store.served(name, self.now).map_or(u64::MAX, |it| it.not_after.as_unix()))
     }
 
     pub(super) fn budget(&self) -> Budget {

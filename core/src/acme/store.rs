@@ -46,6 +46,7 @@ impl From<Key> for String {
 pub(super) struct Account {
     pub(super) key: Key,
     pub(super) url: Option<Url>,
+    pub(super) created: u64,
 }
 
 /// An order that exists at the CA, and the key for its certificate.
@@ -175,9 +176,8 @@ pub(super) struct Store {
     /// certificates during a rolling change.
     ca: String,
     node: String,
-    /// A registered account has its own record, so an unregistered key can never replace it.
-    account: Option<Account>,
-    account_key: Option<Account>,
+    /// There is more than one account if a node ordered before it could reach the others.
+    accounts: BTreeMap<String, Account>,
     budget: Budget,
     /// Certificates by name and CA.
     certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
@@ -193,8 +193,7 @@ impl Store {
         Self {
             ca: format!("{:016x}", fnv1a(directory.as_bytes())),
             node: node.into(),
-            account: None,
-            account_key: None,
+            accounts: BTreeMap::new(),
             budget: Budget::default(),
             certificates: BTreeMap::new(),
             attempts: BTreeMap::new(),
@@ -227,8 +226,7 @@ impl Store {
             "claim" => set(&mut self.claims, name, decode(value).map(|claim| (claim, now))),
             "acknowledged" => set(&mut self.acknowledgments, name, decode(value)),
             _ if ca != self.ca => {}
-            "account" => self.account = decode(value),
-            "account-key" => self.account_key = decode(value),
+            "account" => set(&mut self.accounts, name, decode(value)),
             "budget" => self.budget = decode(value).unwrap_or_default(),
             "attempts" => set(&mut self.attempts, name, decode(value)),
             "renewal" => set(&mut self.renewals, name, decode(value)),
@@ -243,10 +241,7 @@ impl Store {
         let after = |start: u64, span: u64| Wall::from_unix(start.saturating_add(span));
         let retained = after(now, RETENTION);
         let (key, value, expires) = match change {
-            Change::Account(account) if account.url.is_some() => {
-                (format!("account/{ca}"), encode(account), NEVER)
-            }
-            Change::Account(account) => (format!("account-key/{ca}"), encode(account), NEVER),
+            Change::Account(it) => (format!("account/{ca}/{}", it.created), encode(it), NEVER),
             Change::Budget(budget) => (format!("budget/{ca}"), encode(budget), retained),
             Change::Certificate { name, issued, not_after } => {
                 let expires = after(not_after.as_unix(), RETENTION);
@@ -262,8 +257,14 @@ impl Store {
         (key.into(), value, expires)
     }
 
+    /// Returns the oldest registered account, to which CAA records may refer, or else the oldest
+    /// key.
     pub(super) fn account(&self) -> Option<&Account> {
-        self.account.as_ref().or(self.account_key.as_ref())
+        self.accounts.values().min_by_key(|account| (account.url.is_none(), account.created))
+    }
+
+    pub(super) fn has_account(&self, account: &Account) -> bool {
+        self.accounts.values().any(|other| other == account)
     }
 
     pub(super) const fn budget(&self) -> Budget {
@@ -277,9 +278,9 @@ impl Store {
 
     /// Returns the certificate to serve. After a change of CA, that is the old CA's certificate
     /// until the new CA has issued one.
-    pub(super) fn served(&self, name: &str) -> Option<&Certificate> {
-        let others = || self.certificates.get(name)?.values().max_by_key(|it| it.not_after);
-        self.certificate(name).or_else(others)
+    pub(super) fn served(&self, name: &str, now: u64) -> Option<&Certificate> {
+        let latest = || self.certificates.get(name)?.values().max_by_key(|it| it.not_after);
+        self.certificate(name).filter(|it| now < it.not_after.as_unix()).or_else(latest)
     }
 
     /// Returns the attempts to replace the current certificate.

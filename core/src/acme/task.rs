@@ -33,6 +33,8 @@ pub(super) struct Task {
     started: Instant,
     /// The name and text of the TXT record that the command has been asked to create.
     txt_record: Option<(String, String)>,
+    /// The outcome, while the command removes the TXT record.
+    outcome: Option<Outcome>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,22 +94,27 @@ impl Task {
         if self.wait != Wait::Command(id) {
             return None;
         }
-        match result {
-            Ok(()) => self.proceed(local),
-            Err(error) => Some(
-                self.fail(local, Failure::temporary(format!("the DNS command failed: {error}"))),
-            ),
+        match (self.outcome.take(), result) {
+            (Some(outcome), result) => {
+                if let Err(error) = result {
+                    local.log(Event::CleanupFailed { name: self.name().into(), error });
+                }
+                self.finish(local, outcome)
+            }
+            (None, Ok(())) => self.proceed(local),
+            (None, Err(error)) => {
+                self.fail(local, Failure::temporary(format!("the DNS command failed: {error}")))
+            }
         }
     }
 
     /// Continues after [`Self::is_due`] has returned true.
     pub(super) fn end_wait(&mut self, local: &mut Local) -> Option<Outcome> {
-        let timeout = match self.wait {
-            Wait::Acknowledgments(_) | Wait::Timer => return self.proceed(local),
-            Wait::Response(_) => "the CA did not respond in time",
-            Wait::Command(_) => "the DNS command did not finish in time",
-        };
-        Some(self.fail(local, Failure::temporary(timeout)))
+        match self.wait {
+            Wait::Acknowledgments(_) | Wait::Timer => self.proceed(local),
+            Wait::Response(id) => self.response(local, id, Err("timed out".into())),
+            Wait::Command(id) => self.command_done(local, id, Err("timed out".into())),
+        }
     }
 
     /// Returns whether the current wait is over.
@@ -126,8 +133,16 @@ impl Task {
 
     fn new(local: &Local, wanted: Wanted) -> Self {
         let now = local.clock.now();
-        let (checked, job, txt_record) = (None, None, None);
-        Self { wanted, checked, job, wait: Wait::Timer, wait_until: now, started: now, txt_record }
+        Self {
+            wanted,
+            checked: None,
+            job: None,
+            wait: Wait::Timer,
+            wait_until: now,
+            started: now,
+            txt_record: None,
+            outcome: None,
+        }
     }
 
     fn claim(&mut self, local: &mut Local, challenge: Option<Challenge>) {
@@ -145,7 +160,7 @@ impl Task {
         let next = if let Some(job) = &mut self.job {
             job.proceed(&mut local.context())
         } else if self.must_yield(local) {
-            return Some(self.finish(local, Outcome::Yielded));
+            return self.finish(local, Outcome::Yielded);
         } else {
             self.prepare(local).and_then(|job| self.job.insert(job).proceed(&mut local.context()))
         };
@@ -167,7 +182,8 @@ impl Task {
         } else {
             // The key is stored before it is registered, because a CA may accept the credentials
             // for external account binding only once.
-            let account = Account { key: Key(local.crypto.generate_key()?), url: None };
+            let key = Key(local.crypto.generate_key()?);
+            let account = Account { key, url: None, created: local.wall() };
             local.write(&Change::Account(&account));
             account
         };
@@ -182,19 +198,19 @@ impl Task {
     fn perform(&mut self, local: &mut Local, next: Result<Next, Failure>) -> Option<Outcome> {
         self.save_progress(local);
         match next {
-            Err(failure) => return Some(self.fail(local, failure)),
+            Err(failure) => return self.fail(local, failure),
             Ok(Next::Issued { chain, key }) => {
-                return Some(match self.install(local, chain, key) {
+                return match self.install(local, chain, key) {
                     Ok(()) => self.finish(local, Outcome::Issued),
                     Err(error) => self.fail(local, Failure::rejected(error)),
-                });
+                };
             }
             Ok(Next::Checked { window, interval }) => {
                 self.save_renewal(local, window, interval);
                 return Some(Outcome::Checked);
             }
             Ok(_) if local.clock.now() - self.started >= CLAIM_LIFETIME => {
-                return Some(self.fail(local, Failure::temporary("the order took too long")));
+                return self.fail(local, Failure::temporary("the order took too long"));
             }
             Ok(Next::Send(request)) => {
                 let id = local.next_id();
@@ -205,11 +221,10 @@ impl Task {
             Ok(Next::Publish(Challenge::Dns { name, value }))
                 if self.wanted.method == Method::Dns01Command =>
             {
-                self.remove_txt_record(local);
-                self.txt_record = Some((name.clone(), value.clone()));
-                let id = local.next_id();
-                local.actions.push_back(Action::Command { id, present: true, name, value });
-                self.wait_for(local, Wait::Command(id), COMMAND_TIMEOUT);
+                if let Some(earlier) = self.txt_record.replace((name.clone(), value.clone())) {
+                    self.run_command(local, false, earlier);
+                }
+                self.run_command(local, true, (name, value));
             }
             Ok(Next::Publish(challenge)) => self.claim(local, Some(challenge)),
         }
@@ -220,7 +235,7 @@ impl Task {
     /// this node.
     fn save_progress(&self, local: &mut Local) {
         let Some(Job::Order(order)) = &self.job else { return };
-        if order.account().url.is_some() && local.store.account() != Some(order.account()) {
+        if order.account().url.is_some() && !local.store.has_account(order.account()) {
             local.write(&Change::Account(order.account()));
         }
         let mut attempts = local.store.edit_attempts(self.name());
@@ -253,7 +268,7 @@ impl Task {
         local.write(&Change::Renewal(self.name(), &renewal));
     }
 
-    fn fail(&mut self, local: &mut Local, failure: Failure) -> Outcome {
+    fn fail(&mut self, local: &mut Local, failure: Failure) -> Option<Outcome> {
         let now = local.wall();
         let retry_after = failure.retry_after.unwrap_or(0).min(RETRY_AFTER_MAX);
         let pause = match failure.cause {
@@ -267,10 +282,10 @@ impl Task {
             local.write(&Change::Budget(budget));
         }
         if self.checked.is_some() {
-            if failure.cause == Cause::Rejected {
+            if matches!(self.job, Some(Job::Check)) {
                 self.save_renewal(local, None, retry_after.clamp(HOUR, CHECK_INTERVAL_MAX));
             }
-            return Outcome::CheckFailed(failure);
+            return Some(Outcome::CheckFailed(failure));
         }
         let mut attempts = local.store.edit_attempts(self.name());
         attempts.failures = attempts.failures.saturating_add(1);
@@ -287,18 +302,21 @@ impl Task {
         self.finish(local, Outcome::OrderFailed(failure))
     }
 
-    fn finish(&mut self, local: &mut Local, outcome: Outcome) -> Outcome {
-        // After a temporary failure, the CA may still be validating the challenge. A TXT record is
-        // removed anyway, because nothing else would remove it.
-        self.remove_txt_record(local);
+    /// Releases the claim. If there is a TXT record, it is removed first, because the next order
+    /// may use the same name.
+    fn finish(&mut self, local: &mut Local, outcome: Outcome) -> Option<Outcome> {
+        if let Some(record) = self.txt_record.take() {
+            self.outcome = Some(outcome);
+            self.run_command(local, false, record);
+            return None;
+        }
         local.write(&Change::Claim(None));
-        outcome
+        Some(outcome)
     }
 
-    fn remove_txt_record(&mut self, local: &mut Local) {
-        if let Some((name, value)) = self.txt_record.take() {
-            let id = local.next_id();
-            local.actions.push_back(Action::Command { id, present: false, name, value });
-        }
+    fn run_command(&mut self, local: &mut Local, present: bool, (name, value): (String, String)) {
+        let id = local.next_id();
+        local.actions.push_back(Action::Command { id, present, name, value });
+        self.wait_for(local, Wait::Command(id), COMMAND_TIMEOUT);
     }
 }

@@ -45,8 +45,9 @@ pub struct Issuance {
     pub is_replacement: bool,
     /// The suggested renewal window.
     pub window: (u64, u64),
+    /// The account's position in [`Ca::accounts`].
+    pub account: usize,
     key: Vec<u8>,
-    account: usize,
 }
 
 /// A change to a response.

@@ -20,7 +20,8 @@ const DETECTION: Duration = Duration::from_secs(3);
 pub struct Cluster {
     /// The CA.
     pub ca: Ca,
-    /// Names whose DNS records do not point to the cluster.
+    /// Names whose DNS records do not point to the cluster, and TXT records for which the DNS
+    /// command fails.
     pub misdirected: BTreeSet<String>,
     /// The TXT records that the DNS command has created.
     pub txt_records: BTreeSet<(String, String)>,
@@ -305,19 +306,24 @@ impl Cluster {
                 }
                 Action::Write { key, value, .. } => self.write(node, key, value),
                 Action::Command { id, present, name, value } => {
+                    let result = if self.misdirected.contains(&name) {
+                        Err("no such zone".into())
+                    } else {
+                        Ok(())
+                    };
                     if present {
                         self.txt_records.insert((name, value));
                     } else {
                         self.txt_records.remove(&(name, value));
                     }
-                    let input = Input::CommandDone { id, result: Ok(()) };
+                    let input = Input::CommandDone { id, result };
                     self.schedule_soon(Event::Deliver { node, run, input });
                 }
                 Action::Challenges(challenges) => self.nodes[node].challenges = challenges,
                 Action::CertificatesChanged => {}
                 Action::Event(event) => {
                     self.log.push(format!(
-                        "{} {}: {event}",
+                        "{} {}: {event:?}",
                         Wall::from_unix(self.wall()),
                         name(node)
                     ));

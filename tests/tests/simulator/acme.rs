@@ -208,3 +208,44 @@ fn urls_without_https_are_not_requested() {
     assert_eq!(cluster.run_until_request(MINUTE, |url| url.starts_with("http:")), None);
     assert!(cluster.log.iter().any(|line| line.contains("not an HTTPS URL")), "{:#?}", cluster.log);
 }
+
+#[test]
+fn a_404_from_a_lagging_replica_does_not_lose_the_order() {
+    for step in 4..=10 {
+        let mut cluster = cluster(Policy::default());
+        for _ in 0..step {
+            cluster.run_until_request(MINUTE, |_| true);
+        }
+        cluster.ca.corruption = Some(Box::new(|response| {
+            response.status = 404;
+            response.body = r#"{"type":"urn:ietf:params:acme:error:malformed"}"#.into();
+        }));
+        cluster.run(30);
+        assert!(cluster.serves(NAME), "step {step}: {:#?}", cluster.log);
+        assert_eq!(cluster.ca.issued.len(), 1, "step {step}");
+    }
+}
+
+#[test]
+fn a_node_that_orders_before_it_joins_does_not_replace_the_account() {
+    let mut cluster = with_certificate(Policy::default());
+    cluster.replace(2);
+    cluster.isolate(2, true);
+    cluster.run(HOUR);
+    assert_eq!(cluster.ca.accounts.len(), 2);
+    cluster.isolate(2, false);
+    cluster.run(70 * DAY);
+    assert_eq!(cluster.ca.issued.iter().map(|it| it.account).collect::<Vec<_>>(), [0, 1, 0]);
+}
+
+#[test]
+fn a_failing_dns_command_does_not_stop_the_checks_of_other_names() {
+    let mut cluster = with_certificate(Policy::default());
+    cluster.misdirected.insert("_acme-challenge.example.net".into());
+    cluster.want("*.example.net", Method::Dns01Command);
+    cluster.run(HOUR);
+    cluster.ca.issued[0].window = (cluster.wall(), cluster.wall());
+    cluster.run(8 * HOUR);
+    assert_eq!(cluster.ca.issued_for(NAME).len(), 2);
+    assert!(cluster.log.iter().any(|line| line.contains("CleanupFailed")));
+}

@@ -19,6 +19,10 @@ pub(crate) fn event(event: &Event) {
             let (retry, hint) = (utc(retry_at), "any previous certificate remains in use");
             warn!(target: PROCESS, name, why, retry, hint, "cannot obtain a certificate");
         }
+        Event::CleanupFailed { name, error: why } => {
+            let hint = "acme.dns.command failed; remove the TXT record at your DNS provider";
+            warn!(target: PROCESS, name, why, hint, "cannot remove a challenge");
+        }
         Event::RenewalInfoFailed { name, error: why } => {
             let hint = "the certificate is still renewed before it expires";
             warn!(target: PROCESS, name, why, hint, "cannot fetch renewal information");
