@@ -75,19 +75,25 @@ pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> 
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         (1..=LABEL_MAX).contains(&label.len()) && label.bytes().all(is_valid)
     };
+    let invalid =
+        |name: &str| format!("expected 1 to {LABEL_MAX} letters, digits, '-' or '_', not {name:?}");
     let check = |name: &str| {
         let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
-        id.ok_or_else(|| {
-            format!("expected 1 to {LABEL_MAX} letters, digits, '-' or '_', not {name:?}")
-        })
+        id.ok_or_else(|| invalid(name))
     };
     let (id, patterns) = (check(name)?, patterns(token));
-    match patterns.iter().find(|pattern| !pattern.is_single()) {
+    let id = match patterns.iter().find(|pattern| !pattern.is_single()) {
         Some(first) if !patterns.iter().any(|pattern| pattern.fits(&id)) => {
-            Ok(check(&first.as_str().replace('*', name))?.to_string())
+            check(&first.as_str().replace('*', name))?
         }
-        Some(_) | None => Ok(id.to_string()),
+        Some(_) | None => id,
+    };
+    // A wildcard certificate covers only one label, so a dot needs a token that asks for it.
+    let has_dot = |pattern: &EndpointPattern| pattern.fits(&id) && pattern.as_str().contains('.');
+    if name.contains('.') && !patterns.iter().any(has_dot) {
+        return Err(invalid(name));
     }
+    Ok(id.to_string())
 }
 
 /// Returns the endpoint patterns in the `endpoints` claim of a token that Pico issued.
@@ -185,7 +191,7 @@ mod tests {
             assert_eq!(chosen(Some(&alice), name).unwrap(), endpoint);
         }
         assert_eq!(chosen(None, "shop").unwrap(), "shop");
-        for wrong in ["", "a b", "a*", "a..b", "~a", &"x".repeat(60)] {
+        for wrong in ["", "a b", "a*", "a..b", "a.b", "~a", &"x".repeat(60)] {
             assert!(chosen(Some(&alice), wrong).is_err(), "{wrong}");
         }
     }

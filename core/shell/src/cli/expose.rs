@@ -127,6 +127,12 @@ pub(super) fn run_agent<P: Platform>(matches: &ArgMatches) -> Result<(), Failure
         let why = "pico agent start requires --config FILE with a list of listeners";
         return Err(Refusal(why.into()).into());
     }
+    // Ignoring the variable would expose services that the user believes to be protected.
+    if name == START && std::env::var_os("PICO_BASIC_AUTH").is_some() {
+        let why = "PICO_BASIC_AUTH does not apply to pico agent start; unset it, and set \
+                   access.users-file for each listener that needs a password";
+        return Err(Refusal(why.into()).into());
+    }
     run::<P>(name, Form::Long, matches)
 }
 

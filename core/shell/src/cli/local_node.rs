@@ -89,7 +89,7 @@ impl LocalNode {
         let configured = self.get("proxy.public-url").map(|url| url.trim_end_matches('/').into());
         configured.or_else(|| {
             let wildcard = self.acme_domains().find(|name| name.starts_with("*."))?;
-            Some(https_url(wildcard, self.server.proxy.port()))
+            Some(https_url(wildcard, self.server.node.redirect.unwrap_or(self.server.proxy.port())))
         })
     }
 

@@ -39,10 +39,19 @@ impl Watch {
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
     ) -> Result<Reload, Refusal> {
         let Self { matches, file } = self;
-        let load = move || Agent::load(AGENT_KEYS.sources(&matches), true);
+        let (agent, settings) = Agent::load(AGENT_KEYS.sources(&matches), true)?;
+        let profile = agent.login.map(|login| login.name);
+        let load = move || {
+            let mut sources = AGENT_KEYS.sources(&matches);
+            // A later `pico login` must not give a running agent another user's token.
+            if let Some(name) = &profile {
+                sources.pin_profile(name);
+            }
+            Agent::load(sources, true)
+        };
         Ok(Reload {
             file,
-            settings: load()?.1,
+            settings,
             load: Box::new(load),
             notify: Box::new(move |agent, changes| {
                 set_token(PresentedToken::of(agent));

@@ -40,6 +40,11 @@ impl Sources {
         self.file.as_deref()
     }
 
+    /// Selects the profile `name` instead of the current one.
+    pub(crate) fn pin_profile(&mut self, name: &str) {
+        self.profile = Some(Selection::Variable(name.into()));
+    }
+
     /// Returns sources that consist of only these values, by key.
     pub(crate) fn values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
         let overrides = values.into_iter().map(|(key, text)| {

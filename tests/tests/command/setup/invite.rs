@@ -56,6 +56,8 @@ fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
         let error = laptop.run(&format!("http {port} --basic-auth={wrong}")).refused("USER");
         assert!(!error.contains("hunter2"), "{error}");
     }
+    let mut start = laptop.command("agent start --config agent.yaml");
+    Run::of(start.env("PICO_BASIC_AUTH", "ann:b"), "").refused("access.users-file");
 }
 
 fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime) {
