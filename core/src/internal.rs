@@ -34,6 +34,12 @@ pub mod challenges {
     };
 }
 
+/// The calls that an agent captures for the inspector.
+pub mod capture {
+    pub use crate::agent::capture::exchange::{Body, End, Progress, Replay, ReplayIds, Start};
+    pub use crate::agent::capture::{Batch, CaptureOptions, INSPECTOR, Update};
+}
+
 /// The server name in a TLS handshake.
 pub mod client_hello {
     pub use crate::client_hello::{HELLO_MAX, Parsed, parse};

@@ -18,6 +18,7 @@ pub mod explain;
 pub mod fuzz;
 pub mod gossip;
 pub mod hash;
+pub mod inspector;
 pub mod kernel;
 pub mod laws;
 pub mod model;

@@ -80,6 +80,12 @@ pub mod internal {
         pub use crate::folder::target::{Target, encode};
     }
 
+    /// The state machine of the request inspector.
+    #[cfg(feature = "cli")]
+    pub mod inspector {
+        pub use crate::cli::inspector::server::{Client, Options, Server};
+    }
+
     /// The order of reads and writes in an event loop turn.
     pub mod scheduler {
         pub use crate::driver::ready::Token;

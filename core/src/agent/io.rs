@@ -30,6 +30,8 @@ pub(super) struct Io {
     pub(super) names: Names,
     pub(super) timers: Agenda<Timer>,
     pub(super) events: Events,
+    /// The inspector's loopback port, if there is an inspector.
+    pub(super) inspector: Option<u16>,
     ids: ConnIds,
     sockets: ConnMap<Socket>,
     /// Connections whose state machines may have pending actions.
@@ -54,6 +56,8 @@ pub(super) enum Timer {
     Passwords,
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
+    /// The timeout of a replay.
+    Replay(CallId),
     /// The start or the timeout of a listener's health check.
     Health(ListenerKey),
     /// The grace period of a removed listener, or of the whole agent.
@@ -135,6 +139,7 @@ impl Io {
             dice,
             timers: Agenda::new(),
             events: Events::default(),
+            inspector: None,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
             dirty: VecDeque::new(),
@@ -213,6 +218,12 @@ impl Io {
 
     pub(super) fn is_outdated(&self, conn: ConnId) -> bool {
         self.sockets.get(conn).is_some_and(|socket| socket.outdated)
+    }
+
+    /// Returns `true` if a connection to `to` could reach the inspector, which no call may do.
+    pub(super) fn is_inspector(&self, to: SocketAddr) -> bool {
+        let ip = to.ip().to_canonical();
+        self.inspector == Some(to.port()) && (ip.is_loopback() || ip.is_unspecified())
     }
 
     /// Returns the address that was dialed for `conn`.

@@ -178,6 +178,14 @@ impl Listeners {
         self.all.at(key)
     }
 
+    /// Returns the HTTP listener that has this endpoint and service, unless it is being removed.
+    pub(super) fn find_http(&self, endpoint: &EndpointId, service: &str) -> Option<ListenerKey> {
+        self.ids.values().copied().find(|key| {
+            let listener = self.get(*key);
+            listener.endpoint == *endpoint && listener.name == service && listener.tcp.is_none()
+        })
+    }
+
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
     pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
@@ -225,6 +233,13 @@ impl Listener {
             Protocol::Http1 => None,
         };
         wire.filter(|_| !alone)
+    }
+
+    /// Returns the scheme and authority at which another program can reach the service, unless the
+    /// service runs in this process.
+    pub(super) fn origin(&self) -> Option<String> {
+        let scheme = if self.wire == Wire::Plain { "http" } else { "https" };
+        self.in_process.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
     }
 
     /// Reports that the service sent an invalid response.

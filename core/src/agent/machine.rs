@@ -14,7 +14,7 @@
 //! | `Listeners` | each listener's configuration | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
-use super::calls::{CallId, Callers, Calls};
+use super::calls::{CallId, Callers, Calls, replay};
 use super::handovers::Handovers;
 use super::health::{self, Health};
 use super::io::{Change, Connection, Io, Timer};
@@ -91,6 +91,7 @@ impl Agent {
     ) -> Result<Self, SettingsError> {
         options.check()?;
         let mut io = Io::new(now, seed.fork("agent").roll(), limits);
+        io.inspector = options.capture.map(|capture| capture.port);
         let mut agent = Self {
             listeners: Listeners::new(),
             tunnels: Tunnels::new(&mut io, &options, Uplinks::new(&options, seed)),
@@ -141,7 +142,14 @@ impl Agent {
                 self.resume_calls(calls, result.decision());
             }
             Message::StatusRequest => self.report(false),
-            Message::CheckPassword(_) | Message::Status(..) => {
+            Message::CaptureAck => self.calls.recorder.iter_mut().for_each(|it| it.acknowledge()),
+            Message::Replay(request) => {
+                self.serve(|services, cx| replay::start(services, cx, *request));
+            }
+            Message::CheckPassword(_)
+            | Message::Status(..)
+            | Message::Captured(..)
+            | Message::ReplayRefused(_) => {
                 debug_assert!(false, "the message is not for an agent");
             }
         }
@@ -216,6 +224,7 @@ impl Agent {
     fn free_removed(&mut self) -> bool {
         let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
         let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
+        self.serve(|services, cx| replay::abort_all(services, cx, Some(key)));
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
         self.check(|health, cx| health.remove(cx, key));
         let io = &mut self.io;
@@ -245,6 +254,7 @@ impl Agent {
     /// Closes any remaining connections and emits `Action::Done`.
     fn end(&mut self) {
         self.check(Health::clear);
+        self.serve(|services, cx| replay::abort_all(services, cx, None));
         for conn in self.io.conns() {
             self.services.close(&mut self.io, conn);
         }
@@ -280,6 +290,9 @@ impl Agent {
                 None if !self.removed.is_empty() && self.free_removed() => {}
                 None => break,
             }
+        }
+        if let Some(recorder) = &mut self.calls.recorder {
+            recorder.flush(&mut self.io);
         }
         // A client has seen its TCP connection end cleanly, so the service must get the last bytes.
         let is_flushing = self.services.has_tcp() && !self.grace_expired;
@@ -438,6 +451,9 @@ impl Agent {
                 self.resume_calls(calls, Err(Reason::Overloaded));
             }
             Timer::DeferredEnd(call) => self.serve(|_, cx| cx.tick_deferred_end(call)),
+            Timer::Replay(call) => {
+                self.serve(|services, cx| replay::abort(services, cx, call, Reason::Canceled));
+            }
             Timer::Grace(listener) => {
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();

@@ -1,5 +1,7 @@
 //! Control messages from the rest of the process to an agent.
 
+use super::capture::Batch;
+use super::capture::exchange::Replay;
 use super::options::ListenerOptions;
 use super::settings::SettingsError;
 use super::status::Status;
@@ -49,6 +51,14 @@ pub enum Message {
     /// Sent by an agent to the admin port at [`Address::Node`](crate::host::Address::Node), on
     /// request and when the agent finishes.
     Status(WorkerId, Box<Status>),
+    /// Sent by an agent to the inspector, which must respond with [`Message::CaptureAck`].
+    Captured(WorkerId, Box<Batch>),
+    /// Sent by the inspector: the agent may send its next batch.
+    CaptureAck,
+    /// Sent by the inspector: send a request to a listener's service, and capture the call.
+    Replay(Box<Replay>),
+    /// Sent by an agent to the inspector if it has not started the replay with this ID.
+    ReplayRefused(u64),
 }
 
 impl Message {

@@ -14,6 +14,7 @@
 
 pub(crate) mod admin;
 mod calls;
+pub(crate) mod capture;
 mod handovers;
 pub(crate) mod health;
 pub(crate) mod in_process;

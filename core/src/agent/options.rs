@@ -1,5 +1,6 @@
 //! The configuration of an agent and its listeners.
 
+use super::capture::CaptureOptions;
 use super::health::options::HealthCheck;
 use super::in_process::InProcess;
 use super::message::Token;
@@ -60,6 +61,8 @@ pub struct Options {
     /// The ID under which the agent reports its status to the process's admin port, if there is
     /// one.
     pub worker: Option<WorkerId>,
+    /// How to capture calls for the process's inspector, if there is one.
+    pub capture: Option<CaptureOptions>,
 }
 
 impl Options {
@@ -81,6 +84,7 @@ impl Options {
             log_requests: false,
             log_queries: false,
             worker: None,
+            capture: None,
         }
     }
 

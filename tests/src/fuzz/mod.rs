@@ -16,6 +16,7 @@ pub(crate) mod http1_text;
 mod http2_client;
 mod http2_frames;
 mod http2_server;
+mod inspector;
 mod prefaces;
 mod records;
 mod rpc;
@@ -31,7 +32,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 33] = [
+pub const TARGETS: [(&str, Target); 34] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
@@ -48,6 +49,7 @@ pub const TARGETS: [(&str, Target); 33] = [
     ("http1_server", http1_server),
     ("http2_client", http2_client),
     ("http2_server", http2_server),
+    ("inspector", inspector),
     ("node", node),
     ("proxy_protocol", proxy_protocol),
     ("records", records),
@@ -85,6 +87,11 @@ pub fn bench(data: &[u8]) {
 /// Fuzzes the whole path from a client through a node and an agent to a service.
 pub fn chain(data: &[u8]) {
     chain::play(data);
+}
+
+/// Fuzzes the request inspector: its decoders, its masking and its API.
+pub fn inspector(data: &[u8]) {
+    inspector::run(data);
 }
 
 /// Fuzzes the parser that finds the server name in a TLS handshake.

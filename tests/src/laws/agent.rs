@@ -11,12 +11,14 @@ use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::agent::{Server, Service};
+use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
-use pico_core::id::{AskId, Boot, ConnId};
+use pico_core::id::{AskId, Boot, ConnId, WorkerId};
 use pico_core::internal::agent::{
     Agent as Machine, HealthCheck, HealthProbe, ListenerId, ListenerOptions, Message, Options,
     Token,
 };
+use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -36,6 +38,8 @@ pub struct Agent {
     lookups: VecDeque<(AskId, u16)>,
     /// Password checks that have not been answered.
     checks: VecDeque<PasswordCheck>,
+    /// The number of captured batches since the last acknowledgment.
+    batches: usize,
 }
 
 #[derive(Debug)]
@@ -174,13 +178,18 @@ impl Subject for Agent {
                 listener.health_check = Some(HealthCheck::new(probe));
             }
         }
+        if limits.streams == 2 {
+            let (worker, port, body_bytes, batch_bytes) = (WorkerId(0), 4040, 8, 1 << 24);
+            settings.capture = Some(CaptureOptions { worker, port, body_bytes, batch_bytes });
+        }
         settings.log_requests = true;
         settings.fresh_tokens = true;
         settings.keep_running = endpoints.len() == 1;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("the settings are valid");
         let (conns, dials, lookups) = (Vec::new(), VecDeque::new(), VecDeque::new());
-        let mut world = Self { limits, shortcuts, conns, dials, lookups, checks: VecDeque::new() };
+        let mut world =
+            Self { limits, shortcuts, conns, dials, lookups, checks: VecDeque::new(), batches: 0 };
         // The agent starts at its first poll, so poll now to give it the same start time in every
         // run.
         while let Some(action) = machine.poll() {
@@ -231,6 +240,8 @@ impl Subject for Agent {
                 let result = self.checks.pop_front().as_ref().map(passwords::answer);
                 let letter = result.map(|result| Input::Letter(Message::PasswordChecked(result)));
                 events.extend(letter.map(Event::Input));
+                self.batches = 0;
+                events.push(Event::Input(Input::Letter(Message::CaptureAck)));
                 self.resolved(*found)
             }
             Step::Dialed(reached) => self.dialed(*reached),
@@ -254,6 +265,9 @@ impl Subject for Agent {
                 .conn(*at, |conn| conn.server && conn.node.is_none())
                 .map(|conn| Event::Bytes(conn.id, REFUSAL.to_vec())),
             Step::Token(other) => {
+                if self.limits.streams == 2 {
+                    events.push(Event::Input(Input::Letter(replay(SERVICES[usize::from(*other)]))));
+                }
                 let token = Token(if *other { "other" } else { "one" }.into());
                 Some(Event::Input(Input::Letter(Message::Token(token))))
             }
@@ -272,7 +286,15 @@ impl Subject for Agent {
     }
 
     fn observe(&mut self, action: Action<Message>, seen: &mut Seen) {
+        // The contents of a batch depend on when bytes arrive.
+        if let Action::Letter { letter: Message::Captured(..), .. } = action {
+            self.batches += 1;
+            return;
+        }
         seen.exact(&action);
+        if let Action::Letter { letter: Message::ReplayRefused(_), .. } = action {
+            return;
+        }
         match action {
             Action::Dial { conn, to, .. } => self.dials.push_back((conn, to)),
             Action::Resolve { ask, port, .. } => self.lookups.push_back((ask, port)),
@@ -327,7 +349,11 @@ impl Subject for Agent {
             ));
         }
         let tunnels = self.conns.iter().filter(|conn| conn.node.is_some()).count();
-        let (calls, calls_max) = (machine.calls(), limits.streams * tunnels);
+        if self.batches > 1 {
+            return Err("a batch was sent before the previous one was acknowledged".into());
+        }
+        let replays = if limits.streams == 2 { 16 } else { 0 };
+        let (calls, calls_max) = (machine.calls(), limits.streams * tunnels + replays);
         if calls > calls_max {
             return Err(format!("{calls} calls, limit {calls_max}"));
         }
@@ -344,6 +370,18 @@ const fn has_passwords(limits: &Limits) -> bool {
 fn listener(endpoint: &str, host: &str) -> ListenerOptions {
     let service = Service { host: host.into(), port: 80 };
     ListenerOptions::new(endpoint.parse().expect("a valid name"), service)
+}
+
+/// Returns the inspector's request to replay a call to the endpoint `a`, if its service is `host`.
+fn replay(host: &str) -> Message {
+    Message::Replay(Box::new(Replay {
+        ids: ReplayIds { id: 2, original: 1 },
+        endpoint: "a".parse().expect("a valid name"),
+        service: listener("a", host).service_name(),
+        head: RequestHead::new(http::Method::POST, b"/", Fields::new()),
+        body: b"again".to_vec(),
+        trailers: None,
+    }))
 }
 
 const SERVICES: [&str; 2] = ["10.0.0.2", "service"];

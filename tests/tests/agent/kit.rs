@@ -10,6 +10,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
 use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
+use pico_core::internal::capture::INSPECTOR;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
@@ -32,6 +33,8 @@ pub struct Rig {
     pub dials: VecDeque<(ConnId, SocketAddr)>,
     pub asks: VecDeque<(AskId, String)>,
     pub checks: Vec<PasswordCheck>,
+    /// The messages for the inspector.
+    pub captures: Vec<Message>,
     /// The bytes that the agent wrote to each connection and that the test has not read yet.
     pub out: BTreeMap<ConnId, Vec<u8>>,
     pub closed: Vec<ConnId>,
@@ -81,6 +84,7 @@ impl Rig {
             dials: VecDeque::new(),
             asks: VecDeque::new(),
             checks: Vec::new(),
+            captures: Vec::new(),
             out: BTreeMap::new(),
             closed: Vec::new(),
             finished: Vec::new(),
@@ -110,6 +114,7 @@ impl Rig {
                 Action::Letter { letter: Message::CheckPassword(check), .. } => {
                     self.checks.push(*check);
                 }
+                Action::Letter { to: INSPECTOR, letter } => self.captures.push(letter),
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("not an agent's business")
                 }

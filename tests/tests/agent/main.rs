@@ -3,6 +3,7 @@
 
 mod admin;
 mod attempts;
+mod capture;
 mod dials;
 mod dns;
 mod drain;
@@ -15,6 +16,7 @@ mod forwarded_host;
 mod health;
 mod held;
 mod in_process;
+mod inspector;
 mod kit;
 mod laws;
 mod listeners;

@@ -25,6 +25,7 @@ mod http;
 mod http2;
 mod http2_differential;
 mod http_client;
+mod inspector;
 mod issuer;
 mod join;
 mod keys;

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use crate::kit::Authority;
-use pico_sim::e2e::{Process, Runtime, skip_without, until};
+use pico_sim::e2e::{Process, Runtime, dead_address, skip_without, until};
 use rustix::fd::OwnedFd;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
@@ -17,6 +17,7 @@ pico_sim::on_each_runtime!(
     a_server_whose_terminal_is_gone_drains_whether_it_has_certificates_to_look_at_or_not,
     a_terminal_shows_what_is_typed_again_however_its_agent_ends,
     an_agent_in_the_background_does_not_draw_over_its_terminal,
+    only_pico_http_on_a_terminal_starts_the_inspector_by_default,
 );
 
 /// A command prefix that starts a new session, with default SIGHUP handling and with standard input
@@ -55,6 +56,27 @@ fn a_terminal_shows_what_is_typed_again_however_its_agent_ends(on: &'static Runt
         agent.signal(signal);
         agent.wait();
         assert!(echoes(), "{signal}");
+    }
+}
+
+fn only_pico_http_on_a_terminal_starts_the_inspector_by_default(on: &'static Runtime) {
+    if !begins_sessions() {
+        return skip_without("setsid");
+    }
+    let (service, server) = (dead_address(), dead_address());
+    for (command, expected) in
+        [("http", true), ("http --no-inspect", false), ("agent http a", false)]
+    {
+        let (terminal, name) = terminal();
+        let flags = format!("--connect.url http://{server} --inspector.port 0");
+        let agent = format!("{} {command} {service} {flags}", on.path().display());
+        let run = format!("export TERM=vt100; exec {IN_A_SESSION} {agent} <>{name} >&0");
+        let _agent = Process::start("an agent", Command::new("sh").args(["-c", &run]));
+        let (mut shown, mut lines) = (String::new(), BufReader::new(File::from(terminal)));
+        while !shown.split_once("Reason").is_some_and(|(_, rest)| rest.contains("Requests")) {
+            lines.read_line(&mut shown).unwrap();
+        }
+        assert_eq!(shown.contains("Inspector  http://127.0.0.1:"), expected, "{command}: {shown}");
     }
 }
 

@@ -29,6 +29,7 @@ hold! {
     the_laws_hold_for_an_http_server: fuzz::http1_server,
     the_laws_hold_for_an_http_2_client: fuzz::http2_client,
     the_laws_hold_for_an_http_2_server: fuzz::http2_server,
+    a_masked_request_is_replayed_with_its_original_bytes: fuzz::inspector,
     the_laws_hold_for_records: fuzz::records,
     the_laws_hold_for_a_tunnel: fuzz::rpc,
     a_header_block_means_the_same_when_sent_on: fuzz::rpc_blocks,

@@ -1,5 +1,6 @@
 //! `pico agent`: runs an agent that opens tunnels to a server.
 
+use super::inspector::{self, Exposed};
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
@@ -34,16 +35,23 @@ pub(super) fn run<P: Platform>(
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
     agent.settings.log_requests &= logged || show != Show::Nothing;
     let set_token = PresentedToken::of(&agent).explain();
-    let screen = Arc::new(Screen::open(show, &agent.options().listeners, curl_target(&agent)));
+    let listeners = agent.options().listeners;
+    let inspector = inspector::Bound::new(&mut agent, &listeners)?;
+    let exposed = Arc::new(Exposed::new(&agent, &listeners));
+    let screen = Arc::new(Screen::open(show, &listeners, curl_target(&agent)));
     if let Some(profile) = &agent.login {
         screen.using_profile(&profile.name, &profile.url);
         log::using_profile(&profile.name, &profile.url);
-        if let [only] = &agent.options().listeners[..]
+        if let [only] = &listeners[..]
             && only.tcp.is_some()
         {
             let (endpoint, url) = (&only.endpoint, &profile.proxy_url);
             screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT --url {url}"));
         }
+    }
+    drop(listeners);
+    if let Some(inspector) = &inspector {
+        screen.inspector(&inspector.url());
     }
     if let ProxyChoice::By(proxy, from) = &agent.proxy {
         screen.using_proxy(&proxy.to_string(), from);
@@ -59,8 +67,13 @@ pub(super) fn run<P: Platform>(
     });
     let mut plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
     if let Some(watch) = watch {
-        plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), set_token)?);
+        plan = plan.with_reload(watch.into_reload(
+            Arc::clone(&screen),
+            set_token,
+            Arc::clone(&exposed),
+        )?);
     }
+    let _inspector = inspector.map(|inspector| inspector.run::<P>(&plan)).transpose()?;
     log::on_stdout_closed(plan.drain());
     let pause = Pause::listen_for_signals(plan.mailboxes(), screen)?;
     // Read the keyboard only after the signal handlers are installed. An earlier signal would exit

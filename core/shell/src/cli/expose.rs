@@ -10,6 +10,7 @@ use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::Listener;
+use std::io::{self, IsTerminal as _};
 
 /// How a command line names its endpoint.
 #[derive(Clone, Copy)]
@@ -142,7 +143,10 @@ pub(super) fn run_short<P: Platform>(name: &str, matches: &ArgMatches) -> Result
 }
 
 fn run<P: Platform>(name: &str, form: Form, matches: &ArgMatches) -> Result<(), Failure> {
-    let (agent, show) = settings(name, form, matches)?;
+    let (mut agent, show) = settings(name, form, matches)?;
+    if let (HTTP, Form::Short) = (name, form) {
+        agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
+    }
     agent::run::<P>(agent, show, Watch::of(matches)?)
 }
 

@@ -7,6 +7,7 @@ mod health_check;
 mod host_header;
 mod http_version;
 mod in_process;
+mod inspector;
 mod items;
 mod keys;
 mod profiles;
@@ -19,6 +20,7 @@ use health_check::ServiceHealth;
 use host_header::host_header_of;
 use http_version::HttpVersion;
 use in_process::InProcessServices;
+use inspector::InspectorSettings;
 pub(super) use items::missing_key;
 use items::unknown_key;
 pub(crate) use keys::KEYS;
@@ -87,6 +89,8 @@ pub struct Agent {
     listener_forwarding: BTreeMap<usize, Forwarding>,
     /// The address of the admin port, if the agent has one.
     pub(crate) admin: Option<AdminAddress>,
+    /// The settings of the request inspector, which only the command line runs.
+    pub(crate) inspector: InspectorSettings,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
     /// Which listeners serve TCP, and their options.
@@ -264,6 +268,7 @@ impl Agent {
             self.settings.fresh_tokens = true;
         }
         self.check_server(errors);
+        errors.take(self.inspector.check());
         errors.take(self.settings.check().map_err(|why| why.to_string()));
     }
 }
@@ -299,6 +304,7 @@ impl Default for Agent {
             forwarding: Forwarding::default(),
             listener_forwarding: BTreeMap::new(),
             admin: None,
+            inspector: InspectorSettings::default(),
             warnings: Vec::new(),
             login: None,
             access: ServiceAccess::default(),

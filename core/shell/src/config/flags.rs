@@ -54,6 +54,21 @@ impl<S> Key<S> {
             .help(self.with_default(self.help))
             .long_help(self.long_help())
     }
+
+    /// Returns the flags for this key: one, or two for a switch.
+    fn flags(&self) -> Vec<Arg> {
+        if !self.is_switch() {
+            return vec![self.flag()];
+        }
+        // Without `=`, a switch would take the next positional argument as its value.
+        let on = self.flag().num_args(0..=1).require_equals(true).default_missing_value("true");
+        let off = Arg::new(self.negation()).long(self.negation()).action(ArgAction::SetTrue);
+        vec![on, off.help(format!("Same as --{}=false", self.name))]
+    }
+
+    fn negation(&self) -> String {
+        format!("no-{}", self.name)
+    }
 }
 
 impl<S> Keys<S> {
@@ -77,7 +92,7 @@ impl<S> Keys<S> {
     pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
         let has_summary = !self.common.is_empty();
         self.topics().into_iter().flat_map(move |(heading, keys)| {
-            let flags = keys.into_iter().map(Key::flag);
+            let flags = keys.into_iter().flat_map(Key::flags);
             flags.map(move |flag| flag.help_heading(heading).hide_short_help(has_summary))
         })
     }
@@ -137,6 +152,10 @@ impl<S> Keys<S> {
     fn overrides(&self, matches: &ArgMatches) -> Sources {
         let mut blank_variables = Vec::new();
         let overrides = self.rows().filter_map(|key| {
+            if key.is_switch() && matches.get_flag(&key.negation()) {
+                let (texts, from) = (vec!["false".into()], format!("--{}", key.negation()));
+                return Some((key.name, Assignment { texts, from, locations: Vec::new() }));
+            }
             let texts = matches.get_many::<String>(key.name)?;
             let texts: Vec<_> = texts.map(|text| trim_value(text).to_owned()).collect();
             let from = match matches.value_source(key.name) {

@@ -15,6 +15,8 @@ pub(crate) struct Key<S> {
     ///
     /// A final `^` marks an agent's key that a node has too, with a value that the two cannot
     /// share. Its variable starts with `PICO_AGENT_`, because they often share an environment.
+    ///
+    /// A final `?` marks a switch: `--name` means `--name=true`, and `--no-name` means false.
     pub(super) value: &'static str,
     /// The default value as a user would write it, a description in parentheses if the default is
     /// not a literal value, or an empty string if there is no default. `pico config show --json`
@@ -50,9 +52,13 @@ impl<S> Key<S> {
         self.value.ends_with('!')
     }
 
+    pub(super) fn is_switch(&self) -> bool {
+        self.value.ends_with('?')
+    }
+
     /// Returns the value placeholder without its markers, such as `HOST:PORT`.
     pub(super) fn placeholder(&self) -> &'static str {
-        self.value.trim_end_matches(['!', '^']).trim_end_matches("...")
+        self.value.trim_end_matches(['!', '^', '?']).trim_end_matches("...")
     }
 
     /// Returns the name of the key's environment variable.
@@ -170,7 +176,7 @@ mod tests {
         }
         for key in keys.rows().filter(|key| !key.default.starts_with('(')) {
             let mut changed = false;
-            for other in sample_values(key.value.trim_end_matches(['!', '^'])) {
+            for other in sample_values(key.value.trim_end_matches(['!', '^', '?'])) {
                 let mut settings = S::default();
                 assert_eq!((key.set)(&mut settings, other), Ok(()), "{} {other}", key.name);
                 changed |= format!("{settings:?}") != untouched;

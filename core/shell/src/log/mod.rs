@@ -76,6 +76,11 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
     tracing::info!(target: PROCESS, port, %address, tls, "listening");
 }
 
+/// Logs that the request inspector is listening.
+pub(crate) fn inspector_listening(address: SocketAddr, url: &str) {
+    tracing::info!(target: PROCESS, port = "inspector", %address, url, "listening");
+}
+
 /// Logs that a fixed port is listening for connections to a TCP endpoint.
 pub(crate) fn listening_for_endpoint(address: SocketAddr, endpoint: &dyn Display) {
     tracing::info!(target: PROCESS, port = "tcp", %address, %endpoint, "listening");

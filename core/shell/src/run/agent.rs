@@ -72,6 +72,11 @@ impl Plan {
         move || post.send_to_workers(Message::Drain)
     }
 
+    /// Returns the workers' clock.
+    pub(crate) const fn clock(&self) -> Clock {
+        self.clock
+    }
+
     /// Returns the workers' mailboxes.
     pub(crate) fn mailboxes(&self) -> Post<Message> {
         self.post.clone()
@@ -181,6 +186,7 @@ impl Plan {
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));
+            options.capture = self.agent.inspector.capture(WorkerId(me), workers);
             options
                 .listeners
                 .extend(listeners.iter().skip(me.into()).step_by(workers.into()).cloned());

@@ -1,7 +1,8 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
 use super::held::RETRY_INTERVAL;
-use super::{Call, CallId, Calls, DeferredEnd, Request, access, heads};
+use super::{Call, CallId, Calls, DeferredEnd, Request, access, capture_start, heads};
+use crate::agent::capture::Direction;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey, Listeners};
@@ -33,7 +34,7 @@ pub(crate) struct Callers<'a> {
     pub(crate) io: &'a mut Io,
     pub(crate) calls: &'a mut Calls,
     uplinks: &'a mut Uplinks,
-    listeners: &'a mut Listeners,
+    pub(super) listeners: &'a mut Listeners,
 }
 
 impl<'a> Callers<'a> {
@@ -70,13 +71,19 @@ impl<'a> Callers<'a> {
         let allowed =
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
         let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
+        let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
+        let address =
+            is_captured.then(|| client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
         let rewrite =
             if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), listener) };
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
+            recorder.begin(capture_start(self.io.now(), listener, &head, route.http2, address), end)
+        });
         let id = self.calls.insert(Box::new(Call {
             route,
             request: Request::new(head, end, upgrade, client, peer),
-            tunnel,
+            tunnel: Some(tunnel),
             stream,
             retry_until: self.io.now() + listener.retry_for,
             moved: 0,
@@ -86,6 +93,7 @@ impl<'a> Callers<'a> {
             deferred_end: None,
             rewrite,
             record,
+            tap,
         }));
         self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
         match allowed {
@@ -154,6 +162,12 @@ impl<'a> Callers<'a> {
             record.refused_by = Some("access".into());
         }
         let request_complete = call.request.is_complete();
+        self.calls.capture(id, |recorder, tap| {
+            recorder.response(tap, self.io.now(), &head, end);
+            if !end {
+                recorder.data(tap, self.io.now(), Direction::Response, (&bytes, true));
+            }
+        });
         self.send(id, Word::Response { head, end });
         if !end {
             self.send(id, Word::Data { bytes, end: true });
@@ -184,15 +198,20 @@ impl<'a> Callers<'a> {
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
         call.response = if interim { Response::Interim } else { Response::Begun };
         call.request.forbid_retry();
-        let full =
-            interim && self.uplinks.tunnel(call.tunnel).is_some_and(tunnel::Machine::is_full);
+        let is_full = |conn| self.uplinks.tunnel(conn).is_some_and(tunnel::Machine::is_full);
+        let full = interim && call.tunnel.is_some_and(is_full);
         if interim && !call::should_forward_interim(head.status, &mut call.continued, full) {
             return false;
+        }
+        if let (Some(tap), Some(recorder), false) =
+            (&mut call.tap, &mut self.calls.recorder, interim)
+        {
+            recorder.response(tap, self.io.now(), &head, end);
         }
         if let Some(rewrite) = &call.rewrite {
             rewrite.response(&mut head);
         }
-        if !interim {
+        if !interim && call.tunnel.is_some() {
             self.calls.outcomes.statuses.add(head.status.as_u16());
         }
         rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
@@ -210,6 +229,9 @@ impl<'a> Callers<'a> {
         if let Some(record) = &mut call.record {
             record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
         }
+        if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
+            recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));
+        }
         self.calls.busy.extend(call.count_body(bytes.len()));
         if end && call.must_defer_end() {
             self.send(id, Word::Data { bytes, end: false });
@@ -221,6 +243,7 @@ impl<'a> Callers<'a> {
 
     /// Forwards the response trailers. Returns `true` if that finishes the call.
     pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
+        self.calls.capture_trailers(self.io, id, Direction::Response, &fields);
         if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
             return self.defer_end(id, Word::Trailers(fields));
         }
@@ -271,7 +294,7 @@ impl<'a> Callers<'a> {
     /// before that reset is polled, so the error is reported here.
     fn send_headers(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let (conn, stream) = (call.tunnel, call.stream);
+        let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
         let aborted = |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.aborted_oversized(stream));
         if aborted(self.uplinks) != Some(false) {
             return;
@@ -282,6 +305,7 @@ impl<'a> Callers<'a> {
             if let Some(record) = &mut call.record {
                 record.reason = Some(Reason::BadResponse);
             }
+            self.calls.capture(id, |_, tap| tap.reason = Some(Reason::BadResponse));
             self.report_defect(id, Defect::for_response(Cause::TooLargeForNode));
         } else if let Some((record, status)) = call.record.as_mut().zip(status) {
             record.status = status.as_u16();
@@ -298,6 +322,7 @@ impl<'a> Callers<'a> {
 
     /// Reports that the service sent an invalid response.
     pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
+        self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
             self.listeners.get(call.route.listener).report_defect(self.io, defect);
         }
@@ -315,6 +340,7 @@ impl<'a> Callers<'a> {
         let listener = call.route.listener;
         self.listeners.set_unreachable(self.io, listener, fault);
         call.route.disconnect();
+        self.calls.capture(id, |_, tap| tap.detail = Some(fault.to_string()));
         if self.may_retry(id) {
             self.hold(listener, id);
         }
@@ -401,15 +427,16 @@ impl<'a> Callers<'a> {
         reason: Reason,
         detach: impl FnOnce(&mut Self, Route, Reason),
     ) {
-        let Some(call) = self.calls.remove(id) else { return };
+        let Some(mut call) = self.calls.remove(id) else { return };
         if call.deferred_end.is_some() {
             self.io.timers.forget(Timer::DeferredEnd(id));
         }
-        let is_open = self.uplinks.tunnel(call.tunnel).is_some_and(tunnel::Machine::is_open);
+        let tunnel = call.tunnel.and_then(|conn| self.uplinks.tunnel(conn));
+        let is_open = tunnel.is_some_and(tunnel::Machine::is_open);
         let is_waiting = call.request.is_complete() && call.response < Response::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
-        self.calls.count_outcome(&call, Some(reason));
+        self.calls.conclude(self.io, id, &mut call, Some(reason));
         detach(self, call.route, reason);
         self.log(call.record, call.route.listener, Some(reason));
     }
@@ -417,8 +444,8 @@ impl<'a> Callers<'a> {
     /// Removes a finished call and emits its access log event.
     pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
         self.release_end(id);
-        if let Some(call) = self.calls.remove(id) {
-            self.calls.count_outcome(&call, reason);
+        if let Some(mut call) = self.calls.remove(id) {
+            self.calls.conclude(self.io, id, &mut call, reason);
             self.log(call.record, call.route.listener, reason);
         }
     }
@@ -438,8 +465,8 @@ impl<'a> Callers<'a> {
 
     /// Sends a stream event for a call to the server.
     fn send(&mut self, id: CallId, word: Word) {
-        if let Some(call) = self.calls.get_mut(id) {
-            self.uplinks.send(self.io, call.tunnel, rpc::Input::Say { stream: call.stream, word });
+        if let Some(&mut Call { tunnel: Some(conn), stream, .. }) = self.calls.get_mut(id) {
+            self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
         }
     }
 }

@@ -16,11 +16,7 @@ pub(super) fn prepare(
     upgrade: bool,
     listener: &Listener,
 ) -> Option<Box<HostRewrite>> {
-    let trailers = rules::keeps_trailers(&head.fields);
-    rules::strip(&mut head.fields, upgrade, rules::is_pico);
-    if trailers {
-        rules::accept_trailers(&mut head.fields);
-    }
+    strip(&mut head.fields, upgrade);
     if let Some(host) = &listener.host {
         let tls = listener.wire != Wire::Plain;
         let rewrite = HostRewrite::request(head, host, &listener.authority, tls);
@@ -34,6 +30,24 @@ pub(super) fn prepare(
         head.fields.push_front(b"Host", listener.authority.as_bytes());
     }
     None
+}
+
+/// Prepares the headers of a replay, whose `Host` has been rewritten already or edited on purpose.
+pub(super) fn prepare_replay(head: &mut RequestHead, listener: &Listener) {
+    strip(&mut head.fields, false);
+    if head.fields.get("host").is_none() {
+        head.fields.push_front(b"Host", listener.authority.as_bytes());
+    }
+}
+
+/// Removes hop-by-hop and Pico's internal headers, but keeps `TE: trailers`.
+#[inline]
+fn strip(fields: &mut Fields, upgrade: bool) {
+    let trailers = rules::keeps_trailers(fields);
+    rules::strip(fields, upgrade, rules::is_pico);
+    if trailers {
+        rules::accept_trailers(fields);
+    }
 }
 
 /// Makes the `X-Forwarded-*` headers name the service's own origin. Frameworks build an origin from

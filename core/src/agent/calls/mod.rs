@@ -9,18 +9,22 @@ mod deferred_end;
 mod heads;
 mod held;
 mod host_rewrite;
+pub(super) mod replay;
 mod request;
 
 pub(super) use callers::Callers;
 pub(super) use request::Request;
 
-use super::io::Io;
-use super::listeners::ListenerKey;
+use super::capture::exchange::{Start, copy_request};
+use super::capture::{Direction, Recorder, Tap};
+use super::io::{Io, Timer};
+use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
 use super::services::Route;
 use super::status::{Outcomes, Status};
 use crate::call::{BUSY_BYTES, Record, Response};
 use crate::endpoints::passwords::Passwords;
+use crate::head::{Fields, RequestHead};
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::reason::Reason;
 use crate::time::Instant;
@@ -28,6 +32,7 @@ use crate::varint::wide;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::net::IpAddr;
 use deferred_end::DeferredEnd;
 use held::Held;
 use host_rewrite::HostRewrite;
@@ -51,6 +56,10 @@ pub(super) struct Calls {
     /// The calls that wait for a password hash.
     pub(super) passwords: Passwords<CallId>,
     pub(super) held: Held,
+    /// Captures the calls for the inspector, if there is one.
+    pub(super) recorder: Option<Box<Recorder>>,
+    /// The calls that the inspector has started, oldest first.
+    replays: VecDeque<CallId>,
     outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
@@ -62,8 +71,8 @@ pub(super) struct Call {
     /// The state of the call's connection to the service.
     pub(super) route: Route,
     pub(super) request: Request,
-    /// The tunnel on which the call arrived.
-    tunnel: ConnId,
+    /// The tunnel on which the call arrived, or `None` for a replay.
+    tunnel: Option<ConnId>,
     /// The call's stream on that tunnel.
     stream: StreamId,
     /// The time after which a failure to connect to the service is final.
@@ -83,6 +92,8 @@ pub(super) struct Call {
     rewrite: Option<Box<HostRewrite>>,
     /// The access log record, if request logging is enabled.
     record: Option<Box<Record>>,
+    /// The capture state, if the call is captured for the inspector.
+    tap: Option<Box<Tap>>,
 }
 
 impl Calls {
@@ -94,6 +105,8 @@ impl Calls {
             busy: VecDeque::new(),
             passwords: Passwords::new(),
             held: Held::default(),
+            recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
+            replays: VecDeque::new(),
             outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
@@ -138,8 +151,18 @@ impl Calls {
     }
 
     /// Counts request body bytes, and returns the call if it expects any.
-    pub(super) fn receive(&mut self, io: &Io, id: CallId, count: usize) -> Option<&mut Call> {
+    pub(super) fn receive(
+        &mut self,
+        io: &Io,
+        id: CallId,
+        bytes: &[u8],
+        end: bool,
+    ) -> Option<&mut Call> {
         let call = self.all.get_mut(id.0).filter(|call| !call.request.is_complete())?;
+        if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.recorder) {
+            recorder.data(tap, io.now(), Direction::Request, (bytes, end));
+        }
+        let count = bytes.len();
         self.busy.extend(call.count_body(count));
         if let Some(end) = &mut call.deferred_end {
             end.on_received(io.now(), count, &io.limits);
@@ -150,9 +173,31 @@ impl Calls {
         Some(call)
     }
 
+    /// Captures the trailers of a call's request or response, if the call is captured.
+    pub(super) fn capture_trailers(
+        &mut self,
+        io: &Io,
+        id: CallId,
+        direction: Direction,
+        fields: &Fields,
+    ) {
+        self.capture(id, |recorder, tap| recorder.trailers(tap, io.now(), direction, fields));
+    }
+
+    /// Runs `record` if the call is captured.
+    fn capture(&mut self, id: CallId, record: impl FnOnce(&mut Recorder, &mut Tap)) {
+        if let Some(recorder) = &mut self.recorder
+            && let Some(tap) = self.all.get_mut(id.0).and_then(|call| call.tap.as_mut())
+        {
+            record(recorder, tap);
+        }
+    }
+
     fn insert(&mut self, call: Box<Call>) -> CallId {
         let id = CallId(self.ids.issue());
-        self.untagged.push((call.stream, id));
+        if call.tunnel.is_some() {
+            self.untagged.push((call.stream, id));
+        }
         self.all.insert(id.0, call);
         id
     }
@@ -163,8 +208,17 @@ impl Calls {
         Some(call)
     }
 
-    /// Counts a call that has been removed.
-    fn count_outcome(&mut self, call: &Call, reason: Option<Reason>) {
+    /// Counts a call that has been removed, and ends its capture.
+    fn conclude(&mut self, io: &mut Io, id: CallId, call: &mut Call, reason: Option<Reason>) {
+        if let Some(recorder) = &mut self.recorder {
+            if let Some(tap) = call.tap.take() {
+                recorder.finish(*tap, io.now(), reason);
+            }
+            if call.tunnel.is_none() {
+                self.replays.retain(|other| *other != id);
+                return io.timers.forget(Timer::Replay(id));
+            }
+        }
         match reason.filter(|_| call.response < Response::Ended) {
             Some(reason) => self.outcomes.failed.add(reason, 1),
             None => self.outcomes.answered += 1,
@@ -191,9 +245,30 @@ impl Call {
     /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.
     fn count_body(&mut self, count: usize) -> Option<ConnId> {
         self.moved = self.moved.saturating_add(wide(count));
-        (self.moved >= BUSY_BYTES).then(|| {
-            self.moved = 0;
-            self.tunnel
-        })
+        if self.moved < BUSY_BYTES {
+            return None;
+        }
+        self.moved = 0;
+        self.tunnel
+    }
+}
+
+/// Describes a request for the inspector.
+fn capture_start(
+    at: Instant,
+    listener: &Listener,
+    head: &RequestHead,
+    http2: bool,
+    client: Option<IpAddr>,
+) -> Start {
+    Start {
+        at,
+        endpoint: listener.endpoint.clone(),
+        service: listener.name.clone(),
+        origin: listener.origin(),
+        client,
+        http2,
+        head: copy_request(head),
+        replay: None,
     }
 }

@@ -49,6 +49,7 @@ mod tcp;
 pub(super) use route::Route;
 
 use super::calls::{CallId, Callers};
+use super::capture::Direction;
 use super::io::{Change, Connection, Io};
 use super::listeners::ListenerKey;
 use super::names::{NameId, Resolved, Waiter};
@@ -199,7 +200,11 @@ impl Services {
             Word::Request { .. } | Word::Response { .. } => false,
             Word::Data { bytes, end } => self.receive(cx, id, bytes, *end),
             Word::Trailers(fields) if call.request.allows_trailers() => {
-                call.request.trailers(fields)
+                let passes = call.request.trailers(fields);
+                if passes {
+                    cx.calls.capture_trailers(cx.io, id, Direction::Request, fields);
+                }
+                passes
             }
             // Treat trailers on an upgraded connection as the end of the stream.
             Word::Trailers(_) => {
@@ -231,7 +236,7 @@ impl Services {
         bytes: &mut BytesMut,
         end: bool,
     ) -> bool {
-        let Some(call) = cx.calls.receive(cx.io, id, bytes.len()) else { return false };
+        let Some(call) = cx.calls.receive(cx.io, id, bytes, end) else { return false };
         let conn = call.route.conn();
         if let Some(body) = conn.and_then(|_| call.request.split_upgrade_body(bytes)) {
             self.send(cx.io, call.route, body);

@@ -116,6 +116,9 @@ impl Route {
         fault: Fault,
     ) -> Next {
         if let Some(to) = io.names.address(self.service, 0, tried) {
+            if io.is_inspector(to) {
+                return self.try_address(io, id, tried + 1, cached, Fault::Refused);
+            }
             let conn = io.issue();
             self.path = Path::Dialing { conn, tried, cached };
             return Next::Dial(conn, to);

@@ -24,6 +24,8 @@ pub(super) struct Block {
     shared: Shared,
     /// The URL of the server's proxy port, for the example `curl` command.
     clients: Option<String>,
+    /// A line below the listeners, for the URL of the inspector.
+    pub(super) footer: Option<String>,
     served: u64,
     failed: u64,
     stopping: bool,
@@ -77,7 +79,7 @@ impl Block {
         let shared = Shared::of(&listed);
         let rows = listed.into_iter().map(Row::connecting).collect();
         let (stopping, paused, keys) = (false, false, false);
-        Self { rows, shared, clients, served: 0, failed: 0, stopping, paused, keys }
+        Self { rows, shared, clients, footer: None, served: 0, failed: 0, stopping, paused, keys }
     }
 
     /// Sets whether keyboard input is available.
@@ -177,6 +179,7 @@ impl Block {
             rows => render_listeners(rows, now, viewport),
         };
         lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
+        lines.extend(self.footer.clone());
         lines.truncate(viewport.height.saturating_sub(2));
         let failed = match self.failed {
             0 => String::new(),

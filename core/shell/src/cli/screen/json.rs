@@ -31,6 +31,11 @@ pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
     stamped(json!({ "event": "proxy", "proxy": proxy, "from": from }))
 }
 
+/// Formats the `inspector` event, which announces the URL of the request inspector.
+pub(super) fn inspector(url: &str) -> String {
+    stamped(json!({ "event": "inspector", "url": url }))
+}
+
 /// Formats the `paused` or `resumed` event.
 pub(super) fn paused(paused: bool) -> String {
     stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))

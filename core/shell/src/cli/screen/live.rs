@@ -27,6 +27,8 @@ enum Event {
     Note(Box<Note>),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
+    /// A line to keep in the status block, below the listeners.
+    Footer(String),
     /// The listeners of a reloaded configuration.
     Listeners(Vec<Listed>),
     /// A log line to print above the status block.
@@ -62,6 +64,11 @@ impl Live {
     /// Shows that the agent was paused or resumed.
     pub(super) fn paused(&self, paused: bool) {
         self.send(Event::Paused(paused));
+    }
+
+    /// Keeps a line in the status block, below the listeners.
+    pub(super) fn set_footer(&self, line: String) {
+        self.send(Event::Footer(line));
     }
 
     /// Replaces the listeners in the status block.
@@ -161,6 +168,7 @@ impl Painter {
                 }
             }
             Event::Paused(paused) => self.block.paused = paused,
+            Event::Footer(line) => self.block.footer = Some(line),
             Event::Listeners(listed) => self.block.set_listeners(listed),
             // Never truncate log lines: the screen has the only copy.
             Event::Line(line) => self.scroll(line, lines),

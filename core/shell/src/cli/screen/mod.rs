@@ -131,6 +131,17 @@ impl Screen {
         }
     }
 
+    /// Shows the URL of the request inspector.
+    pub(crate) fn inspector(&self, url: &str) {
+        let line = format!("Inspector  {url}");
+        match self {
+            Self::Live(live) => live.set_footer(line),
+            Self::Plain(..) => print(std::iter::once(stamped(&line))),
+            Self::Json => print(std::iter::once(json::inspector(url))),
+            Self::Nothing => {}
+        }
+    }
+
     /// Shows the changes of a reloaded configuration, which has these `listeners`.
     pub(crate) fn reloaded(
         &self,

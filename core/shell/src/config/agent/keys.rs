@@ -1,6 +1,6 @@
 //! The configuration keys of `pico agent`.
 
-use super::{AdminAddress, Agent, HttpVersion, health_check, host_header_of, tcp};
+use super::{AdminAddress, Agent, HttpVersion, health_check, host_header_of, inspector, tcp};
 use crate::config::key::{Key, Keys};
 use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
@@ -25,6 +25,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         ("Access control", ACCESS),
         ("Tunnels", TUNNEL),
         ("Monitoring", ADMIN),
+        ("Inspector", inspector::KEYS),
         ("Shutdown and workers", SHUTDOWN),
         ("Logging", LOGGING),
         ("Shutdown and workers", WORKERS),

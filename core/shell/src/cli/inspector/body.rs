@@ -1,0 +1,238 @@
+//! Interprets a captured body: decompresses it, detects its format and masks its credentials.
+
+use super::decompress::{self, DECOMPRESSED_MAX, decompress};
+use super::json::text;
+use super::mask::{Mask, pairs};
+use super::parts::{self, Message, Section};
+use super::route::form_decode;
+use super::store::Entry;
+use data_encoding::BASE64;
+use pico_core::head::{Fields, elements};
+use pico_core::internal::capture::Body;
+use serde_json::{Value, json};
+use std::borrow::Cow;
+
+/// A captured body without its content encoding.
+pub(super) struct Content<'a> {
+    body: &'a Body,
+    is_complete: bool,
+    pub(super) bytes: Cow<'a, [u8]>,
+    /// Why `bytes` is not the whole decompressed body, if it is not.
+    error: Option<decompress::Error>,
+    format: Format<'a>,
+}
+
+#[derive(Clone, Copy)]
+enum Format<'a> {
+    Json,
+    Form,
+    Text,
+    Binary,
+    Multipart { boundary: &'a [u8] },
+    Grpc { encoding: &'a [u8] },
+    WebSocket,
+}
+
+impl<'a> Content<'a> {
+    pub(super) fn of_request(entry: &'a Entry) -> Self {
+        let (body, fields) = (&entry.progress.request, &entry.start.head.fields);
+        Self::new(entry, body, fields, entry.is_request_complete())
+    }
+
+    pub(super) fn of_response(entry: &'a Entry, fields: &'a Fields) -> Self {
+        let body = &entry.progress.response;
+        Self::new(entry, body, fields, body.ended.is_some())
+    }
+
+    fn new(entry: &Entry, body: &'a Body, fields: &'a Fields, is_complete: bool) -> Self {
+        let (bytes, error) = decode(&body.bytes, fields);
+        let format = if entry.is_upgraded() && fields.has_token("upgrade", "websocket") {
+            Format::WebSocket
+        } else {
+            Format::detect(&bytes, fields)
+        };
+        Self { body, is_complete, bytes, error, format }
+    }
+
+    /// Returns the body object of the API.
+    pub(super) fn describe(&self, mask: &mut Mask) -> Value {
+        let is_text = matches!(self.format, Format::Json | Format::Form | Format::Text);
+        let is_exact = self.error.is_none() && str::from_utf8(&self.bytes).is_ok();
+        let mut value = json!({
+            "size": self.body.size,
+            "captured": self.body.bytes.len(),
+            "truncated": self.body.truncated,
+            "complete": self.is_complete,
+            "decompressed": matches!(self.bytes, Cow::Owned(_)).then_some(self.bytes.len()),
+            "warning": self.error.map(|error| error.to_string()),
+            "format": self.format.name(),
+            "editable": is_text && is_exact,
+        });
+        if is_text {
+            value["text"] = text(&self.masked(mask)).into();
+        } else if matches!(self.format, Format::Binary) {
+            value["base64"] = BASE64.encode(&self.bytes).into();
+        }
+        if let Some(mut parts) = self.parts(mask) {
+            if parts.len() > PARTS_MAX {
+                parts.truncate(PARTS_MAX);
+                value["warning"] = format!("only the first {PARTS_MAX} parts are shown").into();
+            }
+            value["parts"] = parts.into();
+        }
+        if mask.reveals() {
+            value["raw_base64"] = BASE64.encode(&self.body.bytes).into();
+        }
+        value
+    }
+
+    /// Returns the content with its credentials masked.
+    pub(super) fn masked(&self, mask: &mut Mask) -> Vec<u8> {
+        match self.format {
+            Format::Json | Format::Text => mask.text(&self.bytes),
+            Format::Form => mask.form(&self.bytes),
+            Format::Multipart { boundary } => {
+                let (mut masked, mut copied) = (Vec::new(), 0);
+                for section in parts::sections(&self.bytes, boundary) {
+                    masked.extend_from_slice(&self.bytes[copied..section.content.start]);
+                    masked.extend(self.masked_section(&section, mask));
+                    copied = section.content.end;
+                }
+                masked.extend_from_slice(&self.bytes[copied..]);
+                masked
+            }
+            Format::Binary | Format::Grpc { .. } | Format::WebSocket => self.bytes.to_vec(),
+        }
+    }
+
+    fn masked_section(&self, section: &Section<'_>, mask: &mut Mask) -> Vec<u8> {
+        let (name, content) =
+            (section.name.unwrap_or_default(), &self.bytes[section.content.clone()]);
+        if is_text(content) { mask.field(name, content) } else { content.to_vec() }
+    }
+
+    /// Describes up to one more than [`PARTS_MAX`] parts, if the format has parts.
+    fn parts(&self, mask: &mut Mask) -> Option<Vec<Value>> {
+        let bytes = &*self.bytes;
+        let parts: Box<dyn Iterator<Item = Value>> = match self.format {
+            Format::Json | Format::Text | Format::Binary => return None,
+            Format::Form => Box::new(pairs(bytes).map(|(name, value)| {
+                let (name, value) = (form_decode(name), form_decode(value.unwrap_or_default()));
+                part(&mask.text(&name), value.len(), &mask.field(&name, &value))
+            })),
+            Format::Multipart { boundary } => {
+                Box::new(parts::sections(bytes, boundary).map(|it| {
+                    let content = self.masked_section(&it, mask);
+                    let mut value = part(it.name.unwrap_or_default(), it.content.len(), &content);
+                    value["filename"] = it.filename.map(text).into();
+                    value["content_type"] = it.content_type.map(text).into();
+                    value
+                }))
+            }
+            Format::Grpc { encoding } => {
+                Box::new(parts::grpc_messages(bytes, encoding).map(|it| message(&it, mask)))
+            }
+            Format::WebSocket => {
+                Box::new(parts::websocket_messages(bytes).map(|it| message(&it, mask)))
+            }
+        };
+        Some(parts.take(PARTS_MAX + 1).collect())
+    }
+}
+
+impl<'a> Format<'a> {
+    fn detect(bytes: &[u8], fields: &'a Fields) -> Self {
+        let header = fields.get("content-type").unwrap_or_default();
+        let kind = header.split(|byte| *byte == b';').next().unwrap_or_default();
+        let kind = kind.trim_ascii().to_ascii_lowercase();
+        let boundary =
+            parts::parameter(header, "boundary").filter(|it| (1..=200).contains(&it.len()));
+        if let Some(boundary) = boundary.filter(|_| kind.starts_with(b"multipart/"))
+            && parts::sections(bytes, boundary).next().is_some()
+        {
+            Self::Multipart { boundary }
+        } else if kind.starts_with(b"application/grpc") && !is_text(bytes) {
+            Self::Grpc { encoding: fields.get("grpc-encoding").unwrap_or_default() }
+        } else if !is_text(bytes) {
+            Self::Binary
+        } else if is_json(bytes) {
+            // Check this first, because curl sends JSON as a form unless it is told otherwise.
+            Self::Json
+        } else if kind == b"application/x-www-form-urlencoded" {
+            Self::Form
+        } else {
+            Self::Text
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Form => "form",
+            Self::Text => "text",
+            Self::Binary => "binary",
+            Self::Multipart { .. } => "multipart",
+            Self::Grpc { .. } => "grpc",
+            Self::WebSocket => "websocket",
+        }
+    }
+}
+
+/// Removes the content encodings, last first. The result is borrowed if nothing was decompressed.
+fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decompress::Error>) {
+    let encodings = fields.all("content-encoding").flat_map(elements);
+    let encodings: Vec<_> = encodings.filter(|it| !it.eq_ignore_ascii_case(b"identity")).collect();
+    let (mut bytes, mut first_error) = (Cow::Borrowed(bytes), None);
+    if encodings.len() > ENCODINGS_MAX {
+        return (bytes, Some(decompress::Error::Unsupported));
+    }
+    for encoding in encodings.into_iter().rev() {
+        if bytes.is_empty() {
+            break;
+        }
+        let mut output = Vec::new();
+        let error = decompress(encoding, &bytes, &mut output, DECOMPRESSED_MAX).err();
+        first_error = first_error.or(error);
+        if error.is_some() && output.is_empty() {
+            break;
+        }
+        bytes = Cow::Owned(output);
+    }
+    (bytes, first_error)
+}
+
+fn message(Message { kind, bytes }: &Message, mask: &mut Mask) -> Value {
+    let content = if is_text(bytes) { Cow::Owned(mask.text(bytes)) } else { Cow::from(bytes) };
+    part(kind.as_bytes(), bytes.len(), &content)
+}
+
+/// Describes a part whose content had `size` bytes before it was masked.
+fn part(name: &[u8], size: usize, content: &[u8]) -> Value {
+    if is_text(content) {
+        let format = if is_json(content) { "json" } else { "text" };
+        json!({ "name": text(name), "size": size, "format": format, "text": text(content) })
+    } else {
+        json!({ "name": text(name), "size": size, "format": "binary", "base64": BASE64.encode(content) })
+    }
+}
+
+/// Returns `true` unless the bytes contain control characters that text does not have, or more
+/// invalid UTF-8 than a truncated character or another encoding of mostly ASCII text explains.
+fn is_text(bytes: &[u8]) -> bool {
+    let is_binary = |byte: &u8| *byte < 0x20 && !b"\t\n\r\x0c\x1b".contains(byte);
+    let invalid = || bytes.utf8_chunks().map(|chunk| chunk.invalid().len()).sum::<usize>();
+    !bytes.iter().any(is_binary) && invalid() <= bytes.len() / 8
+}
+
+/// Returns `true` for a JSON object or array, or the beginning of one, or a sequence of them.
+fn is_json(bytes: &[u8]) -> bool {
+    let mut values =
+        serde_json::Deserializer::from_slice(bytes).into_iter::<serde::de::IgnoredAny>();
+    matches!(bytes.trim_ascii_start().first(), Some(b'{' | b'['))
+        && values.find_map(Result::err).is_none_or(|error| error.is_eof())
+}
+
+/// The maximum number of parts that are shown of one body.
+const PARTS_MAX: usize = 1000;
+/// The maximum number of content encodings of one body that are removed.
+const ENCODINGS_MAX: usize = 3;

@@ -1,0 +1,116 @@
+//! Builds a replay from a captured request and the user's edits.
+
+use super::json;
+use super::mask::Mask;
+use super::reply::Error;
+use super::store::Entry;
+use data_encoding::BASE64;
+use http::Method;
+use pico_core::head::{Fields, RequestHead, valid_name, valid_target, valid_value};
+use pico_core::internal::capture::{Replay, ReplayIds};
+use serde::Deserialize;
+
+/// The parts of a request to replace. Placeholders in them stand for the original credentials.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Edits {
+    method: Option<String>,
+    target: Option<String>,
+    headers: Option<Vec<(String, String)>>,
+    body: Option<String>,
+    body_base64: Option<String>,
+}
+
+/// Returns the replay of `entry` with `edits`, which is empty or a JSON object.
+pub(super) fn replay(
+    entry: &Entry,
+    ids: ReplayIds,
+    edits: &[u8],
+    body_max: usize,
+) -> Result<Replay, Error> {
+    if let Some(why) = entry.replay_obstacle() {
+        return Err(Error::not_replayable(why));
+    }
+    let edits: Edits = match edits.trim_ascii() {
+        [] => Edits::default(),
+        json => serde_json::from_slice(json)
+            .map_err(|why| Error::bad_request(format!("the edits are invalid: {why}")))?,
+    };
+    let mut mask = Mask::new(false);
+    json::with_request(entry, &mut mask);
+    let (original, captured) = (&entry.start.head, &entry.progress.request);
+    let method = edits.method.as_deref().map_or(Ok(original.method.clone()), method)?;
+    let target = edits.target.as_deref().map(|text| target(text, &mask)).transpose()?;
+    let fields = edits.headers.as_deref().map(|list| headers(list, &mask)).transpose()?;
+    let mut fields = fields.unwrap_or_else(|| original.fields.clone());
+    let body = edited_body(&edits, &mask, body_max)?.unwrap_or_else(|| captured.bytes.clone());
+    let had_length = fields.get("content-length").is_some();
+    let is_gone = |name: &[u8]| {
+        name.eq_ignore_ascii_case(b"content-length") && captured.trailers.is_some()
+            || name.eq_ignore_ascii_case(b"content-encoding") && edits.body.is_some()
+    };
+    fields.retain(|name, _| !is_gone(name));
+    // HTTP/2 needs no length, and HTTP/1 can send trailers only without one.
+    if captured.trailers.is_none() && (had_length || !body.is_empty() && !entry.start.http2) {
+        fields.set(b"Content-Length", body.len().to_string().as_bytes());
+    }
+    Ok(Replay {
+        ids,
+        endpoint: entry.start.endpoint.clone(),
+        service: entry.start.service.clone(),
+        head: RequestHead::new(method, target.as_deref().unwrap_or(original.target()), fields),
+        body,
+        trailers: captured.trailers.clone(),
+    })
+}
+
+fn method(text: &str) -> Result<Method, Error> {
+    let method = text.parse().ok().filter(|method| *method != Method::CONNECT && text.len() <= 64);
+    method.ok_or_else(|| Error::bad_request("method: expected an HTTP method other than CONNECT"))
+}
+
+/// Accepts only a path, because a service that is a proxy would follow an absolute URL.
+fn target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
+    let is_valid = |it: &Vec<u8>| it.starts_with(b"/") && valid_target(it) && !it.contains(&b'#');
+    mask.restore(text.as_bytes(), HEAD_MAX).filter(is_valid).ok_or_else(|| {
+        Error::bad_request(
+            "target: expected a path that starts with /; percent-encode spaces, # and non-ASCII \
+             characters",
+        )
+    })
+}
+
+fn headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
+    let (mut fields, mut room) = (Fields::new(), HEAD_MAX);
+    for (name, value) in list {
+        let wrong = |why| Error::bad_request(format!("headers: {name:?} {why}"));
+        if !valid_name(name.as_bytes()) {
+            return Err(wrong("is not a valid header name"));
+        }
+        let value = mask.restore(value.as_bytes().trim_ascii(), room);
+        let value = value.filter(|value| name.len() + value.len() < room);
+        let value = value.ok_or_else(|| wrong("makes the headers too large"))?;
+        if !valid_value(&value) {
+            return Err(wrong("has a control character in its value"));
+        }
+        room -= name.len() + value.len();
+        fields.push(name.as_bytes(), &value);
+    }
+    Ok(fields)
+}
+
+fn edited_body(edits: &Edits, mask: &Mask, limit: usize) -> Result<Option<Vec<u8>>, Error> {
+    let body = match (&edits.body, &edits.body_base64) {
+        (None, None) => return Ok(None),
+        (Some(_), Some(_)) => return Err(Error::bad_request("set body or body_base64, not both")),
+        (Some(text), None) => mask.restore(text.as_bytes(), limit),
+        (None, Some(text)) => {
+            let wrong = |why| Error::bad_request(format!("body_base64: {why}"));
+            Some(BASE64.decode(text.as_bytes()).map_err(wrong)?).filter(|it| it.len() <= limit)
+        }
+    };
+    body.map(Some).ok_or_else(|| Error::bad_request("the body exceeds inspector.limit.body"))
+}
+
+/// The maximum size of an edited target, and of all edited headers.
+const HEAD_MAX: usize = 256 * 1024;

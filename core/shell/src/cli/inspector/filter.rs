@@ -1,0 +1,120 @@
+//! The query parameters that select requests for a list.
+
+use super::reply::Error;
+use super::route::{boolean, form_decode, unknown_parameter};
+use super::store::Entry;
+use pico_core::head::Fields;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// The conditions that every listed request meets.
+#[derive(Default, Debug)]
+pub(super) struct Filter {
+    /// Select only requests that changed after this version, and wait for one.
+    pub(super) since: Option<u64>,
+    pub(super) limit: usize,
+    pub(super) reveal: bool,
+    before: Option<u64>,
+    endpoint: Option<String>,
+    method: Option<String>,
+    path: Option<String>,
+    status: Option<Status>,
+    min_duration: Option<Duration>,
+    text: Option<String>,
+}
+
+#[derive(Debug)]
+enum Status {
+    Codes(RangeInclusive<u16>),
+    /// A status from 400, or a call that failed.
+    Error,
+    /// A call in flight.
+    Open,
+}
+
+impl Filter {
+    pub(super) fn parse(parameters: impl Iterator<Item = (String, String)>) -> Result<Self, Error> {
+        let mut filter = Self { limit: 100, ..Self::default() };
+        for (name, value) in parameters {
+            let wrong = |expected| Error::bad_request(format!("{name}: expected {expected}"));
+            let number = || value.parse::<u64>().map_err(|_| wrong("a whole number"));
+            match name.as_str() {
+                "since" => filter.since = Some(number()?),
+                "before" => filter.before = Some(number()?),
+                "limit" => {
+                    let limit = value.parse().ok().filter(|limit| (1..=1000).contains(limit));
+                    filter.limit = limit.ok_or_else(|| wrong("a number from 1 to 1000"))?;
+                }
+                "reveal" => filter.reveal = boolean(&name, &value)?,
+                "endpoint" => filter.endpoint = Some(value),
+                "method" => filter.method = Some(value),
+                "path" => filter.path = Some(value),
+                "status" => {
+                    let expected = "a status such as 404 or 5xx, error or open";
+                    filter.status = Some(Status::parse(&value).ok_or_else(|| wrong(expected))?);
+                }
+                "min_ms" => filter.min_duration = Some(Duration::from_millis(number()?)),
+                "q" => filter.text = Some(value),
+                _ => return Err(unknown_parameter(&name)),
+            }
+        }
+        Ok(filter)
+    }
+
+    pub(super) fn matches(&self, entry: &Entry) -> bool {
+        let (start, end) = (&entry.start, entry.progress.end.as_ref());
+        let path = || start.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+        let is_method = |method: &String| method.eq_ignore_ascii_case(start.head.method.as_str());
+        self.since.is_none_or(|version| entry.version > version)
+            && self.before.is_none_or(|id| entry.id < id)
+            && self.endpoint.as_ref().is_none_or(|name| name == start.endpoint.as_str())
+            && self.method.as_ref().is_none_or(is_method)
+            && self.path.as_ref().is_none_or(|prefix| path().starts_with(prefix.as_bytes()))
+            && self.status.as_ref().is_none_or(|status| status.matches(entry))
+            && self.min_duration.is_none_or(|min| end.is_some_and(|end| end.at - start.at >= min))
+            && self.text.as_ref().is_none_or(|text| mentions(entry, text.as_bytes()))
+    }
+}
+
+impl Status {
+    fn parse(text: &str) -> Option<Self> {
+        match text.to_ascii_lowercase().as_bytes() {
+            b"error" => Some(Self::Error),
+            b"open" => Some(Self::Open),
+            [class @ b'1'..=b'9', b'x', b'x'] => {
+                let first = u16::from(class - b'0') * 100;
+                Some(Self::Codes(first..=first + 99))
+            }
+            [_, _, _] => text.parse().ok().map(|code| Self::Codes(code..=code)),
+            _ => None,
+        }
+    }
+
+    fn matches(&self, entry: &Entry) -> bool {
+        let status = entry.response().map(|head| head.status.as_u16());
+        match self {
+            Self::Codes(codes) => status.is_some_and(|status| codes.contains(&status)),
+            Self::Error => entry.has_failed() || status >= Some(400),
+            Self::Open => entry.progress.end.is_none(),
+        }
+    }
+}
+
+/// Returns `true` if `text` occurs in the target, a header or a body, ignoring ASCII case.
+fn mentions(entry: &Entry, text: &[u8]) -> bool {
+    let has = |bytes: &[u8]| contains(bytes, text);
+    let in_fields = |fields: &Fields| fields.iter().any(|(name, value)| has(name) || has(value));
+    let head = &entry.start.head;
+    has(head.target())
+        || has(&form_decode(head.target()))
+        || in_fields(&head.fields)
+        || entry.response().is_some_and(|head| in_fields(&head.fields))
+        || has(&entry.progress.request.bytes)
+        || has(&entry.progress.response.bytes)
+}
+
+fn contains(bytes: &[u8], text: &[u8]) -> bool {
+    let Some(first) = text.first() else { return true };
+    let matches = |part: &[u8]| part[0] | 0x20 == first | 0x20 && part.eq_ignore_ascii_case(text);
+    bytes.windows(text.len()).any(matches)
+}

@@ -1,0 +1,100 @@
+//! The JSON objects of the inspector's API.
+
+use super::body::Content;
+use super::curl;
+use super::filter::Filter;
+use super::mask::Mask;
+use super::store::{Entry, Store};
+use pico_core::Instant;
+use pico_core::head::Fields;
+use serde_json::{Value, json};
+
+/// Lists the newest requests that match `filter`.
+pub(super) fn list(store: &Store, filter: &Filter, started_ms: u64) -> Value {
+    let mut matching = store.newest().filter(|entry| filter.matches(entry));
+    let requests = matching.by_ref().take(filter.limit);
+    let requests: Vec<_> = requests.map(|it| summary(it, &mut Mask::new(filter.reveal))).collect();
+    json!({
+        "requests": requests,
+        "more": matching.next().is_some(),
+        "total": store.newest().len(),
+        "bytes": store.bytes(),
+        "missed": store.missed(),
+        "version": store.version(),
+        "started_ms": started_ms,
+    })
+}
+
+/// Describes a request with its headers and bodies.
+pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
+    let mut mask = Mask::new(reveal);
+    let mut value = with_request(entry, &mut mask);
+    value["response"] = Value::from(entry.response().map(|head| {
+        let body = &entry.progress.response;
+        json!({
+            "reason": text(head.phrase()),
+            "headers": fields(Some(&head.fields), &mut mask),
+            "body": Content::of_response(entry, &head.fields).describe(&mut mask),
+            "trailers": fields(body.trailers.as_ref(), &mut mask),
+        })
+    }));
+    value["not_replayable"] = entry.replay_obstacle().into();
+    value["curl"] = curl::command(entry, &mut mask).into();
+    value["masked"] = mask.len().into();
+    value
+}
+
+/// Describes a request without its response. The placeholders in the result depend only on the
+/// request, so an edit that contains them can be resolved later.
+pub(super) fn with_request(entry: &Entry, mask: &mut Mask) -> Value {
+    let mut value = summary(entry, mask);
+    value["request"] = json!({
+        "headers": fields(Some(&entry.start.head.fields), mask),
+        "body": Content::of_request(entry).describe(mask),
+        "trailers": fields(entry.progress.request.trailers.as_ref(), mask),
+    });
+    value
+}
+
+fn summary(entry: &Entry, mask: &mut Mask) -> Value {
+    let Entry { start, progress, .. } = entry;
+    let micros = |at: Instant| u64::try_from(at.since(start.at).as_micros()).unwrap_or(u64::MAX);
+    let error = progress.end.as_ref().and_then(|end| {
+        let reason = end.reason?;
+        Some(json!({ "code": reason.told().code, "message": reason.to_string(), "detail": end.detail }))
+    });
+    let last_fields = [progress.response.trailers.as_ref(), entry.response().map(|it| &it.fields)];
+    let grpc_status = last_fields.into_iter().flatten().find_map(|it| it.get("grpc-status"));
+    json!({
+        "id": entry.id,
+        "version": entry.version,
+        "time_ms": entry.unix_ms,
+        "endpoint": start.endpoint.as_str(),
+        "service": start.origin.as_ref().unwrap_or(&start.service),
+        "client": start.client.map(|ip| ip.to_string()),
+        "request_id": start.head.fields.get("x-request-id").map(text),
+        "replay_of": start.replay.map(|ids| ids.original),
+        "http": if start.http2 { 2 } else { 1 },
+        "method": start.head.method.as_str(),
+        "target": text(&mask.url(start.head.target())),
+        "status": entry.response().map(|head| head.status.as_u16()),
+        "grpc_status": grpc_status.and_then(|status| text(status).parse::<u8>().ok()),
+        "error": error,
+        "bytes_in": progress.request.size,
+        "bytes_out": progress.response.size,
+        "request_us": progress.request.ended.map(micros),
+        "response_us": progress.head.as_ref().map(|(at, _)| micros(*at)),
+        "took_us": progress.end.as_ref().map(|end| micros(end.at)),
+    })
+}
+
+/// Lists headers or trailers as pairs of name and value.
+fn fields(fields: Option<&Fields>, mask: &mut Mask) -> Value {
+    let all = fields.into_iter().flat_map(Fields::iter);
+    all.map(|(name, value)| json!([text(name), text(&mask.header(name, value))])).collect()
+}
+
+/// Converts bytes to a string, replacing invalid UTF-8.
+pub(super) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

@@ -1,0 +1,168 @@
+//! Replaces credentials with numbered placeholders, and placeholders with their credentials.
+
+mod names;
+mod scan;
+
+use super::parts::find;
+use super::route::form_decode;
+use names::{is_secret_header, is_secret_parameter};
+use std::collections::BTreeMap;
+
+/// The credentials that have been masked in one captured request and its response.
+pub(super) struct Mask {
+    reveal: bool,
+    /// The number of each credential. Equal credentials have the same number.
+    numbers: BTreeMap<Secret, usize>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Secret {
+    bytes: Vec<u8>,
+    /// Whether the credential is a JSON number, whose placeholder needs quotes.
+    is_number: bool,
+}
+
+impl Mask {
+    /// Creates a mask. With `reveal`, it changes nothing.
+    pub(super) const fn new(reveal: bool) -> Self {
+        Self { reveal, numbers: BTreeMap::new() }
+    }
+
+    /// Masks the value of a header or trailer. Cookie names and the authentication scheme remain.
+    pub(super) fn header(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
+        match &*name.to_ascii_lowercase() {
+            b"cookie" => {
+                let cookies = value.split(|byte| *byte == b';');
+                cookies.map(|cookie| self.cookie(cookie)).collect::<Vec<_>>().join(&b';')
+            }
+            b"set-cookie" => {
+                let (cookie, attributes) = value.split_at(find(value, b";").unwrap_or(value.len()));
+                [&self.cookie(cookie), attributes].concat()
+            }
+            b"authorization" | b"proxy-authorization" => {
+                let is_scheme = |len: &usize| *len <= 20 && !value[..*len].contains(&b'=');
+                let scheme = find(value, b" ").filter(is_scheme).map_or(0, |len| len + 1);
+                [&value[..scheme], &self.hide(&value[scheme..])].concat()
+            }
+            _ if is_secret_header(name) => self.hide(value),
+            b"referer" | b"location" | b"content-location" | b"x-original-url" => self.url(value),
+            _ => self.text(value),
+        }
+    }
+
+    /// Masks a URL or a request target.
+    pub(super) fn url(&mut self, url: &[u8]) -> Vec<u8> {
+        let mut masked = Vec::new();
+        for (index, part) in url.split(|byte| *byte == b'#').enumerate() {
+            masked.extend((index > 0).then_some(b'#'));
+            let (path, query) = part.split_at(find(part, b"?").map_or(part.len(), |at| at + 1));
+            masked.extend(self.text(path));
+            masked.extend(self.form(query));
+        }
+        masked
+    }
+
+    /// Masks a query string or a URL-encoded form, without decoding it.
+    pub(super) fn form(&mut self, form: &[u8]) -> Vec<u8> {
+        let masked = form.split(|byte| *byte == b'&').map(|pair| {
+            let (name, Some(value)) = split_pair(pair) else { return self.text(pair) };
+            let decoded = form_decode(value);
+            if is_secret_parameter(&form_decode(name))
+                || scan::find_secrets(&decoded).next().is_some()
+            {
+                [&self.text(name), &b"="[..], &self.hide(value)].concat()
+            } else {
+                self.text(pair)
+            }
+        });
+        masked.collect::<Vec<_>>().join(&b'&')
+    }
+
+    /// Masks the decoded value of a form field.
+    pub(super) fn field(&mut self, name: &[u8], value: &[u8]) -> Vec<u8> {
+        if is_secret_parameter(name) { self.hide(value) } else { self.text(value) }
+    }
+
+    /// Masks the credentials that can be recognized in JSON, XML or any other text.
+    pub(super) fn text(&mut self, text: &[u8]) -> Vec<u8> {
+        if self.reveal {
+            return text.to_vec();
+        }
+        let (mut masked, mut copied) = (Vec::with_capacity(text.len()), 0);
+        for found in scan::find_secrets(text) {
+            masked.extend_from_slice(&text[copied..found.range.start]);
+            copied = found.range.end;
+            let secret = Secret { bytes: text[found.range].to_vec(), is_number: found.is_number };
+            masked.extend(self.placeholder(secret));
+        }
+        masked.extend_from_slice(&text[copied..]);
+        masked
+    }
+
+    /// Replaces this mask's placeholders with their credentials. Returns `None` if the result would
+    /// exceed `limit` bytes.
+    pub(super) fn restore(&self, mut text: &[u8], limit: usize) -> Option<Vec<u8>> {
+        let mut restored = Vec::new();
+        let mut secrets = None;
+        while let Some(at) = find(text, PREFIX.as_bytes()).filter(|_| restored.len() <= limit) {
+            let secrets: &BTreeMap<_, _> = secrets
+                .get_or_insert_with(|| self.numbers.iter().map(|(it, n)| (*n, it)).collect());
+            restored.extend_from_slice(&text[..at]);
+            text = &text[at + PREFIX.len()..];
+            let (digits, rest) =
+                text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
+            let secret = str::from_utf8(digits).ok().and_then(|it| secrets.get(&it.parse().ok()?));
+            let Some((secret, rest)) = secret.zip(rest.strip_prefix(b"]")) else {
+                restored.extend_from_slice(PREFIX.as_bytes());
+                continue;
+            };
+            text = rest;
+            if secret.is_number && restored.ends_with(b"\"") && text.starts_with(b"\"") {
+                restored.pop();
+                text = &text[1..];
+            }
+            restored.extend_from_slice(&secret.bytes);
+        }
+        restored.extend_from_slice(text);
+        (restored.len() <= limit).then_some(restored)
+    }
+
+    pub(super) const fn reveals(&self) -> bool {
+        self.reveal
+    }
+
+    /// Returns the number of different credentials that have been masked.
+    pub(super) fn len(&self) -> usize {
+        self.numbers.len()
+    }
+
+    fn cookie(&mut self, cookie: &[u8]) -> Vec<u8> {
+        let (name, value) = cookie.split_at(find(cookie, b"=").map_or(0, |at| at + 1));
+        [name, &self.hide(value)].concat()
+    }
+
+    fn hide(&mut self, value: &[u8]) -> Vec<u8> {
+        if self.reveal || value.is_empty() {
+            return value.to_vec();
+        }
+        self.placeholder(Secret { bytes: value.to_vec(), is_number: false })
+    }
+
+    fn placeholder(&mut self, secret: Secret) -> Vec<u8> {
+        let (quote, next) = (if secret.is_number { "\"" } else { "" }, self.numbers.len() + 1);
+        let number = self.numbers.entry(secret).or_insert(next);
+        format!("{quote}{PREFIX}{number}]{quote}").into_bytes()
+    }
+}
+
+/// Iterates over the names and values of a URL-encoded form, without decoding them.
+pub(super) fn pairs(form: &[u8]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+    form.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()).map(split_pair)
+}
+
+fn split_pair(pair: &[u8]) -> (&[u8], Option<&[u8]>) {
+    find(pair, b"=").map_or((pair, None), |at| (&pair[..at], Some(&pair[at + 1..])))
+}
+
+/// The start of a placeholder such as `[masked-1]`, which is also valid in a request target.
+const PREFIX: &str = "[masked-";

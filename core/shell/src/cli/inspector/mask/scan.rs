@@ -1,0 +1,216 @@
+//! Finds credentials in text of any format, in one pass.
+//!
+//! The scanner does not parse the text, because a body can be truncated or can embed one format in
+//! another, such as JSON in an event stream or in a JSON string.
+
+use super::names::{is_secret, is_secret_object, is_secret_parameter};
+use crate::cli::inspector::parts::find;
+use std::ops::Range;
+
+/// The position of a credential.
+pub(super) struct Found {
+    pub(super) range: Range<usize>,
+    /// Whether the credential is a JSON number.
+    pub(super) is_number: bool,
+}
+
+struct Scanner<'a> {
+    text: &'a [u8],
+    at: usize,
+    /// The nesting depth within a JSON object or array whose values are all credentials.
+    depth: usize,
+}
+
+/// Iterates over the credentials in `text`, in order. They do not overlap and are not empty.
+pub(super) fn find_secrets(text: &[u8]) -> impl Iterator<Item = Found> {
+    let mut scanner = Scanner { text, at: 0, depth: 0 };
+    std::iter::from_fn(move || {
+        while scanner.at < text.len() {
+            let found = if scanner.depth > 0 { scanner.nested_value() } else { scanner.step() };
+            if let Some(found) = found.filter(|found| !found.range.is_empty()) {
+                return Some(found);
+            }
+        }
+        None
+    })
+}
+
+impl Scanner<'_> {
+    /// Consumes at least one byte, and returns the credential that it introduces, if any.
+    fn step(&mut self) -> Option<Found> {
+        if self.eat(b"<") {
+            return self.element();
+        }
+        if self.eat(b"://") {
+            return self.url_password();
+        }
+        let before = self.at.checked_sub(1).map(|at| self.text[at]);
+        let word = self.take_while(is_word_byte);
+        let name = &self.text[word.clone()];
+        if name.is_empty() {
+            self.at += 1;
+            None
+        } else if let Some(offset) = token_offset(name) {
+            Some(string(word.start + offset..word.end))
+        } else if self.eat(b"=") {
+            let in_query = matches!(before, Some(b'?' | b'&' | b'#'));
+            let is_secret = if in_query { is_secret_parameter(name) } else { is_secret(name) };
+            is_secret.then(|| self.assigned_value())
+        } else if name == b"Bearer" && self.eat(b" ") {
+            let token = self.take_while(|byte| is_word_byte(byte) || b"+/=~".contains(&byte));
+            Some(string(token)).filter(|token| !self.is_prose(&token.range))
+        } else {
+            self.member(name)
+        }
+    }
+
+    /// Continues after a word that may be the name of a JSON member.
+    fn member(&mut self, name: &[u8]) -> Option<Found> {
+        let quote = self.quote()?;
+        self.take_while(|byte| byte.is_ascii_whitespace());
+        if !self.eat(b":") || !is_secret(name) {
+            return None;
+        }
+        self.take_while(|byte| byte.is_ascii_whitespace());
+        if let Some(quote) = self.quote() {
+            return Some(string(self.quoted(quote)));
+        }
+        // Quotes for the placeholder of a number would break a string that contains JSON.
+        let is_plain = quote == b"\"";
+        if is_plain && (self.eat(b"[") || is_secret_object(name) && self.eat(b"{")) {
+            self.depth = 1;
+            return None;
+        }
+        Some(Found { range: self.number(), is_number: is_plain })
+    }
+
+    /// Consumes at least one byte within an object or array, and returns it if it starts a value.
+    fn nested_value(&mut self) -> Option<Found> {
+        if self.eat(b"\"") {
+            let range = self.quoted(b"\"");
+            self.take_while(|byte| byte.is_ascii_whitespace());
+            return (!self.eat(b":")).then(|| string(range));
+        }
+        match self.text[self.at] {
+            b'-' | b'0'..=b'9' => return Some(Found { range: self.number(), is_number: true }),
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth -= 1,
+            _ => {}
+        }
+        self.at += 1;
+        None
+    }
+
+    /// Consumes the value after `name=`.
+    fn assigned_value(&mut self) -> Found {
+        // In a JSON string that ends with `name=`, the quote does not start a value.
+        let ends_string = matches!(self.text[self.at..], [b'"', b',' | b'}' | b']' | b'\n', ..]);
+        match if ends_string { None } else { self.quote() } {
+            Some(quote) => string(self.quoted(quote)),
+            None => string(self.take_while(|byte| byte > b' ' && !b"&;\"'<>\\".contains(&byte))),
+        }
+    }
+
+    /// Continues after `<`, and returns the content of an XML element that holds a credential.
+    fn element(&mut self) -> Option<Found> {
+        let start = self.at;
+        let tag = self.take_while(|byte| is_word_byte(byte) || byte == b':');
+        if !is_secret(&self.text[tag]) {
+            self.at = start;
+            return None;
+        }
+        self.take_while(|byte| byte != b'>' && byte != b'<');
+        self.eat(b">").then_some(())?;
+        self.take_while(|byte| byte.is_ascii_whitespace());
+        let end = if self.eat(b"<![CDATA[") { b']' } else { b'<' };
+        Some(string(self.take_while(|byte| byte != end)))
+    }
+
+    /// Continues after `://`, and returns the password in a URL's authority.
+    fn url_password(&mut self) -> Option<Found> {
+        let start = self.at;
+        let authority = self.take_while(|byte| byte > b' ' && !b"/?#\"'<>\\".contains(&byte));
+        let authority = &self.text[authority];
+        self.at = start;
+        let end = authority.iter().rposition(|byte| *byte == b'@')?;
+        let user = find(&authority[..end], b":")?;
+        self.at += end;
+        Some(string(start + user + 1..start + end))
+    }
+
+    /// Consumes a quote. `\"` is the quote of JSON within a JSON string.
+    fn quote(&mut self) -> Option<&'static [u8]> {
+        [&b"\""[..], b"\\\"", b"'"].into_iter().find(|quote| self.eat(quote))
+    }
+
+    /// Consumes the rest of a string, and returns the position of its content.
+    fn quoted(&mut self, quote: &[u8]) -> Range<usize> {
+        let (start, is_nested) = (self.at, quote.len() > 1);
+        let escape: &[u8] = if is_nested { b"\\\\" } else { b"\\" };
+        loop {
+            let end = self.at;
+            if end == self.text.len() || self.eat(quote) || is_nested && self.eat(b"\"") {
+                return start..end;
+            }
+            if self.eat(escape) && is_nested {
+                self.eat(b"\\");
+            }
+            self.at = (self.at + 1).min(self.text.len());
+        }
+    }
+
+    fn number(&mut self) -> Range<usize> {
+        let is_number = matches!(self.text.get(self.at), Some(b'-' | b'0'..=b'9'));
+        self.take_while(|byte| is_number && (byte.is_ascii_digit() || b"+-.eE".contains(&byte)))
+    }
+
+    /// Returns `true` for an ordinary word, as in "Bearer authentication".
+    fn is_prose(&self, word: &Range<usize>) -> bool {
+        word.len() < 16 && self.text[word.clone()].iter().all(u8::is_ascii_alphabetic)
+    }
+
+    fn eat(&mut self, expected: &[u8]) -> bool {
+        let is_next = self.text[self.at..].starts_with(expected);
+        self.at += if is_next { expected.len() } else { 0 };
+        is_next
+    }
+
+    fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> Range<usize> {
+        let start = self.at;
+        self.at += self.text[start..].iter().take_while(|byte| accept(**byte)).count();
+        start..self.at
+    }
+}
+
+/// Returns where a JWT or an API key with a well-known prefix starts in `word`.
+fn token_offset(word: &[u8]) -> Option<usize> {
+    if word.len() < 20 {
+        return None;
+    }
+    let has_prefix = TOKEN_PREFIXES.iter().any(|prefix| word.starts_with(prefix.as_bytes()));
+    let jwt = || find(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
+    has_prefix.then_some(0).or_else(jwt)
+}
+
+fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"_-.%".contains(&byte)
+}
+
+const fn string(range: Range<usize>) -> Found {
+    Found { range, is_number: false }
+}
+
+/// The prefixes of the secret keys of GitHub, GitLab, Slack and Stripe.
+const TOKEN_PREFIXES: [&str; 11] = [
+    "ghp_",
+    "gho_",
+    "ghs_",
+    "github_pat_",
+    "glpat-",
+    "xoxb-",
+    "xoxp-",
+    "rk_live_",
+    "sk_live_",
+    "sk_test_",
+    "whsec_",
+];

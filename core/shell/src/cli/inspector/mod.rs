@@ -1,0 +1,114 @@
+//! The request inspector: a web page and a JSON API on loopback that show an agent's requests
+//! (`spec/inspector.md`).
+
+mod body;
+mod curl;
+mod decompress;
+mod edit;
+mod exposed;
+mod filter;
+mod json;
+mod mask;
+mod parts;
+mod reply;
+mod route;
+pub(crate) mod server;
+mod store;
+
+pub(super) use exposed::Exposed;
+
+use crate::config::{Agent, Refusal};
+use crate::driver::Wiring;
+use crate::driver::mail::Post;
+use crate::driver::process::Threads;
+use crate::log;
+use crate::run::agent::Plan;
+use crate::run::server::bind;
+use crate::sys::clock::Clock;
+use crate::sys::listen;
+use crate::sys::platform::Platform;
+use pico_core::host::Port;
+use pico_core::internal::agent::{ListenerOptions, Message};
+use pico_core::internal::capture::INSPECTOR;
+use server::{Options, Server};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Range;
+use std::{io, mem};
+
+/// An inspector whose port is bound.
+pub(super) struct Bound {
+    listener: TcpListener,
+    address: SocketAddr,
+    options: Options,
+}
+
+/// An inspector that serves requests until this value is dropped.
+pub(super) struct Running {
+    post: Post<Message>,
+    threads: Threads<()>,
+}
+
+impl Bound {
+    /// Binds the inspector's port and makes `agent` capture its calls, if the inspector is enabled.
+    pub(super) fn new(
+        agent: &mut Agent,
+        listeners: &[ListenerOptions],
+    ) -> Result<Option<Self>, Refusal> {
+        let settings = &mut agent.inspector;
+        if settings.enabled != Some(true) {
+            return Ok(None);
+        }
+        let loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        // A service may start later than its agent, so leave its port free.
+        let is_unused = |port: &u16| {
+            !listeners.iter().any(|it| it.service.port == *port) && !exposed::is_exposed(*port)
+        };
+        let usual = USUAL_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);
+        let listener = match usual.map(loopback).find_map(|address| listen::bind(address).ok()) {
+            Some(listener) => listener,
+            None => bind("inspector.port", loopback(settings.port.unwrap_or(0)), listen::bind)
+                .map_err(Refusal)?,
+        };
+        let address = listener.local_addr().map_err(|why| Refusal(why.to_string()))?;
+        settings.bound = Some(address.port());
+        let options = Options {
+            port: address.port(),
+            body_bytes: settings.body_bytes,
+            store_bytes: settings.store_bytes(),
+            unix_ms: Clock::milliseconds_since_1970,
+            is_exposed: exposed::is_exposed,
+        };
+        Ok(Some(Self { listener, address, options }))
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    /// Starts serving the calls of the workers of `plan` on a thread of its own.
+    pub(super) fn run<P: Platform>(self, plan: &Plan) -> io::Result<Running> {
+        log::inspector_listening(self.address, &self.url());
+        let (post, options) = (plan.mailboxes(), self.options);
+        let ports = vec![(Port::Admin, self.listener)];
+        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &post, INSPECTOR) };
+        let mut threads = Threads::default();
+        threads.spawn::<P, _>(
+            "pico-inspector".into(),
+            wiring,
+            move || Server::new(options),
+            |_| (),
+        )?;
+        Ok(Running { post, threads })
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.post.send(INSPECTOR, Message::Drain);
+        // The workers determine the agent's result, so ignore a failure of this thread.
+        let _ = mem::take(&mut self.threads).join();
+    }
+}
+
+/// The ports that the inspector tries before it lets the system choose one.
+const USUAL_PORTS: Range<u16> = 4040..4140;

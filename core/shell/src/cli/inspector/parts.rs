@@ -1,0 +1,169 @@
+//! Splits captured bodies into their parts: multipart sections, gRPC messages and WebSocket
+//! messages. The input can end anywhere, so the last part can be incomplete.
+
+use super::decompress::{DECOMPRESSED_MAX, decompress};
+use flate2::{Decompress, FlushDecompress};
+use std::ops::Range;
+
+/// A section of a multipart body.
+pub(super) struct Section<'a> {
+    pub(super) name: Option<&'a [u8]>,
+    pub(super) filename: Option<&'a [u8]>,
+    pub(super) content_type: Option<&'a [u8]>,
+    /// The position of the content in the body.
+    pub(super) content: Range<usize>,
+}
+
+/// A gRPC or WebSocket message.
+pub(super) struct Message {
+    pub(super) kind: &'static str,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// Iterates over the sections of a multipart body (RFC 2046, section 5.1.1).
+pub(super) fn sections<'a>(body: &'a [u8], boundary: &[u8]) -> impl Iterator<Item = Section<'a>> {
+    let delimiter = [b"\r\n--", boundary].concat();
+    let mut next = find(body, &delimiter[2..]).map(|at| at + delimiter.len() - 2);
+    std::iter::from_fn(move || {
+        let start = next.take().filter(|at| !body[*at..].starts_with(b"--"))?;
+        let end = find(&body[start..], &delimiter).map(|len| start + len);
+        next = end.map(|end| end + delimiter.len());
+        let end = end.unwrap_or(body.len());
+        let head_len = find(&body[start..end], b"\r\n\r\n").unwrap_or(end - start);
+        let header = |wanted: &[u8]| {
+            body[start..start + head_len].split(|byte| *byte == b'\n').find_map(|line| {
+                let (name, value) = line.split_at_checked(wanted.len())?;
+                name.eq_ignore_ascii_case(wanted).then(|| value.trim_ascii())
+            })
+        };
+        let disposition = header(b"content-disposition:").unwrap_or_default();
+        Some(Section {
+            name: parameter(disposition, "name"),
+            filename: parameter(disposition, "filename"),
+            content_type: header(b"content-type:"),
+            content: (start + head_len + 4).min(end)..end,
+        })
+    })
+}
+
+/// Returns a parameter of a header such as `Content-Type`, without its quotes.
+pub(super) fn parameter<'a>(header: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
+    let mut quoted = false;
+    let parameters = header.split(|byte| {
+        quoted ^= *byte == b'"';
+        *byte == b';' && !quoted
+    });
+    parameters.skip(1).find_map(|parameter| {
+        let (name, value) = parameter.trim_ascii().split_at_checked(wanted.len())?;
+        let value =
+            value.strip_prefix(b"=").filter(|_| name.eq_ignore_ascii_case(wanted.as_bytes()))?;
+        Some(value.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(value))
+    })
+}
+
+/// Iterates over length-prefixed gRPC messages. `encoding` is the value of `grpc-encoding`.
+pub(super) fn grpc_messages(mut body: &[u8], encoding: &[u8]) -> impl Iterator<Item = Message> {
+    let mut budget = DECOMPRESSED_MAX;
+    std::iter::from_fn(move || {
+        let ([flags, len @ ..], rest) = body.split_first_chunk::<5>()?;
+        let bytes;
+        (bytes, body) = split_at_most(rest, u32::from_be_bytes(*len).into());
+        // gRPC-Web sends the trailers as a message.
+        let kind = if flags & 0x80 == 0 { "message" } else { "trailers" };
+        if flags & 1 == 0 {
+            return Some(Message { kind, bytes: bytes.to_vec() });
+        }
+        let mut plain = Vec::new();
+        let result = decompress(encoding, bytes, &mut plain, budget);
+        budget -= plain.len();
+        Some(match result {
+            Ok(()) => Message { kind, bytes: plain },
+            Err(_) => Message { kind: "compressed", bytes: bytes.to_vec() },
+        })
+    })
+}
+
+/// Iterates over the messages in one direction of a WebSocket (RFC 6455, section 5.2), and
+/// decompresses those that use `permessage-deflate` (RFC 7692).
+pub(super) fn websocket_messages(mut stream: &[u8]) -> impl Iterator<Item = Message> {
+    let (mut inflater, mut budget) = (Decompress::new(false), DECOMPRESSED_MAX);
+    // The first byte of the first frame of a fragmented message, and its payload so far.
+    let mut partial: Option<(u8, Vec<u8>)> = None;
+    std::iter::from_fn(move || {
+        while let Some((flags, payload)) = next_frame(&mut stream) {
+            if flags & CONTROL != 0 {
+                return Some(Message { kind: opcode_name(flags), bytes: payload });
+            }
+            partial.get_or_insert((flags, Vec::new())).1.extend(payload);
+            if flags & FIN != 0 {
+                break;
+            }
+        }
+        let (flags, mut bytes) = partial.take()?;
+        if flags & COMPRESSED == 0 {
+            return Some(Message { kind: opcode_name(flags), bytes });
+        }
+        bytes.extend([0, 0, 0xff, 0xff]);
+        Some(match inflate(&mut inflater, &bytes, &mut budget) {
+            Some(bytes) => Message { kind: opcode_name(flags), bytes },
+            None => Message { kind: "compressed", bytes },
+        })
+    })
+}
+
+/// Removes a frame from `stream`, and returns its first byte and its unmasked payload.
+fn next_frame(stream: &mut &[u8]) -> Option<(u8, Vec<u8>)> {
+    let (&[flags, second], rest) = stream.split_first_chunk()?;
+    let (len, rest) = match second & 0x7f {
+        126 => {
+            rest.split_first_chunk().map(|(len, rest)| (u16::from_be_bytes(*len).into(), rest))?
+        }
+        127 => rest.split_first_chunk().map(|(len, rest)| (u64::from_be_bytes(*len), rest))?,
+        len => (len.into(), rest),
+    };
+    let (key, rest) = if second & 0x80 == 0 { (&[0; 4], rest) } else { rest.split_first_chunk()? };
+    let payload;
+    (payload, *stream) = split_at_most(rest, len);
+    Some((flags, payload.iter().zip(key.iter().cycle()).map(|(byte, key)| byte ^ key).collect()))
+}
+
+/// Decompresses a message, and subtracts the output from `budget`.
+fn inflate(inflater: &mut Decompress, mut input: &[u8], budget: &mut usize) -> Option<Vec<u8>> {
+    let mut output = Vec::new();
+    loop {
+        let mut piece = Vec::with_capacity(4096);
+        let before = inflater.total_in();
+        inflater.decompress_vec(input, &mut piece, FlushDecompress::Sync).ok()?;
+        let consumed = inflater.total_in() - before;
+        input = split_at_most(input, consumed).1;
+        *budget = budget.checked_sub(piece.len())?;
+        if piece.is_empty() && consumed == 0 {
+            return Some(output);
+        }
+        output.extend(piece);
+    }
+}
+
+const fn opcode_name(flags: u8) -> &'static str {
+    match flags & 0x0f {
+        1 => "text",
+        2 => "binary",
+        8 => "close",
+        9 => "ping",
+        10 => "pong",
+        _ => "invalid",
+    }
+}
+
+fn split_at_most(bytes: &[u8], len: u64) -> (&[u8], &[u8]) {
+    bytes.split_at(usize::try_from(len).unwrap_or(usize::MAX).min(bytes.len()))
+}
+
+/// Returns the position of the first occurrence of `part`, which must not be empty.
+pub(super) fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|window| window == part)
+}
+
+const FIN: u8 = 0x80;
+const COMPRESSED: u8 = 0x40;
+const CONTROL: u8 = 0x08;

@@ -1,0 +1,138 @@
+//! Checks where a request to the inspector comes from, and determines what it asks for.
+
+use super::filter::Filter;
+use super::reply::Error;
+use percent_encoding::percent_decode;
+use pico_core::head::RequestHead;
+
+/// What a request asks for.
+#[derive(Debug)]
+pub(super) enum Route {
+    /// A part of the page: its content type and its content.
+    File(&'static str, &'static str),
+    List(Filter),
+    Show {
+        id: u64,
+        reveal: bool,
+    },
+    Replay {
+        id: u64,
+        reveal: bool,
+        wait: bool,
+    },
+    /// Deletes one request, or all of them.
+    Delete(Option<u64>),
+}
+
+/// Returns the route of a request that comes directly from a local program or from the page.
+pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
+    check_source(head)?;
+    let target = String::from_utf8_lossy(head.target());
+    let (path, query) = target.split_once('?').unwrap_or((&target, ""));
+    let method = head.method.as_str();
+    let Some(rest) = path.strip_prefix("/api/requests") else {
+        let file = FILES.iter().find(|(name, ..)| *name == path).ok_or_else(unknown_path)?;
+        return match method {
+            "GET" | "HEAD" => Ok(Route::File(file.1, file.2)),
+            _ => Err(Error::method_not_allowed("GET, HEAD")),
+        };
+    };
+    // Another site may link to the page, but must not even load the API as an image or a script.
+    if head.fields.all("sec-fetch-site").any(|site| site != b"same-origin" && site != b"none") {
+        return Err(Error::forbidden(CROSS_SITE));
+    }
+    let id = |text: &str| text.parse::<u64>().map_err(|_| unknown_path());
+    match (method, &*rest.split('/').collect::<Vec<_>>()) {
+        ("GET" | "HEAD", [""]) => Filter::parse(parameters(query)).map(Route::List),
+        ("DELETE", [""]) => flags(query, []).map(|[]| Route::Delete(None)),
+        ("GET" | "HEAD", ["", text]) => {
+            let [reveal] = flags(query, [("reveal", false)])?;
+            Ok(Route::Show { id: id(text)?, reveal })
+        }
+        ("DELETE", ["", text]) => flags(query, []).and(id(text)).map(|id| Route::Delete(Some(id))),
+        ("POST", ["", text, "replay"]) => {
+            let [reveal, wait] = flags(query, [("reveal", false), ("wait", true)])?;
+            Ok(Route::Replay { id: id(text)?, reveal, wait })
+        }
+        (_, [""] | ["", _]) => Err(Error::method_not_allowed("GET, HEAD, DELETE")),
+        (_, ["", _, "replay"]) => Err(Error::method_not_allowed("POST")),
+        _ => Err(unknown_path()),
+    }
+}
+
+/// Rejects requests through a tunnel or proxy, after DNS rebinding, and from other sites.
+fn check_source(head: &RequestHead) -> Result<(), Error> {
+    if FORWARDING_HEADERS.iter().any(|name| head.fields.get(name).is_some()) {
+        return Err(Error::forbidden("the inspector cannot be reached through a tunnel or proxy"));
+    }
+    let host = head.fields.get("host").unwrap_or_default().to_ascii_lowercase();
+    // Any port is allowed, because SSH can forward another local port to the inspector.
+    let is_local = ["127.0.0.1", "localhost", "[::1]"]
+        .iter()
+        .any(|name| matches!(host.strip_prefix(name.as_bytes()), Some([] | [b':', ..])));
+    if !is_local {
+        return Err(Error::forbidden("the inspector accepts only 127.0.0.1 or localhost as Host"));
+    }
+    if head.fields.all("origin").any(|origin| origin.strip_prefix(b"http://") != Some(&host)) {
+        return Err(Error::forbidden(CROSS_SITE));
+    }
+    Ok(())
+}
+
+/// Iterates over the decoded names and values of a query string.
+fn parameters(query: &str) -> impl Iterator<Item = (String, String)> {
+    let decode = |text: &str| String::from_utf8_lossy(&form_decode(text.as_bytes())).into_owned();
+    query.split('&').filter(|pair| !pair.is_empty()).map(move |pair| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        (decode(name), decode(value))
+    })
+}
+
+/// Decodes a name or value of a query string or URL-encoded form.
+pub(super) fn form_decode(text: &[u8]) -> Vec<u8> {
+    let spaced: Vec<_> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
+    percent_decode(&spaced).collect()
+}
+
+/// Parses a query that may have only the boolean parameters in `known`, each with its default.
+fn flags<const N: usize>(query: &str, mut known: [(&str, bool); N]) -> Result<[bool; N], Error> {
+    for (name, value) in parameters(query) {
+        let found = known.iter_mut().find(|(other, _)| *other == name);
+        found.ok_or_else(|| unknown_parameter(&name))?.1 = boolean(&name, &value)?;
+    }
+    Ok(known.map(|(_, value)| value))
+}
+
+pub(super) fn boolean(name: &str, value: &str) -> Result<bool, Error> {
+    match value {
+        "" | "1" | "true" => Ok(true),
+        "0" | "false" => Ok(false),
+        _ => Err(Error::bad_request(format!("{name}: expected true or false"))),
+    }
+}
+
+pub(super) fn unknown_parameter(name: &str) -> Error {
+    Error::bad_request(format!("unknown query parameter {name:?}"))
+}
+
+fn unknown_path() -> Error {
+    Error::not_found("path not found; the API is at /api/requests")
+}
+
+/// A node adds `X-Forwarded-For` to every request, and no client or agent setting removes it.
+const FORWARDING_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "forwarded", "via"];
+
+const CROSS_SITE: &str = "the inspector does not accept requests from other sites";
+
+/// The path, content type and content of each part of the page.
+const FILES: [(&str, &str, &str); 5] = [
+    ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
+    ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
+    ("/app.js", "text/javascript; charset=utf-8", include_str!("page/app.js")),
+    ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
+    (
+        "/style.css",
+        "text/css; charset=utf-8",
+        concat!(include_str!("../../admin/page/base.css"), include_str!("page/style.css")),
+    ),
+];

@@ -1,0 +1,91 @@
+//! Settings for the request inspector.
+
+use super::Agent;
+use crate::config::key::Key;
+use crate::config::value::{flag, size};
+use pico_core::id::WorkerId;
+use pico_core::internal::capture::CaptureOptions;
+
+/// The values of `inspect` and `inspector.*`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InspectorSettings {
+    /// Whether to run the inspector, or `None` to let the command decide.
+    pub(crate) enabled: Option<bool>,
+    /// The port to listen on, or `None` for the first free port from 4040.
+    pub(crate) port: Option<u16>,
+    /// The port on which the inspector listens, once it does.
+    pub(crate) bound: Option<u16>,
+    pub(crate) body_bytes: usize,
+    memory_bytes: usize,
+}
+
+impl InspectorSettings {
+    /// Returns how one of `workers` workers captures its calls, if the inspector is listening.
+    ///
+    /// Each worker fills one batch while the inspector holds another, so all batches together use a
+    /// quarter of the memory.
+    pub(crate) fn capture(&self, worker: WorkerId, workers: u16) -> Option<CaptureOptions> {
+        let batch_bytes = self.memory_bytes / 8 / usize::from(workers);
+        Some(CaptureOptions { worker, port: self.bound?, body_bytes: self.body_bytes, batch_bytes })
+    }
+
+    /// Returns the memory that the batches leave for stored requests.
+    pub(crate) const fn store_bytes(&self) -> usize {
+        self.memory_bytes / 4 * 3
+    }
+
+    /// Checks that a batch has room for a whole body.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let least = self.body_bytes.saturating_mul(32).max(MIB);
+        if self.memory_bytes < least {
+            let least = least.div_ceil(MIB);
+            return Err(format!(
+                "inspector.limit.memory: expected at least {least}MiB for this inspector.limit.body"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Default for InspectorSettings {
+    fn default() -> Self {
+        Self { enabled: None, port: None, bound: None, body_bytes: MIB, memory_bytes: 64 * MIB }
+    }
+}
+
+pub(super) const KEYS: &[Key<Agent>] = &[
+    Key {
+        name: "inspect",
+        value: "true|false?",
+        default: "(true for pico http on a terminal, otherwise false)",
+        help: "Show requests and responses on a web page that only this machine can reach",
+        set: |a, text| flag(text).map(|found| a.inspector.enabled = Some(found)),
+    },
+    Key {
+        name: "inspector.port",
+        value: "PORT",
+        default: "(4040, or the next free port)",
+        help: "Port of the inspector on 127.0.0.1. With 0, the system chooses a port",
+        set: |a, text| {
+            let wrong = |_| format!("expected a port from 0 to 65535, not {text:?}");
+            text.parse().map(|found| a.inspector.port = Some(found)).map_err(wrong)
+        },
+    },
+    Key {
+        name: "inspector.limit.body",
+        value: "SIZE",
+        default: "1MiB",
+        help: "Maximum size that the inspector captures of each body. A longer body is forwarded \
+               in full, but shown truncated, and its request cannot be replayed",
+        set: |a, text| size(text).map(|found| a.inspector.body_bytes = found),
+    },
+    Key {
+        name: "inspector.limit.memory",
+        value: "SIZE",
+        default: "64MiB",
+        help: "Maximum memory for captured requests. The inspector discards the oldest first",
+        set: |a, text| size(text).map(|found| a.inspector.memory_bytes = found),
+    },
+];
+
+const MIB: usize = 1024 * 1024;

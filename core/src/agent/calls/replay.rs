@@ -1,0 +1,102 @@
+//! Calls that the inspector starts. They have no tunnel, and their responses are only captured.
+
+use super::{Call, CallId, Callers, Request};
+use crate::agent::capture::INSPECTOR;
+use crate::agent::capture::exchange::Replay;
+use crate::agent::in_process::client_address;
+use crate::agent::io::Timer;
+use crate::agent::listeners::ListenerKey;
+use crate::agent::message::Message;
+use crate::agent::services::{Route, Services};
+use crate::call::Response;
+use crate::host::Action;
+use crate::id::StreamId;
+use crate::reason::Reason;
+use crate::rpc::{Reset, Word};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use bytes::BytesMut;
+use core::time::Duration;
+
+/// Sends a request to a listener's service, regardless of its access rule and of a pause. Reports a
+/// refusal if the listener no longer exists or the call cannot be captured.
+pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, replay: Replay) {
+    let Replay { ids, endpoint, service, mut head, body, trailers } = replay;
+    let end = body.is_empty() && trailers.is_none();
+    let call = cx.listeners.find_http(&endpoint, &service).and_then(|key| {
+        let listener = cx.listeners.get(key);
+        super::heads::prepare_replay(&mut head, listener);
+        let route = Route::new(key, listener, listener.http2(&head.fields, false));
+        let mut start = super::capture_start(cx.io.now(), listener, &head, route.http2, None);
+        start.replay = Some(ids);
+        let tap = cx.calls.recorder.as_mut()?.begin(start, end)?;
+        let peer = listener.in_process.map(|_| client_address(&head));
+        Some(Call {
+            route,
+            request: Request::new(head, end, None, None, peer),
+            tunnel: None,
+            stream: StreamId(0),
+            retry_until: cx.io.now() + listener.retry_for,
+            moved: 0,
+            response: Response::None,
+            continued: false,
+            defers_end: false,
+            deferred_end: None,
+            rewrite: None,
+            record: None,
+            tap: Some(tap),
+        })
+    });
+    let Some(call) = call else {
+        return cx
+            .io
+            .push(Action::Letter { to: INSPECTOR, letter: Message::ReplayRefused(ids.id) });
+    };
+    if cx.calls.replays.len() >= REPLAYS_MAX
+        && let Some(oldest) = cx.calls.replays.front().copied()
+    {
+        abort(services, cx, oldest, Reason::Canceled);
+    }
+    let id = cx.calls.insert(Box::new(call));
+    cx.calls.replays.push_back(id);
+    cx.io.timers.want(Timer::Replay(id), Some(cx.io.now() + REPLAY_TIMEOUT));
+    // The response is discarded as it arrives, so it needs no flow control.
+    services.forward(cx, id, Word::Credit(usize::MAX / 2));
+    if !body.is_empty() {
+        let (bytes, end) = (BytesMut::from(&*body), trailers.is_none());
+        services.forward(cx, id, Word::Data { bytes, end });
+    }
+    if let Some(trailers) = trailers {
+        services.forward(cx, id, Word::Trailers(trailers));
+    }
+    services.connect(cx, id);
+}
+
+/// Aborts a replay, as the server would abort a call.
+pub(in crate::agent) fn abort(
+    services: &mut Services,
+    cx: &mut Callers<'_>,
+    id: CallId,
+    reason: Reason,
+) {
+    services.forward(cx, id, Word::Reset(Reset { reason, started: true }));
+}
+
+/// Aborts the replays of one listener, or of all listeners.
+pub(in crate::agent) fn abort_all(
+    services: &mut Services,
+    cx: &mut Callers<'_>,
+    listener: Option<ListenerKey>,
+) {
+    for id in cx.calls.replays.iter().copied().collect::<Vec<_>>() {
+        let route = cx.calls.get_mut(id).map(|call| call.route);
+        if route.is_some_and(|route| listener.is_none_or(|key| key == route.listener)) {
+            abort(services, cx, id, Reason::Draining);
+        }
+    }
+}
+
+/// The maximum number of replays in flight on a worker. One more aborts the oldest.
+const REPLAYS_MAX: usize = 16;
+/// The maximum duration of a replay, which allows for a service that is stopped in a debugger.
+const REPLAY_TIMEOUT: Duration = Duration::from_mins(10);

@@ -1,0 +1,229 @@
+//! Captures requests and responses for the inspector (`spec/inspector.md`).
+//!
+//! A worker copies what it forwards into a [`Batch`], and sends the next batch only after the
+//! inspector has acknowledged the previous one. If the inspector falls behind, the batch fills up
+//! and the worker omits data from it. Forwarding never waits for the inspector.
+
+pub(crate) mod exchange;
+
+use super::io::Io;
+use super::message::Message;
+use crate::head::{Fields, ResponseHead};
+use crate::host::{Action, Address};
+use crate::id::WorkerId;
+use crate::reason::Reason;
+use crate::time::Instant;
+use crate::varint::wide;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use core::mem;
+use core::time::Duration;
+use exchange::{Body, End, Progress, Start, copy_fields, memory_of};
+
+/// How a worker captures its calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CaptureOptions {
+    /// The worker's ID, to which the inspector sends acknowledgments and replays.
+    pub worker: WorkerId,
+    /// The inspector's loopback port, which the agent never dials as a service.
+    pub port: u16,
+    /// The maximum number of bytes captured of each body.
+    pub body_bytes: usize,
+    /// The maximum number of bytes captured in one batch.
+    pub batch_bytes: usize,
+}
+
+/// What has happened to a worker's calls since its previous batch.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Batch {
+    /// The changes of each call, by a number that increases with every call of the worker.
+    pub updates: BTreeMap<u64, Update>,
+    /// The number of calls that were not captured because the batch was full.
+    pub missed: u64,
+}
+
+/// What has happened to one call since the previous batch.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Update {
+    /// The request head, in the first update of a call.
+    pub start: Option<Box<Start>>,
+    /// Everything after the request head.
+    pub progress: Progress,
+}
+
+/// The direction of a body.
+#[derive(Clone, Copy)]
+pub(crate) enum Direction {
+    Request,
+    Response,
+}
+
+/// The capture state of one call.
+#[derive(Debug)]
+pub(super) struct Tap {
+    number: u64,
+    /// How many more bytes of each body may be captured. After an omission, this is zero.
+    request_left: usize,
+    response_left: usize,
+    /// The cause of a failure, in more detail than its reason.
+    pub(super) detail: Option<String>,
+    /// The reason for a failure that the call itself does not end with.
+    pub(super) reason: Option<Reason>,
+}
+
+/// Collects the batches of one worker.
+#[derive(Debug)]
+pub(super) struct Recorder {
+    options: CaptureOptions,
+    batch: Batch,
+    /// How many more bytes the batch can take.
+    room: usize,
+    /// Whether the batch has more news than the sizes of truncated bodies.
+    has_news: bool,
+    /// When the previous batch was sent.
+    sent: Instant,
+    awaits_ack: bool,
+    calls: u64,
+}
+
+impl Recorder {
+    pub(super) fn new(options: CaptureOptions) -> Self {
+        Self {
+            options,
+            batch: Batch::default(),
+            room: options.batch_bytes,
+            has_news: false,
+            sent: Instant::ZERO,
+            awaits_ack: false,
+            calls: 0,
+        }
+    }
+
+    /// Starts capturing a call, unless the batch is full. `end` is set if the request has no body.
+    pub(super) fn begin(&mut self, start: Start, end: bool) -> Option<Box<Tap>> {
+        self.has_news = true;
+        if !self.reserve(start.memory() + size_of::<Update>()) {
+            self.batch.missed += 1;
+            return None;
+        }
+        self.calls += 1;
+        let mut progress = Progress::default();
+        progress.request.ended = end.then_some(start.at);
+        self.batch.updates.insert(self.calls, Update { start: Some(Box::new(start)), progress });
+        let left = self.options.body_bytes;
+        let (number, detail, reason) = (self.calls, None, None);
+        Some(Box::new(Tap { number, request_left: left, response_left: left, detail, reason }))
+    }
+
+    /// Records the head of a final response.
+    pub(super) fn response(&mut self, tap: &mut Tap, now: Instant, head: &ResponseHead, end: bool) {
+        self.has_news = true;
+        // A failed attempt to connect does not explain a later failure.
+        tap.detail = None;
+        let fits = self.reserve(memory_of(&head.fields) + head.phrase().len());
+        let copy = if fits {
+            let fields = copy_fields(&head.fields, head.phrase().len());
+            ResponseHead::new(head.status, head.phrase(), fields)
+        } else {
+            tap.response_left = 0;
+            ResponseHead::new(head.status, b"", Fields::new())
+        };
+        let progress = self.progress(tap);
+        progress.head = Some((now, copy));
+        progress.response.truncated |= !fits;
+        progress.response.ended = end.then_some(now);
+    }
+
+    /// Records a piece of a body. The bytes are copied, because a slice would keep the whole read
+    /// buffer alive.
+    pub(super) fn data(
+        &mut self,
+        tap: &mut Tap,
+        now: Instant,
+        direction: Direction,
+        (bytes, end): (&[u8], bool),
+    ) {
+        let left = match direction {
+            Direction::Request => &mut tap.request_left,
+            Direction::Response => &mut tap.response_left,
+        };
+        // Leave room for the heads of other calls. A growing vector can have twice the capacity
+        // that it needs.
+        let room = self.room.saturating_sub(self.options.batch_bytes / 8) / 2;
+        let kept = bytes.get(..(*left).min(room)).unwrap_or(bytes);
+        let truncated = kept.len() < bytes.len();
+        self.has_news |= end || *left > 0;
+        *left = if truncated { 0 } else { *left - kept.len() };
+        self.room -= 2 * kept.len();
+        let body = self.body(tap, direction);
+        body.bytes.extend_from_slice(kept);
+        body.size = body.size.saturating_add(wide(bytes.len()));
+        body.truncated |= truncated;
+        body.ended = end.then_some(now);
+    }
+
+    /// Records the trailers that end a body.
+    pub(super) fn trailers(
+        &mut self,
+        tap: &Tap,
+        now: Instant,
+        direction: Direction,
+        fields: &Fields,
+    ) {
+        self.has_news = true;
+        let fits = self.reserve(memory_of(fields));
+        let body = self.body(tap, direction);
+        body.trailers = fits.then(|| copy_fields(fields, 0));
+        body.truncated |= !fits;
+        body.ended = Some(now);
+    }
+
+    /// Records the end of a call, with the reason if it failed.
+    pub(super) fn finish(&mut self, mut tap: Tap, now: Instant, reason: Option<Reason>) {
+        self.has_news = true;
+        let reason = tap.reason.or(reason);
+        let detail = tap.detail.take().filter(|_| reason.is_some());
+        self.progress(&tap).end = Some(End { at: now, reason, detail });
+    }
+
+    pub(super) const fn acknowledge(&mut self) {
+        self.awaits_ack = false;
+    }
+
+    /// Sends the batch if it is due and the inspector can take it.
+    pub(super) fn flush(&mut self, io: &mut Io) {
+        let has_sizes = !self.batch.updates.is_empty() && io.now() >= self.sent + SIZE_INTERVAL;
+        if self.awaits_ack || !(self.has_news || has_sizes) {
+            return;
+        }
+        (self.awaits_ack, self.has_news) = (true, false);
+        (self.sent, self.room) = (io.now(), self.options.batch_bytes);
+        let letter = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
+        io.push(Action::Letter { to: INSPECTOR, letter });
+    }
+
+    fn reserve(&mut self, bytes: usize) -> bool {
+        self.room.checked_sub(bytes).map(|room| self.room = room).is_some()
+    }
+
+    fn progress(&mut self, tap: &Tap) -> &mut Progress {
+        &mut self.batch.updates.entry(tap.number).or_default().progress
+    }
+
+    fn body(&mut self, tap: &Tap, direction: Direction) -> &mut Body {
+        let progress = self.progress(tap);
+        match direction {
+            Direction::Request => &mut progress.request,
+            Direction::Response => &mut progress.response,
+        }
+    }
+}
+
+/// The inspector's mailbox. An agent's process has no token verifier, and its password checks are
+/// taken out before they reach this mailbox.
+pub const INSPECTOR: Address = Address::Verifier;
+
+/// The minimum interval between batches that only update sizes, so that a long download does not
+/// wake the inspector for every read.
+const SIZE_INTERVAL: Duration = Duration::from_millis(250);

@@ -1,0 +1,218 @@
+//! The inspector's API (`spec/inspector.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use data_encoding::BASE64;
+use pico_core::id::WorkerId;
+use pico_core::internal::agent::Message;
+use pico_sim::inspector::{Inspector, captured};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn with_request(target: &str, headers: &[(&str, &str)], body: &[u8]) -> Inspector {
+    let mut inspector = Inspector::new(1 << 20, 1 << 22);
+    let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_bytes())).collect();
+    inspector.deliver(captured(1, target.as_bytes(), &headers, body));
+    inspector
+}
+
+fn body(header: (&str, &str), bytes: &[u8]) -> Value {
+    with_request("/", &[header], bytes).get("/1")["request"]["body"].take()
+}
+
+fn ids(list: &Value) -> Vec<u64> {
+    list["requests"].as_array().unwrap().iter().map(|it| it["id"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn only_direct_requests_from_local_programs_and_the_page_are_served() {
+    for (headers, status) in [
+        ("Host: 127.0.0.1:4040", 204),
+        ("Host: LOCALHOST:9\r\nOrigin: http://localhost:9\r\nSec-Fetch-Site: same-origin", 204),
+        ("Host: rebound.example:4040", 403),
+        ("Host: localhost.example", 403),
+        ("Host: 127.0.0.1.example", 403),
+        ("Host:", 403),
+        ("Host: localhost:4040\r\nOrigin: http://localhost:3000", 403),
+        ("Host: localhost:4040\r\nOrigin: null", 403),
+        ("Host: localhost:4040\r\nSec-Fetch-Site: same-site", 403),
+        ("Host: localhost:4040\r\nX-Forwarded-For: 127.0.0.1", 403),
+    ] {
+        let mut inspector = with_request("/", &[], b"");
+        let conn = inspector
+            .connect(format!("DELETE /api/requests HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes());
+        assert_eq!(inspector.response(conn).unwrap().0, status, "{headers}");
+        assert_eq!(inspector.get("")["total"], u8::from(status == 403));
+    }
+}
+
+#[test]
+fn requests_are_filtered_paged_and_deleted() {
+    let mut inspector = with_request("/hooks/a?x=caf%C3%A9", &[("X-Kind", "push")], b"Needle");
+    inspector.deliver(captured(2, b"/other", &[("Upgrade", b"echo")], b""));
+    for (query, expected) in [
+        ("", &[2, 1][..]),
+        ("limit=1", &[2]),
+        ("before=2", &[1]),
+        ("path=/hooks&method=post&endpoint=a", &[1]),
+        ("endpoint=b", &[]),
+        ("status=1xx", &[2]),
+        ("status=200", &[1]),
+        ("status=error", &[]),
+        ("min_ms=1", &[]),
+        ("q=needle", &[1]),
+        ("q=PUSH", &[1]),
+        ("q=caf%C3%A9", &[1]),
+    ] {
+        assert_eq!(ids(&inspector.get(&format!("?{query}"))), expected, "{query}");
+    }
+    for (method, rest, status) in [
+        ("GET", "?limit=0", 400),
+        ("GET", "?stauts=200", 400),
+        ("DELETE", "?status=200", 400),
+        ("GET", "/1/replay", 405),
+        ("GET", "/3", 404),
+        ("DELETE", "/1", 204),
+        ("DELETE", "/1", 404),
+    ] {
+        let conn = inspector.begin(method, rest, "");
+        assert_eq!(inspector.response(conn).unwrap().0, status, "{method} {rest}");
+    }
+    assert_eq!(ids(&inspector.get("")), [2]);
+}
+
+#[test]
+fn a_list_with_since_waits_for_a_matching_change_or_a_deletion() {
+    let mut inspector = with_request("/hook", &[], b"");
+    let since = inspector.get("")["version"].take();
+    let [hook, idle] = ["hook", "idle"]
+        .map(|path| inspector.begin("GET", &format!("?since={since}&path=/{path}"), ""));
+    inspector.deliver(captured(2, b"/hook", &[], b""));
+    inspector.wait(Duration::from_secs(1));
+    assert_eq!(ids(&inspector.response(hook).unwrap().1), [2]);
+    assert_eq!(inspector.response(idle), None);
+    inspector.begin("DELETE", "", "");
+    assert_eq!(inspector.response(idle).unwrap().1["total"], 0);
+}
+
+#[test]
+fn the_oldest_requests_of_all_workers_are_discarded_to_bound_the_memory() {
+    let mut inspector = Inspector::new(10_000, 100_000);
+    for number in 0..40 {
+        let Message::Captured(_, batch) = captured(number / 2, b"/", &[], &[b'a'; 10_000]) else {
+            panic!()
+        };
+        inspector.deliver(Message::Captured(WorkerId((number % 2).try_into().unwrap()), batch));
+        assert!(inspector.get("")["bytes"].as_u64().unwrap() <= 100_000);
+    }
+    assert_eq!(ids(&inspector.get("")), [40, 39, 38, 37]);
+}
+
+#[test]
+fn credentials_appear_nowhere_until_they_are_revealed() {
+    let (json, form) = ("application/json", "application/x-www-form-urlencoded");
+    let multipart =
+        "--b\r\nContent-Disposition: form-data; name=\"password\"\r\n\r\nS3CR3T\r\n--b--";
+    let headers = [
+        ("Authorization", "Bearer S3CR3T"),
+        ("Authorization", "S3CR3T"),
+        ("Cookie", "a=S3CR3T; S3CR3T"),
+        ("Set-Cookie", "id=S3CR3T; Path=/"),
+        ("X-API-Key", "S3CR3T"),
+        ("X-Hub-Signature-256", "sha256=S3CR3T"),
+        ("Referer", "https://me:S3CR3T@a/?code=S3CR3T#access_token=S3CR3T"),
+    ];
+    let bodies = [
+        (
+            json,
+            r#"{"user": {"accessToken" : "a\"S3CR3T", "pin": 53074, "secrets": {"a": ["S3CR3T"]}}}"#,
+        ),
+        (
+            json,
+            r#"{"payload": "{\"api_key\":\"a\\\"S3CR3T\"}", "url": "/?token=S3CR3T", "password": "S3CR3T"#,
+        ),
+        (json, r#"["eyJhbGciOiJub25lIn0.S3CR3T.x", "sk_live_0000000000S3CR3T", "Bearer S3CR3T"]"#),
+        (form, "user%5Bpassword%5D=a;S3CR3T&payload=%7B%22token%22%3A%22S3CR3T%22%7D"),
+        ("text/xml", r#"<a token="S3CR3T"><ws:Password type="x">S3CR3T</ws:Password></a>"#),
+        ("text/event-stream", "data: {\"client_secret\":\"S3CR3T\"}\n\n"),
+        ("multipart/form-data; boundary=b", multipart),
+    ];
+    let cases = headers.map(|header| ("/", header, "")).into_iter();
+    let cases = cases.chain(bodies.map(|(kind, body)| ("/", ("Content-Type", kind), body)));
+    for (target, header, body) in cases.chain([("/?a=1&api_key=S3CR3T", ("A", "b"), "")]) {
+        let mut inspector = with_request(target, &[header], body.as_bytes());
+        let shown = inspector.get("/1");
+        let piped = shown["curl"].as_str().unwrap().strip_prefix("printf %s '");
+        let piped = BASE64.decode(piped.map_or("", |it| it.split('\'').next().unwrap()).as_bytes());
+        let all = format!("{shown}{}{}", inspector.get(""), piped.unwrap().escape_ascii());
+        assert!(
+            !all.contains("S3CR3T") && !all.contains("53074") && !all.contains("base64\":"),
+            "{all}"
+        );
+        assert!(inspector.get("/1?reveal=true").to_string().contains("S3CR3T"));
+    }
+}
+
+#[test]
+fn ordinary_values_are_not_masked() {
+    let text =
+        r#"{"author":"a","max_tokens":9,"token_type":"bearer","key":"k","code":1,"secret":null}"#;
+    let headers = [("Idempotency-Key", "1"), ("Access-Control-Allow-Credentials", "true")];
+    let shown = with_request("/?page=2&keyword=a", &headers, text.as_bytes()).get("/1");
+    assert_eq!(json!([shown["masked"], shown["request"]["body"]["text"]]), json!([0, text]));
+}
+
+#[test]
+fn forms_are_split_into_their_fields() {
+    let form = body(("Content-Type", "application/x-www-form-urlencoded"), b"a+b=%C3%A9&c");
+    assert_eq!(
+        json!([form["parts"][0]["name"], form["parts"][0]["text"], form["parts"][1]["name"]]),
+        json!(["a b", "é", "c"])
+    );
+    let bytes = b"--b\r\ncontent-disposition: form-data; filename=\"a;b\"; name=\"f\"\r\n\r\n\0\x01\r\n--b\r\n\r\ncut";
+    let parts = &body(("Content-Type", "multipart/form-data; boundary=\"b\""), bytes)["parts"];
+    assert_eq!(
+        json!([parts[0]["name"], parts[0]["filename"], parts[0]["base64"], parts[1]["text"]]),
+        json!(["f", "a;b", "AAE=", "cut"])
+    );
+}
+
+#[test]
+fn bodies_are_decompressed_within_a_bound() {
+    let decoded = |encoding, bytes: &[u8]| body(("Content-Encoding", encoding), bytes);
+    let sample = |text: &str| BASE64.decode(text.as_bytes()).unwrap();
+    let zstd = |window: u8, blocks: &[u8]| [b"\x28\xb5\x2f\xfd\0", &[window][..], blocks].concat();
+    for (encoding, bytes) in [
+        ("gzip", sample("H4sIAAAAAAAAA6tWKsnPTs1TslIqNk4uSi1R0lHKU7IyrAUA+kkiyxgAAAA=")),
+        ("deflate", sample("eJyrVirJz07NU7JSKjZOLkotUdJRylOyMqwFAGL0B3k=")),
+        ("deflate", sample("q1Yqyc9OzVOyUio2Ti5KLVHSUcpTsjKsBQA=")),
+        ("BR", sample("iwuAeyJ0b2tlbiI6InMzY3JldCIsIm4iOjF9Aw==")),
+        ("gzip, br", sample("ixWAH4sIAAAAAAAAA6tWKsnPTs1TslIqNk4uSi1R0lHKU7IyrAUA+kkiyxgAAAAD")),
+        ("zstd", zstd(0, b"\xc1\0\0{\"token\":\"s3cret\",\"n\":1}")),
+    ] {
+        let body = decoded(encoding, &bytes);
+        assert_eq!(
+            json!([body["text"], body["warning"]]),
+            json!([r#"{"token":"[masked-1]","n":1}"#, null]),
+            "{encoding}"
+        );
+        assert!(decoded(encoding, &bytes[..bytes.len() / 2])["warning"].is_string(), "{encoding}");
+    }
+    // Each block repeats a zero byte 128 Ki times, which makes 12 GiB in total.
+    let blocks = b"\x02\0\x10\0".repeat(100_000);
+    let mut bomb = Inspector::new(1 << 20, 1 << 22);
+    let Message::Captured(worker, mut batch) =
+        captured(1, b"/", &[("Content-Encoding", b"zstd")], &zstd(0x38, &blocks))
+    else {
+        panic!()
+    };
+    batch.updates.values_mut().for_each(|update| update.progress.head = None);
+    bomb.deliver(Message::Captured(worker, batch));
+    assert_eq!(bomb.get("/1")["request"]["body"]["decompressed"], 4 << 20);
+    // These ask for a window of 1 GiB.
+    let large = sample("ER4uAAJ7InRva2VuIjoiczNjcmV0IiwibiI6MX0D");
+    for (encoding, bytes) in [("zstd", zstd(0xa0, &blocks[..400])), ("br", large)] {
+        let body = decoded(encoding, &bytes);
+        assert!(body["decompressed"].is_null() && body["warning"].is_string(), "{encoding}");
+    }
+}

@@ -1,0 +1,196 @@
+//! Tests of the request inspector of a running agent, and of its page in Chromium.
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
+
+use crate::tokens::Folder;
+use pico_sim::e2e::{
+    Agent, Browser, Client, Process, Runtime, Scripted, Server, Service, dead_address, listening,
+    reserved_address, skip_without, until, until_some,
+};
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::process::Command;
+
+pico_sim::once!(
+    requests_of_all_workers_are_shown_and_replayed,
+    the_inspector_cannot_be_reached_through_any_agent,
+    a_curl_command_repeats_a_hostile_request_exactly,
+    the_page_shows_hostile_requests_as_text_and_replays_them,
+);
+
+const INSPECT: [&str; 5] = ["--inspect", "--inspector.port", "0", "--log.level", "info"];
+
+fn address(agent: &mut Process) -> SocketAddr {
+    agent.wait_for("the inspector", |line| listening(line, "inspector"))
+}
+
+fn api(inspector: SocketAddr, method: &str, rest: &str) -> (u16, Value) {
+    let mut client = Client::connect(inspector);
+    client
+        .send(format!("{method} /api/requests{rest} HTTP/1.1\r\nHost: {inspector}\r\n\r\n"))
+        .unwrap();
+    let response = client.response(method);
+    (response.status, serde_json::from_slice(&response.body).unwrap())
+}
+
+/// Returns the newest request that matches `query`, once it has ended.
+fn finished(inspector: SocketAddr, query: &str) -> Value {
+    until_some("a captured request", || {
+        let request = api(inspector, "GET", &format!("?{query}")).1["requests"][0].take();
+        Some(request).filter(|request| request["took_us"].is_number())
+    })
+}
+
+fn send(server: &Server, start: &str, headers: &[u8], body: &[u8]) -> Client {
+    let head = format!(
+        "{start} HTTP/1.1\r\nHost: a\r\nx-pico-endpoint: a\r\nContent-Length: {}\r\n",
+        body.len()
+    );
+    let mut client = server.client();
+    client.send([head.as_bytes(), headers, b"\r\n", body].concat()).unwrap();
+    client
+}
+
+fn requests_of_all_workers_are_shown_and_replayed(on: &'static Runtime) {
+    let (server, folder) = (Server::start(on, &[]), Folder::new());
+    let services = ["one", "two"].map(Service::start);
+    let config = format!(
+        "connect: {{url: 'http://{}'}}\ninspect: true\ninspector: {{port: 0}}\nworkers: 2\n\
+         log: {{level: info}}\nlisteners: [{{endpoint: one, addr: '{}'}}, {{endpoint: two, addr: '{}'}}]",
+        server.upstream,
+        services[0].target(),
+        services[1].target(),
+    );
+    let mut agent = on.run(&["agent", "start", "--config", &folder.write("agent.yaml", &config)]);
+    let inspector = address(&mut agent);
+    assert!(inspector.ip().is_loopback());
+    agent.wait_for("the URL", |line| {
+        line.ends_with(&format!("Inspector  http://{inspector}")).then_some(())
+    });
+    for name in ["one", "two"] {
+        until("the endpoint", || server.client().call("GET", "/", name, "").status == 200);
+        let id = finished(inspector, &format!("endpoint={name}"))["id"].take();
+        let (status, replay) = api(inspector, "POST", &format!("/{id}/replay"));
+        assert_eq!(json!([status, replay["response"]["body"]["text"]]), json!([200, name]));
+    }
+    agent.terminate();
+    assert!(agent.wait().status.success());
+}
+
+fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
+    let (server, inspector) = (Server::start(on, &[]), reserved_address());
+    let (target, port) = (inspector.to_string(), inspector.port().to_string());
+    let rewrite = ["--service.forwarded-host", "local"];
+    let flags = [&rewrite[..], &["--inspect", "--inspector.port", &port]].concat();
+    let _own = Agent::with(on, server.upstream, "own", &target, &flags);
+    let _other = Agent::with(on, server.upstream, "other", &target, &rewrite);
+    assert_eq!(
+        server.client().call("GET", "/api/requests", "own", "").code(),
+        "service_unreachable"
+    );
+    assert_eq!(server.client().call("GET", "/api/requests", "other", "").status, 403);
+    assert_eq!(api(inspector, "GET", "").0, 200);
+
+    if cfg!(target_os = "linux") {
+        let url = format!("http://{}", dead_address());
+        let mut raw = on.run(&["agent", "tcp", "raw", &target, "--connect.url", &url]);
+        raw.wait_for("the listener", |line| line.contains("Endpoint").then_some(()));
+        assert_eq!(api(inspector, "GET", "").0, 403);
+        raw.kill();
+        until("the inspector to serve again", || api(inspector, "GET", "").0 == 200);
+    }
+}
+
+fn a_curl_command_repeats_a_hostile_request_exactly(on: &'static Runtime) {
+    if Command::new("curl").arg("--version").output().is_err() {
+        return skip_without("curl");
+    }
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let mut agent = Agent::with(on, server.upstream, "a", &service.address.to_string(), &INSPECT);
+    let inspector = address(&mut agent.process);
+    let receive = |len| {
+        let mut peer = service.accept();
+        let head = String::from_utf8_lossy(&peer.until(b"\r\n\r\n")).into_owned();
+        let mut lines: Vec<_> = head.lines().map(|line| line.trim_end().to_owned()).collect();
+        lines.sort();
+        let body = peer.bytes(len);
+        peer.send("HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n").unwrap();
+        (lines, body)
+    };
+    let headers =
+        b"X-A: it's `id` $(id) \"\\ !!\r\nX-Empty:\r\nX-Odd: \xff\t%s'\r\nCookie: a=b\r\n";
+    for body in [&b"@file 'a' $HOME\n\\n"[..], b"\0\x1b[201~\r\n\xff"] {
+        let mut client = send(&server, "P'`$T /a/../{b,c}[1-2]'$(id)?token=x", headers, body);
+        let original = receive(body.len());
+        assert_eq!(client.response("POST").status, 204);
+        let id = finished(inspector, "")["id"].take();
+        let command = api(inspector, "GET", &format!("/{id}?reveal")).1["curl"].take();
+        let mut shell = Command::new("sh");
+        let curl = Process::start(
+            "curl",
+            shell.env("no_proxy", "*").args(["-c", command.as_str().unwrap()]),
+        );
+        assert_eq!(receive(body.len()), original, "{command}");
+        assert!(curl.wait().status.success());
+    }
+}
+
+fn the_page_shows_hostile_requests_as_text_and_replays_them(on: &'static Runtime) {
+    const MARKUP: &str = "<img/src=x/onerror=alert(1)><script>alert(2)</script>";
+    let Some(mut browser) = Browser::start() else { return };
+    let (server, service) = (Server::start(on, &[]), Service::start("one"));
+    let flags = [&INSPECT[..], &["--inspector.limit.body", "1KiB"]].concat();
+    let mut agent = Agent::with(on, server.upstream, "a", &service.target(), &flags);
+    browser.open(&format!("http://{}/", address(&mut agent.process)));
+    browser.wait_for_text("#none", "No requests yet");
+
+    let headers = format!(
+        "Content-Type: text/html\r\nX-A: {MARKUP}\u{202e}\r\nAuthorization: Bearer s3cret\r\n"
+    );
+    let body = format!(r#"{{"{MARKUP}":12345678901234567890,"password":"hunter2"}}"#);
+    send(&server, "POST /echo", headers.as_bytes(), body.as_bytes()).response("POST");
+    browser.wait_for_text("#panel", &format!("\"{MARKUP}\": 12345678901234567890,\n"));
+    browser.wait_for_text("#panel", &format!("{MARKUP}\\u202e"));
+    browser.wait_for_text("#detail", "Total");
+    assert_eq!(browser.eval("/s3cret|hunter2/.test(document.body.innerHTML)"), false);
+    browser.click("#reveal");
+    browser.wait_for_text("#panel", "Bearer s3cret");
+    browser.click("#reveal");
+    browser.wait_for_text("#panel", "Bearer [masked-1]");
+
+    browser.click("#edit");
+    browser.fill("#editor [name=target]", "no slash");
+    browser.click("#send");
+    browser.wait_for_text("#editor-error", "expected a path");
+    browser.fill("#editor [name=target]", "/echo");
+    browser.fill("#editor [name=body]", r#"{"edited":"[masked-2]"}"#);
+    browser.click("#send");
+    browser.wait_for_text("#detail", "Replay of");
+    browser.wait_for_text("#panel", "hunter2");
+
+    let form =
+        format!("--b\r\nContent-Disposition: a; name=\"{MARKUP}\"; filename=\"{MARKUP}\"\r\n\r\n");
+    let form = [form.as_bytes(), &[0; 2000]].concat();
+    let kind = b"Content-Type: multipart/form-data; boundary=b\r\n";
+    send(&server, &format!("PUT /{MARKUP}"), kind, &form).response("PUT");
+    browser.wait_for_text("#list", MARKUP);
+    browser.resize(390, 844);
+    browser.click(".back");
+    browser.fill("[name=q]", "multipart");
+    browser.wait_until("document.querySelectorAll('#list a').length === 1");
+    browser.click("#list a");
+    browser.wait_for_text("h1", MARKUP);
+    browser.click("#tab-request");
+    browser.wait_for_text("#panel", "Truncated");
+    browser.wait_for_text("#panel .hex", "000000  00 00");
+    assert_eq!(browser.eval("document.querySelector('#replay').disabled"), true);
+    assert_eq!(browser.eval("document.querySelectorAll('body img, body script').length"), 0);
+    assert_eq!(
+        browser
+            .eval("[...document.querySelectorAll('html, #detail')].some(e => e.scrollWidth > 390)"),
+        false
+    );
+    browser.click("#clear");
+    browser.wait_for_text("#none", "No requests yet");
+    assert_eq!(browser.problems(), [""; 0]);
+}
