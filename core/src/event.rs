@@ -100,6 +100,34 @@ pub enum Event {
         /// The upstream, as it was reported when it was ejected.
         upstream: String,
     },
+    /// A node has closed a tunnel because its token expired or was revoked.
+    #[non_exhaustive]
+    TokenEnded {
+        /// The endpoint that the tunnel served.
+        endpoint: EndpointId,
+        /// The agent's address.
+        peer: core::net::SocketAddr,
+        /// The token's subject, or an empty string.
+        subject: String,
+        /// Whether the token was revoked. Otherwise it expired.
+        revoked: bool,
+    },
+    /// The history has reached its size limit, and does not record a new endpoint.
+    #[non_exhaustive]
+    HistoryFull {
+        /// The endpoint that gets no history.
+        endpoint: EndpointId,
+        /// The number of such events that were suppressed since the previous one.
+        suppressed: u64,
+    },
+    /// A node has stopped retrying an event of the webhook.
+    #[non_exhaustive]
+    WebhookAbandoned {
+        /// The endpoint that the event concerns.
+        endpoint: EndpointId,
+        /// The event's ID.
+        id: String,
+    },
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {

@@ -8,7 +8,7 @@ mod app;
 mod notice;
 
 pub use app::{App, Held, Io, Protocol, Raw};
-pub use notice::{ConnectionInfo, Notice};
+pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
 
 use crate::id::{AskId, ConnId};
 use crate::machine::Machine;

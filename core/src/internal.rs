@@ -50,6 +50,15 @@ pub mod forward {
     pub use crate::forward::{Failure, Forwarder, Message, Options, Outcome, Report};
 }
 
+/// The history of agents' connections, and the webhook.
+pub mod history {
+    pub use crate::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
+    pub use crate::history::{
+        Action, Agent, Cause, Delivery, History, Input, Introduction, Observation, Options, Outage,
+        PeerState, Stranger, TunnelChange, Validity,
+    };
+}
+
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};

@@ -312,6 +312,7 @@ mod forward;
 #[doc(hidden)]
 pub mod gossip;
 pub mod head;
+mod history;
 pub mod host;
 pub mod http1;
 pub mod http2;

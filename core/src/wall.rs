@@ -22,13 +22,10 @@ impl Wall {
     pub const fn as_unix(self) -> u64 {
         self.0
     }
-}
 
-/// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). Implemented
-/// here because the crates that provide this format read the system clock.
-impl fmt::Display for Wall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, second) = (self.0 / DAY, self.0 % DAY);
+    /// Returns the year, the month and the day in UTC, each counted from 1.
+    pub(crate) fn date(self) -> (u64, u64, u64) {
+        let days = self.0 / DAY;
         // Hinnant's `civil_from_days` ("chrono-compatible date algorithms"). Years start in March
         // so that the leap day comes last. The Unix epoch is 719,468 days after March 1 of the year
         // 0.
@@ -38,10 +35,20 @@ impl fmt::Display for Wall {
         let month = (5 * of_year + 2) / 153;
         let day = of_year - (153 * month + 2) / 5 + 1;
         let year = era * 400 + of_era_years + u64::from(month >= 10);
+        (year, (month + 2) % 12 + 1, day)
+    }
+}
+
+/// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). Implemented
+/// here because the crates that provide this format read the system clock.
+impl fmt::Display for Wall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (days, second) = (self.0 / DAY, self.0 % DAY);
+        let (year, month, day) = self.date();
         let named = |names: &[&'static str], at: u64| {
             usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or_default()
         };
-        let (weekday, month) = (named(&WEEKDAYS, days % 7), named(&MONTHS, month));
+        let (weekday, month) = (named(&WEEKDAYS, days % 7), named(&MONTHS, (month + 9) % 12));
         let (hour, minute, second) = (second / 3_600, second / 60 % 60, second % 60);
         write!(f, "{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
     }

@@ -70,6 +70,7 @@ scenarios! {
     "one-of-two-agents": "one of an endpoint's two agents stops, on a node that clients do not use",
     "deployed-services": "two services are down in turn, and large request bodies fail over",
     "sick-service": "one of two services responds with 503, and later its machine loses power",
+    "webhook": "agents go offline while nodes die in turn, and the webhook reports each outage",
     "health-checks": "agents check their services, which become sick or crash",
     "dead-nodes": "two of six nodes die while a partitioned node still gossips about them",
     "long-partition": "a partition lasts until each half of the cluster has forgotten the other",

@@ -30,6 +30,8 @@ mod http_client;
 
 mod acme;
 
+mod webhook;
+
 mod state;
 
 mod folder;

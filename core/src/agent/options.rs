@@ -40,6 +40,9 @@ pub struct Options {
     pub fresh_tokens: bool,
     /// The human-readable identity that the agent sends to the server.
     pub identity: Identity,
+    /// A random number that identifies this run of the process in the nodes' history. Without it,
+    /// the agent does not report its outages either.
+    pub instance: Option<u64>,
     /// The initial listeners. The [`ListenerId`](super::message::ListenerId) of each is its index.
     pub listeners: Vec<ListenerOptions>,
     /// Whether the agent keeps running without listeners, until it is drained. Otherwise it
@@ -76,6 +79,7 @@ impl Options {
             token: None,
             fresh_tokens: false,
             identity,
+            instance: None,
             listeners,
             keep_running: false,
             tunnels: 2,

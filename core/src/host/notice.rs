@@ -1,6 +1,8 @@
 //! Inputs from a driver that only some hosts need.
 
+use super::Port;
 use crate::id::ConnId;
+use crate::note::TlsError;
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::boxed::Box;
@@ -27,6 +29,34 @@ pub enum Notice {
         /// not contribute to the load.
         since: Instant,
     },
+    /// The TLS handshake of an accepted connection has failed. The host never sees the connection.
+    HandshakeFailed(Box<HandshakeFailure>),
+}
+
+/// A TLS handshake that failed on a listening port.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct HandshakeFailure {
+    /// The port that accepted the connection.
+    pub port: Port,
+    /// The peer's address.
+    pub peer: SocketAddr,
+    /// The server name (SNI) that the peer asked for. It is untrusted input.
+    pub server_name: Option<String>,
+    /// Why the handshake failed.
+    pub error: TlsError,
+}
+
+impl HandshakeFailure {
+    /// Describes a failed handshake.
+    pub const fn new(
+        port: Port,
+        peer: SocketAddr,
+        server_name: Option<String>,
+        error: TlsError,
+    ) -> Self {
+        Self { port, peer, server_name, error }
+    }
 }
 
 /// Facts about an accepted connection that the driver learned from its first bytes.

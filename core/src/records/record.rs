@@ -15,6 +15,10 @@ pub struct Kind(u8);
 impl Kind {
     /// Revocations of tokens and tunnels.
     pub const REVOCATION: Self = Self(0);
+    /// The histories of endpoints, divided by the hash of the key.
+    pub const ENDPOINT_HISTORY: [Self; 2] = [Self(1), Self(2)];
+    /// The history of nodes, and of the failed connections that belong to no endpoint.
+    pub const NODE_HISTORY: Self = Self(3);
     /// The ACME account, certificates and orders.
     pub const ACME: Self = Self(8);
 

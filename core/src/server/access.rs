@@ -1,6 +1,7 @@
 //! The access that a verified token grants to a connection, and when that access expires.
 
 use crate::auth::{Grant, RevokedName};
+use crate::history::Validity;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::time::Instant;
@@ -67,6 +68,16 @@ impl Access {
     /// Returns the verified claims of the token.
     pub(super) fn grant(&self) -> &Grant {
         &self.grant
+    }
+
+    /// Returns a shared reference to the verified claims.
+    pub(super) fn shared_grant(&self) -> Arc<Grant> {
+        Arc::clone(&self.grant)
+    }
+
+    /// Returns the token's lifetime, for the history.
+    pub(super) fn validity(&self) -> Validity {
+        Validity { expires: self.expires, notice: self.grant.notice }
     }
 
     /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:

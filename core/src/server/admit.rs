@@ -8,7 +8,7 @@ mod endpoint;
 pub(crate) mod host;
 mod tcp;
 
-use super::connection::Admitted;
+use super::connection::{Admitted, AgentOrigin};
 use super::options::Options;
 use super::settings::Settings;
 use super::status;
@@ -17,6 +17,7 @@ use crate::auth::Token;
 use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::history::Introduction;
 use crate::host::Port;
 use crate::http1::framing;
 use crate::http1::server::Request;
@@ -29,6 +30,7 @@ use crate::tunnel::node;
 use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
+use core::net::IpAddr;
 pub(super) use endpoint::{CheckedRequest, Credentials, Refusal};
 use http::Method;
 pub(super) use tcp::{TcpRequest, Way};
@@ -119,7 +121,12 @@ impl Admission {
     }
 
     /// Validates an agent's registration request. The token is checked separately.
-    pub(super) fn registration(&self, request: &Request) -> Result<Admitted, Reason> {
+    pub(super) fn registration(
+        &self,
+        request: &Request,
+        port: Port,
+        peer: IpAddr,
+    ) -> Result<Admitted, Reason> {
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
         let tcp = endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes());
@@ -135,7 +142,12 @@ impl Admission {
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
-        Ok(Admitted { endpoint, key, answer, token: None, shortcut })
+        let origin = AgentOrigin {
+            address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
+            on_proxy_port: port == Port::Proxy,
+            introduction: Introduction::read(&request.head.fields),
+        };
+        Ok(Admitted { endpoint, key, answer, token: None, shortcut, origin })
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.

@@ -17,6 +17,7 @@ use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
+use crate::history::Introduction;
 use crate::host::{self, Event, Interest, Port};
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
@@ -223,6 +224,8 @@ pub(super) enum Action {
     Avoid(Place),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
     AgentState(EndpointId, AgentState),
+    /// Something has happened to an agent that belongs in the history.
+    History(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
     /// away from it.
     Busy(Place),
@@ -315,6 +318,16 @@ pub(super) struct Admitted {
     pub(super) token: Option<(Token, Access)>,
     /// The shortcut that the agent has been granted, if any.
     pub(super) shortcut: Option<ShortcutField>,
+    pub(super) origin: AgentOrigin,
+}
+
+/// Where an agent's registration comes from, for the history.
+#[derive(Debug)]
+pub(super) struct AgentOrigin {
+    /// The agent's address, which a trusted proxy may have supplied.
+    pub(super) address: IpAddr,
+    pub(super) on_proxy_port: bool,
+    pub(super) introduction: Introduction,
 }
 
 /// The purpose of a connection, which determines how it is counted and in which order it is served.

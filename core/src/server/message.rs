@@ -149,6 +149,8 @@ pub enum ToNode {
     Restore(Vec<Record>),
     /// Whether the records of the last [`Message::Storage`] are now durable.
     Stored(bool),
+    /// An input for the history.
+    History(Box<crate::history::Input>),
     /// A quota usage report or request.
     Usage(Usage),
     /// An operator's status query.
@@ -246,6 +248,11 @@ pub enum ToWorker {
         /// The token's permissions, or the reason why it was rejected.
         found: Result<Arc<Grant>, Reason>,
     },
+    /// Precedes the [`ToWorker::Verified`] for an agent's token that has a valid signature, but has
+    /// expired or was revoked. Holds what the token would otherwise allow.
+    Lapsed(Token, crate::history::Cause, Arc<Grant>),
+    /// From the driver: a TLS handshake has failed.
+    HandshakeFailed(Box<crate::host::HandshakeFailure>),
     /// Keys or rules have changed, so all tokens in use must be verified again.
     VerifyAgain,
     /// A token revocation to enforce.

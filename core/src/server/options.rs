@@ -29,6 +29,8 @@ pub struct Options {
     pub proxy_address: Option<SocketAddr>,
     /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// Whether workers report the connections of agents to the control plane's history.
+    pub history: bool,
 }
 
 impl Options {

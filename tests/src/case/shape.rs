@@ -42,6 +42,8 @@ pub struct Shape {
     pub http2: bool,
     /// Whether agents check the health of their services with HTTP requests.
     pub health_checks: bool,
+    /// Whether nodes keep a history and send a webhook.
+    pub history: bool,
     /// Whether the endpoints carry TCP. Each request of the load is then a connection.
     pub tcp: bool,
     /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
@@ -112,6 +114,7 @@ impl Default for Shape {
             tls: false,
             http2: false,
             health_checks: false,
+            history: false,
             tcp: false,
             token_lifetime: Span::default(),
             balancer: false,

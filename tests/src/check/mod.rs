@@ -11,6 +11,7 @@ mod fair;
 pub mod ghosts;
 pub mod gossipers;
 mod handshakes;
+mod history;
 mod isolated;
 mod once;
 mod placed;
@@ -144,6 +145,7 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
         Box::<handshakes::Checker>::default(),
         Box::<authorized::Checker>::default(),
         Box::<retried::Checker>::default(),
+        Box::<history::Checker>::default(),
     ]
 }
 

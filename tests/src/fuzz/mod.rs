@@ -7,6 +7,7 @@ mod chain;
 mod dns;
 mod endpoint;
 mod gossip;
+mod history;
 mod http1_answer;
 mod http1_client;
 mod http1_flow;
@@ -52,6 +53,7 @@ pub const TARGETS: [(&str, Target); 34] = [
     ("inspector", inspector),
     ("node", node),
     ("proxy_protocol", proxy_protocol),
+    ("history", history),
     ("records", records),
     ("records_packets", records_packets),
     ("rpc", rpc),
@@ -165,6 +167,11 @@ pub fn node(data: &[u8]) {
 /// Fuzzes the PROXY protocol codec.
 pub fn proxy_protocol(data: &[u8]) {
     prefaces::proxy_header(data);
+}
+
+/// Fuzzes the history with arbitrary records and agent headers.
+pub fn history(data: &[u8]) {
+    history::values(data);
 }
 
 /// Fuzzes a node's replicated records against simulated peers and storage.

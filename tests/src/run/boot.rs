@@ -109,6 +109,8 @@ impl Run {
         let mut options = Options::new(server, me, vec![listener]);
         (options.tunnels, options.wire) = (tunnels, wire);
         (options.fresh_tokens, options.token) = (token.is_some(), token.map(Token));
+        let instance = (member.at as u64) << 32 | (self.cast.lives(member) as u64) << 1;
+        options.instance = self.case.shape.history.then_some(instance);
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
         let seat = self.world.seat(place, name, |seed, now| {

@@ -172,6 +172,7 @@ impl Run {
             self.renew_tokens();
             self.intrude();
             self.reap();
+            self.receive_webhooks();
             while self.schedule.next_at().is_some_and(|at| at <= self.world.now()) {
                 let (_, action) =
                     self.schedule.orders.pop_first().expect("the schedule has a due action");

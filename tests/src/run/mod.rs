@@ -16,6 +16,7 @@ mod census;
 mod churn;
 mod direct;
 pub mod distance;
+mod history;
 mod intrude;
 mod nodes;
 mod tcp;
@@ -25,6 +26,7 @@ mod tunnels;
 
 pub use cast::{Cast, Life};
 pub use census::{Census, Gossip, Return};
+pub use history::{Attempt, WEBHOOK_DELAY};
 pub use tls::HANDSHAKES;
 pub use tokens::{Credentials, Ended};
 pub use tunnels::Tunnels;
@@ -69,6 +71,7 @@ pub struct Run {
     tokens_due: Instant,
     /// The token revocations so far.
     revocations: Vec<Ended>,
+    webhook_attempts: Vec<Attempt>,
     /// Number of endpoint changes processed so far, in a run whose nodes run only gossip.
     churned: u64,
     /// The cluster snapshot taken after the load ended.
@@ -119,6 +122,7 @@ impl Run {
             tcp_seats: Vec::new(),
             tokens_due: Instant::ZERO,
             revocations: Vec::new(),
+            webhook_attempts: Vec::new(),
             churned: 0,
             census: None,
             checkers: check::judges(),

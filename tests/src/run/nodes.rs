@@ -10,7 +10,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::internal::server::{Node, Worker};
+use pico_core::internal::server::{Node, Options, Worker};
 use pico_core::server::{Membership, Settings};
 use std::sync::Arc;
 
@@ -49,14 +49,22 @@ impl Run {
             join: self.join(),
             abort: false,
         });
-        let make = |seed: &Seed, now| match among {
-            Some(among) => Node::clustered(now, workers, Arc::clone(&settings), among, seed),
-            None => Node::new(now, workers, Arc::clone(&settings)),
+        let mut options = Options::default();
+        options.history = shape.history;
+        let make = |seed: &Seed, now| {
+            let node = match among {
+                Some(among) => Node::clustered(now, workers, Arc::clone(&settings), among, seed),
+                None => Node::new(now, workers, Arc::clone(&settings)),
+            };
+            if options.history { node.with_history(super::history::options(), seed) } else { node }
         };
         let mut seats = vec![self.world.seat(place, name, make)];
         for id in (0..workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };
-            let make = |seed: &Seed, now| Worker::new(now, id, Arc::clone(&settings), seed);
+            let make = |seed: &Seed, now| {
+                Worker::new(now, id, Arc::clone(&settings), seed)
+                    .with_options(options.clone().into())
+            };
             seats.push(self.world.seat(place, &format!("{name}/{}", id.0), make));
         }
         // A node of another cluster that reuses the address does not accept clients or agents.

@@ -20,6 +20,7 @@ mod forward;
 mod grpc;
 mod harness;
 mod health;
+mod history;
 mod hostile;
 mod http;
 mod http2;

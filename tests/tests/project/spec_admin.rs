@@ -7,6 +7,7 @@ use pico_core::host::{self, Port};
 use pico_core::id::Boot;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{Message, Options, ToNode, ToWorker};
+use pico_core::note::TlsError;
 use pico_core::server::Settings;
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
@@ -17,7 +18,7 @@ use std::collections::BTreeSet;
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
-    let mut rig = Rig::among(2, settings).with_details();
+    let mut rig = Rig::among(2, settings).with_details().with_history();
     let mut options = Options::default();
     options.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
     let first = rig.workers.remove(0).with_options(options.into());
@@ -193,7 +194,17 @@ fn faults(name: &str, answer: &Value) -> Vec<String> {
 #[test]
 fn answers_are_what_the_description_says() {
     let mut rig = rig();
+    let gone = Agent::online(&mut rig, 1, "gone");
+    rig.lose(gone.at);
+    let peer = "192.0.2.7:5".parse().unwrap();
+    let failure = host::HandshakeFailure::new(Port::Upstream, peer, None, TlsError::Refused(48));
+    rig.input(1, host::Input::Letter(Message::Worker(ToWorker::HandshakeFailed(failure.into()))));
+    rig.pass(std::time::Duration::from_secs(1));
     let cases = [
+        ("/status/agents", "Agents"),
+        ("/status/offline", "OfflineEndpoints"),
+        ("/status/history", "UnattributedHistory"),
+        ("/status/history/gone", "EndpointHistory"),
         ("/status/cluster", "Cluster"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),

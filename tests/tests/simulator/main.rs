@@ -7,6 +7,7 @@ mod command;
 mod coverage;
 mod dead_service;
 mod found;
+mod history;
 mod installation;
 mod judges;
 mod kernel;

@@ -8,6 +8,7 @@ use pico_core::Instant;
 use pico_core::auth::{Grant, RevokedName, Token};
 use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
 use pico_core::id::{ConnId, WorkerId};
+use pico_core::internal::history::Cause;
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
 use pico_core::throttle::Throttle;
@@ -166,8 +167,24 @@ impl Verifier {
                 log::token_refused(port, why, suppressed);
             }
         }
+        if port == Port::Upstream
+            && let Err(why) = &found
+            && let Some((cause, grant)) = self.lapsed(&token, why)
+        {
+            self.write(worker, ToWorker::Lapsed(token.clone(), cause, Arc::new(grant)));
+        }
         let found = found.map(Arc::new).map_err(|why| why.reason());
         self.write(worker, ToWorker::Verified { port, token, found });
+    }
+
+    /// Returns what an agent's token would allow if it had not expired or been revoked. A token can
+    /// be refused for these causes before its signature is checked.
+    fn lapsed(&self, token: &Token, why: &Refusal) -> Option<(Cause, Grant)> {
+        let expired = matches!(why, Refusal::Expired(_)).then_some(Cause::TokenExpired);
+        let cause = expired.or(matches!(why, Refusal::Revoked(_)).then_some(Cause::TokenRevoked))?;
+        let policy = self.ports.iter().find(|port| port.port == Port::Upstream)?.policy.get();
+        let occasion = Occasion { now: self.wall, again: true };
+        Some((cause, policy.verify(token, occasion, &Index::default()).ok()?))
     }
 
     fn write(&mut self, to: WorkerId, message: ToWorker) {

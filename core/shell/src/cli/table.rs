@@ -9,17 +9,25 @@ pub(crate) struct Table {
     heads: &'static [&'static str],
     spare: &'static [&'static str],
     rows: Vec<Vec<String>>,
+    /// Whether the last column is prose, which must not be truncated.
+    has_prose: bool,
 }
 
 impl Table {
     /// Creates an empty table. A heading that ends in `>` marks a right-aligned numeric column.
     pub(crate) const fn new(heads: &'static [&'static str]) -> Self {
-        Self { heads, spare: &[], rows: Vec::new() }
+        Self { heads, spare: &[], rows: Vec::new(), has_prose: false }
     }
 
     /// Sets the columns to omit, in order, when the terminal is too narrow.
     pub(crate) fn with_optional_columns(self, spare: &'static [&'static str]) -> Self {
         Self { spare, ..self }
+    }
+
+    /// Marks the last column as prose. Optional columns make way for it, and the terminal wraps
+    /// what still does not fit.
+    pub(crate) fn with_prose(self) -> Self {
+        Self { has_prose: true, ..self }
     }
 
     /// Adds a row, and escapes its cells.
@@ -42,12 +50,14 @@ impl Table {
                 columns.iter().any(|column| column.title == **spare && column.is_empty)
             };
             let (empty, full): (Vec<&&str>, Vec<&&str>) = self.spare.iter().partition(is_empty);
+            let legible = if self.has_prose { PROSE_WIDTH } else { LEGIBLE_WIDTH };
             for least in empty.into_iter().chain(full) {
-                if width_of(&columns, LEGIBLE_WIDTH) > most {
+                if width_of(&columns, legible) > most {
                     columns.retain(|column| column.title != *least);
                 }
             }
-            while width_of(&columns, usize::MAX) > most
+            while !self.has_prose
+                && width_of(&columns, usize::MAX) > most
                 && let Some(widest) = columns.iter_mut().max_by_key(|column| column.width)
                 && widest.width > 1
             {
@@ -134,6 +144,8 @@ pub(crate) fn wrapped(line: &str, indent: usize, most: usize) -> String {
 const GAP: &str = "  ";
 /// Optional columns are omitted before any column is truncated to less than this width.
 const LEGIBLE_WIDTH: usize = 20;
+/// The same width in a table with prose.
+const PROSE_WIDTH: usize = 32;
 /// Minimum layout width, even on a narrower terminal.
 const MIN_WIDTH: usize = 40;
 /// Width of the name column in [`entries`].

@@ -4,6 +4,7 @@ mod acme;
 mod cluster_keys;
 mod error_page;
 mod fixed_ports;
+mod history;
 mod keys;
 mod quotas;
 mod warnings;
@@ -85,6 +86,7 @@ pub struct Server {
     auth: Auth,
     /// The directory in which the node keeps its records.
     pub(crate) state_dir: Option<PathBuf>,
+    pub(crate) history: history::History,
     revocations_file: Option<PathBuf>,
     /// The revocations file and the revocations loaded from it.
     pub(crate) revocations: Option<RevocationsFile>,
@@ -248,6 +250,7 @@ impl Server {
         }
         self.check_proxy_protocol(errors);
         self.check_fixed_ports(errors);
+        self.history.check(errors);
         if self.node.drain_delay > self.node.grace_period {
             errors.add(
                 "drain-delay must not be longer than grace-period; lower drain-delay or raise \
@@ -309,6 +312,7 @@ impl Default for Server {
             doubtful: Vec::new(),
             auth: Auth::default(),
             state_dir: None,
+            history: history::History::default(),
             revocations_file: None,
             revocations: None,
             tls_ports: Vec::new(),

@@ -113,6 +113,7 @@ impl<P: Platform, L> Sockets<P, L> {
             self.ids.release(conn);
         }
         while let Some(conn) = self.handshakes.late(now) {
+            self.notify_handshake_failure(host, conn);
             self.report_handshake_failure(conn, Some(Distrust::Late));
             self.remove_connection(conn);
         }
@@ -183,6 +184,15 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
+    /// Notifies the state machine if an accepted connection has failed its TLS handshake.
+    #[cold]
+    fn notify_handshake_failure(&mut self, host: &impl Host<Letter = L>, conn: ConnId) {
+        let notice = self.connections.get_mut(conn).and_then(|it| it.channel.handshake_failure());
+        if let Some(letter) = notice.and_then(|notice| host.notice(notice)) {
+            self.scheduler.push(Input::Letter(letter));
+        }
+    }
+
     /// Emits a rate-limited event if the connection has failed its handshake or authentication.
     fn report_handshake_failure(&mut self, conn: ConnId, why: Option<Distrust>) {
         let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
@@ -231,6 +241,8 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         }
         if matches!(found, Err(Stop::Pending)) && host.awaits_rest(conn) {
             connection.quick_ack(self.scheduler.turn());
+        } else if matches!(found, Err(Stop::Broken(_))) {
+            self.notify_handshake_failure(host, conn);
         }
         found
     }

@@ -23,6 +23,7 @@ pub(crate) fn event(note: &Note) {
         }
         Note::Unregistered { endpoint, reason } => {
             let (code, hint) = (reason.told().code, mtu_hint(*reason));
+            let reason = describe_departure(*reason);
             info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
         Note::Refused { port, peer, reason, suppressed } => {
@@ -193,6 +194,14 @@ fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>
         Port::Gossip => refused!(CLUSTER, "gossip"),
         Port::Redirect => refused!(PROCESS, "redirect"),
     }
+}
+
+/// Describes why a tunnel closed. The text of these two reasons would suggest a missing token.
+fn describe_departure(reason: Reason) -> String {
+    if matches!(reason, Reason::Unauthenticated | Reason::Forbidden) {
+        return "the tunnel's token is no longer accepted".into();
+    }
+    reason.to_string()
 }
 
 /// Describes why a port refused a peer. Only the proxy port supports passwords, so on other ports

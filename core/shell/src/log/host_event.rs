@@ -46,6 +46,21 @@ pub fn node_event(event: &Event) {
         } else {
             info!(target: UPSTREAM, %endpoint, upstream, state, "upstream state changed");
         }
+    } else if let Event::TokenEnded { endpoint, peer, subject, revoked, .. } = event {
+        let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
+        if *revoked {
+            info!(target: UPSTREAM, %endpoint, %peer, subject, "tunnel closed: token revoked");
+        } else {
+            let hint = "give the agent a new token";
+            warn!(target: UPSTREAM, %endpoint, %peer, subject, hint, "tunnel closed: token expired");
+        }
+    } else if let Event::HistoryFull { endpoint, suppressed, .. } = event {
+        let suppressed = Some(*suppressed).filter(|count| *count > 0);
+        let hint = "new endpoints get no history and no webhook; lower history.retention";
+        warn!(target: PROCESS, %endpoint, suppressed, hint, "the history is full");
+    } else if let Event::WebhookAbandoned { endpoint, id, .. } = event {
+        let hint = "the event is not retried any more; check webhook.url and its server";
+        warn!(target: PROCESS, %endpoint, id, hint, "webhook abandoned");
     } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
         warn!(target: UPSTREAM, %endpoint, upstream, cause = cause.name(), "upstream ejected");
     } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {

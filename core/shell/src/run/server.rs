@@ -20,6 +20,7 @@ use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
 use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
 use pico_core::note::Note;
@@ -27,6 +28,7 @@ use pico_core::server::Membership;
 use pico_core::{Machine as _, Seed, Wall};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -117,6 +119,7 @@ impl Plan {
         let boot = Boot(seed.fork("boot").roll().long().max(1));
         server.node.boot = boot;
         server.restrict_hosts();
+        server.options.history = server.history.options().is_some();
         server.node.write = Some(admin::write);
         server.node.about.started_ms = Clock::milliseconds_since_1970();
         if !server.named {
@@ -210,7 +213,7 @@ impl Plan {
         let others = (1..self.server.workers).map(WorkerId);
         let others = others.map(|id| Ok((id, self.wiring(Address::Worker(id))?, self.worker(id))));
         let others = others.collect::<io::Result<Vec<_>>>()?;
-        let node = self.control_plane()?;
+        let node = self.control_plane()?.with_webhook(self.webhook::<P>()?);
         let datagrams = Some(self.gossip.1.try_clone()?);
         let node = (node, Wiring { datagrams, ..self.wiring(Address::Node)? });
         let verifier = self.verifier::<P>()?;
@@ -265,6 +268,9 @@ impl Plan {
         if self.acme.is_some() {
             node = node.with_acme();
         }
+        if let Some(options) = self.server.history.options() {
+            node = node.with_history(options, &self.seed);
+        }
         node.handle(now, Input::Wall(Wall::from_unix(Clock::milliseconds_since_1970() / 1_000)));
         let from_file = file.iter().flat_map(RevocationsFile::entries).cloned();
         for message in
@@ -278,6 +284,15 @@ impl Plan {
         }
         let post = self.post.clone();
         StoringNode::new(node, (dir, file), move |success| post.to_node(ToNode::Stored(success)))
+    }
+
+    /// Starts the threads that send the webhook's requests, if there is a webhook.
+    fn webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
+        let post = self.post.clone();
+        let report = move |endpoint, success| {
+            post.to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, success))));
+        };
+        self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }
 
     /// Starts the token verifier thread, if any port requires tokens.

@@ -5,6 +5,7 @@ use crate::log;
 use pico_core::event::Event;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
+use pico_core::internal::history::Delivery;
 use pico_core::internal::records::Batch;
 use pico_core::internal::server::{Message, Node};
 use pico_core::{Instant, Machine, Outbox};
@@ -18,6 +19,7 @@ pub(crate) struct StoringNode {
     node: Node,
     /// The channel needs no limit, because the node waits for the result of each batch.
     writer: Option<(Sender<Batch>, JoinHandle<()>)>,
+    webhook: Option<Sender<Delivery>>,
 }
 
 impl StoringNode {
@@ -29,7 +31,7 @@ impl StoringNode {
         report: impl Fn(bool) + Send + 'static,
     ) -> io::Result<Self> {
         if dir.is_none() && file.is_none() {
-            return Ok(Self { node, writer: None });
+            return Ok(Self { node, writer: None, webhook: None });
         }
         let (sender, batches) = mpsc::channel();
         let thread = thread::Builder::new().name("pico-state".into()).spawn(move || {
@@ -47,7 +49,13 @@ impl StoringNode {
                 report(!failing);
             }
         })?;
-        Ok(Self { node, writer: Some((sender, thread)) })
+        Ok(Self { node, writer: Some((sender, thread)), webhook: None })
+    }
+
+    /// Passes the node's requests for the webhook to `webhook`.
+    pub(crate) fn with_webhook(mut self, webhook: Option<Sender<Delivery>>) -> Self {
+        self.webhook = webhook;
+        self
     }
 
     /// Returns the node's records.
@@ -66,6 +74,12 @@ impl Machine for StoringNode {
 
     fn tick(&mut self, now: Instant) {
         self.node.tick(now);
+        // Deliveries start only in `tick`.
+        while let Some(webhook) = &self.webhook
+            && let Some(delivery) = self.node.poll_delivery()
+        {
+            _ = webhook.send(delivery);
+        }
     }
 
     fn poll(&mut self) -> Option<Self::Action> {

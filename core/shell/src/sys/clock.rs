@@ -67,6 +67,14 @@ impl Clock {
         Some(at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string())
     }
 
+    /// Formats a Unix timestamp in seconds as a local date and time. Returns `None` if the
+    /// timestamp is out of range.
+    #[cfg(feature = "cli")]
+    pub(crate) fn local(seconds: u64) -> Option<String> {
+        let at = jiff::Timestamp::from_second(i64::try_from(seconds).ok()?).ok()?;
+        Some(at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string())
+    }
+
     /// Converts `at` to a [`std::time::Instant`], for use with a runtime's timers.
     pub fn system(self, at: Instant) -> std::time::Instant {
         let span = Duration::from_nanos(at.as_nanos());

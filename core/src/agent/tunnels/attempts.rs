@@ -266,7 +266,8 @@ impl Tunnels {
         }
     }
 
-    pub(super) fn report_offline(&self, io: &mut Io, at: Slot, why: Why, retry: Duration) {
+    pub(super) fn report_offline(&mut self, io: &mut Io, at: Slot, why: Why, retry: Duration) {
+        self.group_mut(at).outage.record(io.now(), why);
         let (endpoint, service) = self.group(at).names();
         io.note(Note::Offline { endpoint, service, server: self.server_of(at), why, retry });
     }

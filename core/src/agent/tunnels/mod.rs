@@ -5,6 +5,7 @@ mod backoff;
 mod dials;
 mod extra_tunnel;
 mod moves;
+mod outage;
 mod redundancy;
 mod registration;
 
@@ -17,6 +18,7 @@ use super::settings::authority;
 use super::status::Status;
 use super::uplinks::{UplinkEvent, Uplinks};
 use crate::head::Fields;
+use crate::history::Introduction;
 use crate::host::Wire;
 use crate::id::ConnId;
 use crate::note::{Note, Why};
@@ -57,6 +59,8 @@ pub(super) struct Tunnels {
     /// The proxy's host and port, if a proxy is configured.
     proxy: Option<String>,
     per_listener: usize,
+    /// The instance ID of the process, if the agent introduces itself to the nodes' history.
+    instance: Option<u64>,
     /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
     fresh_tokens: bool,
     /// The number of listeners that have not been stopped or rejected.
@@ -81,6 +85,7 @@ impl Tunnels {
             },
             proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Wire::Plain)),
             per_listener: options.tunnels,
+            instance: options.instance,
             fresh_tokens: options.fresh_tokens,
             active: 0,
             ever_online: false,
@@ -213,8 +218,11 @@ impl Tunnels {
 
     /// Starts the handshake, with the additional headers `more`, on a connection that reached the
     /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
-    pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, more: Fields) {
-        let Group { endpoint, tcp, .. } = self.groups.at(at.listener);
+    pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, mut more: Fields) {
+        let Group { endpoint, tcp, outage, .. } = self.groups.at(at.listener);
+        if let instance @ Some(_) = self.instance {
+            Introduction { instance, outage: outage.report(io.now()) }.write(&mut more);
+        }
         self.uplinks.start_handshake(io, conn, endpoint.as_str(), *tcp, more);
         if self.dials.granted() {
             self.start_queued_dials(io);
@@ -329,6 +337,7 @@ impl Tunnels {
         (registration.node, registration.extra) = (node.clone(), false);
         self.ever_online = true;
         self.group_mut(at).was_online = true;
+        self.group_mut(at).outage.end();
         io.note(if other_online {
             Note::TunnelUp { endpoint, service, node, rtt }
         } else {

@@ -8,6 +8,7 @@
 
 use super::Slot;
 use super::backoff::Served;
+use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
@@ -35,6 +36,7 @@ pub(super) struct Group {
     pub(super) state: State,
     /// Whether the listener has ever been online.
     pub(super) was_online: bool,
+    pub(super) outage: CurrentOutage,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     urls: Vec<String>,
@@ -64,6 +66,7 @@ impl Group {
             service: listener.name.clone(),
             state: State::Active,
             was_online: false,
+            outage: CurrentOutage::default(),
             registrations: (0..count).map(registration).collect(),
             urls: Vec::new(),
             urls_changed: false,

@@ -315,7 +315,7 @@ impl Exchange {
         let record = client.record(&request.head);
         let rate_limit_key =
             client.admission.rate_limit_key(&request.head.fields, client.peer.ip());
-        let next = match client.admission.registration(request) {
+        let next = match client.admission.registration(request, Port::Proxy, client.peer.ip()) {
             Ok(admitted) => {
                 let token = client.admission.token(Port::Upstream, &request.head.fields, None);
                 PendingRequest::Register(token, Box::new((admitted, record)), request.end)

@@ -7,6 +7,7 @@
 //! To add a query, implement [`ClusterQuery`] and add the type to the list in `registry.rs`.
 
 mod certificates;
+mod history;
 pub(super) mod overview;
 mod parameters;
 mod registry;

@@ -104,6 +104,10 @@ macro_rules! queries {
 queries! {
     Certificates(super::certificates::Certificates),
     Overview(super::overview::Overview),
+    Agents(super::history::Agents),
+    History(super::history::Endpoint),
+    Offline(super::history::Offline),
+    Unattributed(super::history::Unattributed),
 }
 
 impl Job {

@@ -86,6 +86,8 @@ pub(super) enum Event {
     Records(records::Input),
     /// The result of asking the named node for its part of a cluster-wide query.
     Part(u64, String, Result<(u16, Bytes), Reason>),
+    /// The state of another node has changed.
+    Member(gossip::Member),
     /// The initial sync is over, so the node may become ready.
     Ready,
     /// Another process uses this node's ID.
@@ -332,6 +334,7 @@ impl Cluster {
                     if !member.state.is_live() {
                         events.push(Event::Records(records::Input::PeerGone(member.boot)));
                     }
+                    events.push(Event::Member(member));
                 }
                 gossip::Action::Serves { boot, changes } => {
                     events.extend(

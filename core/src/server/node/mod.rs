@@ -5,6 +5,7 @@ mod balance;
 mod cluster;
 mod cluster_queries;
 mod health;
+mod history;
 mod legacy_revocations;
 mod peer_request;
 mod pending_calls;
@@ -23,6 +24,7 @@ use super::message::{Message, ToNode, ToWorker};
 use super::settings::Settings;
 use crate::event::{self, Events};
 use crate::gossip;
+use crate::history::{Delivery, History, Input as HistoryInput};
 use crate::host::{Action, Host, Input};
 use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
@@ -34,6 +36,7 @@ use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use crate::varint::narrow;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
@@ -70,6 +73,9 @@ pub struct Node {
     suspected: BTreeSet<Place>,
     health: Health,
     records: records::Machine,
+    history: Option<Box<History>>,
+    /// The webhook's requests that the driver has not taken yet.
+    deliveries: VecDeque<Delivery>,
     revocations: Revocations,
     revoke_requests: RevokeRequests,
     cluster_queries: ClusterQueries,
@@ -168,6 +174,8 @@ impl Node {
             suspected: BTreeSet::new(),
             health: Health::default(),
             records: records::Machine::new(records),
+            history: None,
+            deliveries: VecDeque::new(),
             revocations: Revocations::default(),
             revoke_requests: RevokeRequests::default(),
             cluster_queries: ClusterQueries::default(),
@@ -260,6 +268,7 @@ impl Node {
             }
             ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
+            ToNode::History(input) => self.send_to_history(*input),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }
     }
@@ -267,6 +276,7 @@ impl Node {
     fn ready(&mut self) {
         if matches!(self.lifecycle, Lifecycle::Joining) && !self.await_certificates() {
             self.lifecycle = Lifecycle::Serving;
+            self.send_to_history(HistoryInput::Ready);
             self.publish_revocations();
             self.broadcast(&ToWorker::Ready(true));
         }
@@ -305,6 +315,8 @@ impl Node {
 
     fn route(&mut self, change: &Change) {
         self.balance.apply(&mut self.routes, change);
+        let (Change::Put(key, _) | Change::Remove(key, _)) = change;
+        self.report_route(key);
         if let Change::Remove(endpoint, place) = change {
             self.forget_health(endpoint, *place);
         }
@@ -372,6 +384,7 @@ impl Node {
             Event::Revoked(revocation) => self.import_revocation(&revocation),
             Event::Records(input) => self.send_to_records(input),
             Event::Part(round, node, result) => self.add_peer_part(round, node, result),
+            Event::Member(member) => self.report_member(&member),
             Event::Ready => self.ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
             // exit anyway, so let its calls finish.
@@ -399,6 +412,7 @@ impl Node {
         if !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving) {
             return;
         }
+        self.send_to_history(HistoryInput::Drain);
         self.send_to_gossip(gossip::Input::Drain);
         self.lifecycle = Lifecycle::Draining(Drain {
             busy: (0..self.workers).map(WorkerId).collect(),
@@ -458,6 +472,7 @@ impl Node {
     /// Starts the last step of shutdown: announcing the departure. Other nodes keep sending sync
     /// requests until they have learned of it.
     fn end(&mut self, cut: u64) {
+        self.send_to_history(HistoryInput::Stop);
         if self.cluster.is_some() {
             self.lifecycle = Lifecycle::Leaving(cut);
             self.send_to_gossip(gossip::Input::Leave);
@@ -487,6 +502,7 @@ impl Machine for Node {
         if let Input::Wall(wall) = input {
             self.expire_revocations(wall);
             self.send_to_records(records::Input::Wall(wall));
+            self.send_to_history(HistoryInput::Wall(wall));
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
             self.receive(now, message);
@@ -518,6 +534,7 @@ impl Machine for Node {
         if !matches!(self.lifecycle, Lifecycle::Over) {
             self.finish_surveys();
             self.advance_cluster_queries();
+            self.tick_history(now);
             self.records.tick(now);
             self.pump_records();
             self.pump();
@@ -557,6 +574,7 @@ impl Machine for Node {
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
         let own = own.into_iter().chain(waiting).chain(self.records.deadline());
         let own = own.chain(self.revoke_requests.deadline()).chain(self.cluster_queries.deadline());
+        let own = own.chain(self.history().and_then(Machine::deadline));
         own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::gossip;
+use crate::history;
 use crate::machine::Machine as _;
 use crate::records::{Action, Input, Kind};
 
@@ -37,6 +38,11 @@ impl Node {
                 }
                 Action::Store(batch) => self.actions.push_back(batch.send()),
                 Action::Stored { .. } => self.confirm_requests(),
+                Action::Changed(record) if history::is_own(record.kind) => {
+                    if let Some(history) = &mut self.history {
+                        history.handle(self.clock.now(), history::Input::Record(record));
+                    }
+                }
                 // Records of unknown kinds are only relayed.
                 Action::Changed(_) => {}
             }

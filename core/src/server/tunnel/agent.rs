@@ -2,6 +2,7 @@
 //! agent.
 
 mod calls;
+mod history;
 mod lease;
 mod opening;
 
@@ -9,7 +10,8 @@ use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
 use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
-use crate::host::{Event, Port};
+use crate::history::{Cause, TunnelChange};
+use crate::host::{Event, Fault, Port};
 use crate::http1::server as http1;
 use crate::id::{Boot, WorkerId};
 use crate::machine::{Machine as _, next_action};
@@ -137,6 +139,7 @@ impl AgentConnection {
 
     /// Closes the tunnel and aborts its calls in flight.
     pub(in crate::server) fn disconnect(&mut self, now: Instant) {
+        self.set_cause(Cause::Disconnected);
         self.stage.close(now, Reason::Closed);
         self.leave(Reason::Closed);
     }
@@ -247,6 +250,7 @@ impl AgentConnection {
             registration.reported = ReportedState::default();
         } else if registration.reported.update(now, state) {
             self.actions.push_back(Action::AgentState(registration.key.clone(), state));
+            self.report(TunnelChange::State(state));
         }
     }
 
@@ -262,6 +266,7 @@ impl AgentConnection {
                 let note = registration.note(peer);
                 self.actions.push_back(Action::Serves(endpoint, self.number, registration.holder));
                 self.actions.push_back(Action::note(note));
+                self.report_opened();
                 if self.admission.is_draining() {
                     self.ask_to_move(now);
                 }
@@ -296,6 +301,7 @@ impl AgentConnection {
         {
             let endpoint = registration.key.clone();
             self.actions.push_back(Action::Leaves(endpoint, self.number, reason));
+            self.report_closed(reason);
         }
     }
 
@@ -324,6 +330,9 @@ impl Connection for AgentConnection {
         if let (Some(registration), Event::Received(_)) = (&mut self.registration, &event) {
             registration.awaited = None;
             self.actions.extend(registration.suspected.take().map(|_| Action::Alive));
+        }
+        if matches!(event, Event::Lost(Fault::TimedOut | Fault::Unreachable)) {
+            self.set_cause(Cause::NetworkLost);
         }
         self.stage.event(now, event);
         self.open(now);
@@ -438,6 +447,8 @@ impl Connection for AgentConnection {
                     if let Stage::Opening(handshake) = &mut self.stage {
                         handshake.reply(now, answer::error_with_message(reason, &quota, ""));
                     }
+                    let token = admitted.token.as_ref().map(|(token, _)| token);
+                    self.actions.extend(admitted.refusal(token, reason));
                     let note = Note::Refused { port, peer, reason, suppressed: 0 };
                     self.actions.push_back(Action::note(note));
                 }

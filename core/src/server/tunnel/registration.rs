@@ -1,11 +1,13 @@
 //! The registration state of an agent's tunnel.
 
 use crate::auth::Token;
+use crate::history::Cause;
 use crate::id::Boot;
 use crate::note::Note;
 use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::server::access::Lease;
+use crate::server::connection::AgentOrigin;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
@@ -42,6 +44,9 @@ pub(super) struct Registration {
     pub(super) lease: Option<Box<(Token, Lease)>>,
     /// A replacement token that is being verified.
     pub(super) replacement_token: Option<Box<Token>>,
+    pub(super) origin: AgentOrigin,
+    /// Why the tunnel stops serving, if its reason for closing does not show that.
+    pub(super) cause: Option<Cause>,
 }
 
 impl Registration {

@@ -260,6 +260,7 @@ impl Worker {
                 | connection::Action::Serves(..)
                 | connection::Action::Leaves(..)
                 | connection::Action::AgentState(..)
+                | connection::Action::History(_)
                 | connection::Action::Silent
                 | connection::Action::Alive
                 | connection::Action::LinkUp(_)

@@ -8,6 +8,7 @@ mod drain;
 mod endpoints;
 mod eviction;
 mod health;
+pub(super) mod history;
 mod holders;
 mod links;
 mod overload;
@@ -79,6 +80,7 @@ pub struct Worker {
     /// The request bodies that are still being forwarded after their clients have finished.
     remainders: BTreeMap<CallId, Box<Remainder>>,
     health: Health,
+    history: history::Refusals,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
@@ -136,6 +138,7 @@ impl Worker {
             loads: Loads::new(),
             remainders: BTreeMap::new(),
             health: Health::default(),
+            history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
             agenda: Agenda::new(),
@@ -373,6 +376,7 @@ impl Worker {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.send_to_node(ToNode::AgentState { endpoint, place, state });
             }
+            connection::Action::History(report) => self.report_to_history(conn, *report),
             connection::Action::Silent => {
                 self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
             }
@@ -462,6 +466,8 @@ impl Worker {
             }
             ToWorker::UnusableFiles(count) => self.tally.unusable_files = count,
             ToWorker::Verified { port, token, found } => self.verified(&(port, token), found),
+            ToWorker::Lapsed(token, cause, grant) => self.history.announce(token, cause, grant),
+            ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
             ToWorker::VerifyAgain => self.verify_again(),
             ToWorker::Disconnect(endpoint) => self.disconnect(&endpoint),
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
@@ -580,6 +586,7 @@ impl Host for Worker {
     fn notice(&self, notice: Notice) -> Option<Message> {
         match notice {
             Notice::Overloaded { since } => Some(Message::Worker(ToWorker::Overloaded(since))),
+            Notice::HandshakeFailed(it) => Some(Message::Worker(ToWorker::HandshakeFailed(it))),
             Notice::Accepting { conn, info } => {
                 Some(Message::Worker(ToWorker::Accepting(conn, info)))
             }

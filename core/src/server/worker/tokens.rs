@@ -39,6 +39,11 @@ impl Tokens {
     pub(super) fn clear_cache(&mut self) {
         self.valid.clear();
     }
+
+    /// Returns the claims of a token in the cache, which may have expired.
+    pub(super) fn grant(&self, port: Port, token: &Token) -> Option<Arc<Grant>> {
+        self.valid.get(&(port, token.clone())).map(Access::shared_grant)
+    }
 }
 
 impl Worker {
@@ -90,6 +95,9 @@ impl Worker {
         presented: &(Port, Token),
         found: Result<Arc<Grant>, Reason>,
     ) {
+        if presented.0 == Port::Upstream {
+            self.history.verified(&presented.1);
+        }
         let Some(Pending { waiting, share }) = self.tokens.pending.remove(presented) else {
             return;
         };

@@ -151,6 +151,15 @@ impl Rig {
         self
     }
 
+    /// Makes the node keep a history. This replaces the workers' options.
+    pub fn with_history(mut self) -> Self {
+        let history = pico_core::internal::history::Options::default();
+        self.node = self.node.with_history(history, &Seed::from_u64(7));
+        let mut options = Options::default();
+        options.history = true;
+        self.with_options(options)
+    }
+
     /// Accepts a connection on `port`.
     pub fn accept(&mut self, worker: usize, port: Port) -> At {
         self.accept_from(worker, port, "192.0.2.7:5")

@@ -1,6 +1,7 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
 mod certificates;
+mod history;
 pub(crate) mod missing;
 mod summary;
 mod view;
@@ -26,7 +27,6 @@ struct Query {
     /// The maximum number of rows, if the result is a list.
     limit: Option<usize>,
     json: bool,
-    watch: bool,
 }
 
 pub(super) fn command() -> Command {
@@ -48,6 +48,11 @@ pub(super) fn command() -> Command {
             .args(shared.clone())
             .args(admin::arguments())
     };
+    // Every node has the whole history, so its commands have no `--node`.
+    let replicated = |name: &'static str, about: &'static str| {
+        let shared = shared.iter().filter(|it| it.get_id() != "node");
+        Command::new(name).about(about).args(shared).args(admin::arguments()).arg(&limit)
+    };
     Command::new("status")
         .about("Show a node's status: nodes, endpoints, tunnels, certificates and more")
         .after_help(HELP)
@@ -55,12 +60,17 @@ pub(super) fn command() -> Command {
         .args_conflicts_with_subcommands(true)
         .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
         .subcommand(
-            sub("endpoints", "List the endpoints and the nodes that serve them")
+            history::offline(sub("endpoints", "List the endpoints and the nodes that serve them"))
                 .args([&limit, &named]),
         )
+        .subcommand(history::agents(replicated("agents", "List the connected agents")))
+        .subcommand(history::history(replicated(
+            "history",
+            "Show when and why agents came and went",
+        )))
         .subcommand(sub("tunnels", "List the agent tunnels on the node").arg(&limit))
         .subcommand(sub("certificates", "List the TLS certificates and their renewals").arg(&limit))
-        .subcommand(sub("revocations", "List token revocations").arg(limit))
+        .subcommand(sub("revocations", "List token revocations").arg(&limit))
         .subcommand(sub("gossip", "Show the node's gossip state and counters"))
 }
 
@@ -68,11 +78,22 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
         return summary::run::<P>(matches);
     };
+    if let Some(query) = history::Query::new(name, matches)? {
+        return show::<P>(matches, |session| Ok(query.fetch(session, width())?));
+    }
     let query = query(name, matches)?;
+    show::<P>(matches, |session| query.fetch(session, width()))
+}
+
+/// Prints the text that `fetch` returns: once, or repeatedly with `--watch`.
+fn show<P: Platform>(
+    matches: &ArgMatches,
+    fetch: impl Fn(&mut Session) -> Result<String, Failure>,
+) -> Result<(), Failure> {
     let mut session = Session::open::<P>(matches)?;
     let terminal = io::stdout().is_terminal();
-    let mut text = query.fetch(&mut session, width())?;
-    if !query.watch {
+    let mut text = fetch(&mut session)?;
+    if !matches.get_flag("watch") {
         log::write_stdout(&text)?;
         return Ok(());
     }
@@ -81,20 +102,14 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let (_keep, clock) = channel::<()>();
     while log::write_stdout_after(clear, &text)? {
         let _ = clock.recv_timeout(WATCH_INTERVAL);
-        // Measure the terminal again, because it may have been resized.
-        let seen = query.fetch(&mut session, width());
-        text = seen.unwrap_or_else(|failure| format!("pico: {failure}\n"));
+        text = fetch(&mut session).unwrap_or_else(|failure| format!("pico: {failure}\n"));
     }
     Ok(())
 }
 
 fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
     let text = |name: &str| matches.try_get_one::<String>(name).ok().flatten().cloned();
-    let limit = text("limit").map_or(Ok(DEFAULT_ROWS), |text| {
-        let number = text.parse().ok().filter(|number| *number > 0);
-        let why = || Refusal(format!("--limit: expected a number of at least 1, not {text:?}"));
-        number.ok_or_else(why)
-    })?;
+    let limit = limit(matches)?;
     let node = text("node");
     if let Some(node) = &node
         && (node.is_empty() || !node.bytes().all(is_name_byte))
@@ -108,8 +123,16 @@ fn query(name: &str, matches: &ArgMatches) -> Result<Query, Refusal> {
         }
         (path, limit) = (format!("endpoints/{endpoint}"), None);
     }
-    let (json, watch) = (matches.get_flag("json"), matches.get_flag("watch"));
-    Ok(Query { path, node, limit, json, watch })
+    Ok(Query { path, node, limit, json: matches.get_flag("json") })
+}
+
+/// Returns the maximum number of rows.
+fn limit(matches: &ArgMatches) -> Result<usize, Refusal> {
+    matches.try_get_one::<String>("limit").ok().flatten().map_or(Ok(DEFAULT_ROWS), |text| {
+        let number = text.parse().ok().filter(|number| *number > 0);
+        let why = || Refusal(format!("--limit: expected a number of at least 1, not {text:?}"));
+        number.ok_or_else(why)
+    })
 }
 
 /// Returns whether `byte` is valid in a node ID or endpoint name.

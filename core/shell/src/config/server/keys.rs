@@ -39,6 +39,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("Cluster", GOSSIP),
         ("Cluster", CLUSTER),
         ("State", STATE),
+        ("History and webhook", super::history::KEYS),
         ("Shutdown and workers", PROCESS),
         ("Logging", LOGGING),
     ],
@@ -62,7 +63,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("cluster.keys-file", "Keys that encrypt traffic between nodes"),
         ("log.level", "off, error, warn, info or debug"),
     ],
-    secret: &["cluster.keys", "acme.eab.hmac-key"],
+    secret: &["webhook.url", "cluster.keys", "acme.eab.hmac-key"],
     listener: &[],
     unsupported: &[
         "gossip.tls",
@@ -573,9 +574,9 @@ const STATE: &[Key<Server>] = &[Key {
     name: "state-dir",
     value: "DIR!",
     default: "",
-    help: "Directory in which the node keeps cluster state, such as token revocations and \
-           certificates, across restarts. It is created if necessary. Each node needs its \
-           own",
+    help: "Directory in which the node keeps cluster state, such as token revocations, \
+           certificates and the history, across restarts. It is created if necessary. Each node \
+           needs its own",
     set: |s, text| tls::file(&mut s.state_dir, text),
 }];
 

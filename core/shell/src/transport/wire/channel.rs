@@ -3,12 +3,13 @@
 
 use super::preface::{Preface, Rejection, Stage};
 use super::under_tls::ProxyTls;
-use super::{Event, Wire};
+use super::{Event, Session as _, Wire};
 use crate::transport::tls;
 use bytes::BytesMut;
 use pico_core::Outbox;
-use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
+use pico_core::host::{ConnectionInfo, Fault, HandshakeFailure, Input, Notice, Port};
 use pico_core::id::ConnId;
+use pico_core::internal::client_hello::Parsed;
 use pico_core::note::{Distrust, ProxyError};
 use std::collections::VecDeque;
 use std::mem;
@@ -370,6 +371,19 @@ impl Channel {
             Origin::Dialled(_) if !self.known => None,
             Origin::Dialled(_) | Origin::Accepted(..) => self.wire.session()?.cut(),
         }
+    }
+
+    /// Returns the notice about an accepted connection whose TLS handshake has failed.
+    pub(crate) fn handshake_failure(&mut self) -> Option<Notice> {
+        let (Origin::Accepted(port, peer), Wire::Tls(tls), false) =
+            (self.origin, &mut self.wire, self.known)
+        else {
+            return None;
+        };
+        let Some(Distrust::Tls(error)) = tls.cut() else { return None };
+        let name =
+            if let Parsed::Name(name) = &tls.server_name { Some(name.clone()) } else { None };
+        Some(Notice::HandshakeFailed(Box::new(HandshakeFailure::new(port, peer, name, error))))
     }
 
     /// Explains why TLS with the peer or with an HTTPS proxy failed.

@@ -91,7 +91,10 @@ impl Exchange {
                 self.presented = None;
                 return self.decide(client, operation, Ok(None));
             }
-            Err(reason) => return self.decide(client, operation, Err(reason)),
+            Err(reason) => {
+                self.presented = None;
+                return self.decide(client, operation, Err(reason));
+            }
         };
         let (now, at) = (client.clock.now(), (at, token));
         // Fast path: most clients present the same token on every request.
@@ -139,7 +142,11 @@ impl Exchange {
             Some((token, access)) => Ok(Some((token, access.to(endpoint)?))),
             None => Ok(None),
         });
-        if access.is_err() {
+        if let Err(reason) = access {
+            if let Operation::Registration(operation, _) = &operation {
+                let token = self.presented.as_ref().map(|presented| presented.token());
+                client.actions.extend(operation.0.refusal(token, reason));
+            }
             // Do not keep the token of an unauthorized client in memory.
             self.presented = None;
         }

@@ -2,6 +2,7 @@
 
 use super::{AgentConnection, Stage, Waiting};
 use crate::auth::{Revocation, Revoked, Token};
+use crate::history::{Cause, TunnelChange};
 use crate::host::Port;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
@@ -32,7 +33,7 @@ impl AgentConnection {
                     admitted.token = Some((token, access));
                     self.claim(now, admitted);
                 }
-                Err(reason) => self.refuse_agent(now, reason, &admitted.endpoint, &subject),
+                Err(reason) => self.refuse_agent(now, reason, &admitted, Some(&token), &subject),
             }
         } else if let Some(registration) = &mut self.registration
             && let Some(token) = registration.replacement_token.take_if(|token| **token == at.1)
@@ -51,7 +52,9 @@ impl AgentConnection {
                     .as_deref()
                     .is_some_and(|(_, lease)| may_follow(lease, &access))
             {
+                let change = TunnelChange::Renewed(access.name().into(), access.validity());
                 registration.lease = Some(Box::new((*token, Lease::new(now, access))));
+                self.report(change);
             }
         } else if let Some((endpoint, token, _)) = self.credentials()
             && (Port::Upstream, token) == (at.0, &at.1)
@@ -66,7 +69,8 @@ impl AgentConnection {
                 // The token was valid before and the verifier is waiting for keys, so keep the
                 // tunnel open.
                 Err(Reason::VerifierUnavailable | Reason::Overloaded) => {}
-                Err(reason) => self.deny(now, reason),
+                Err(reason @ Reason::Forbidden) => self.deny(now, reason, Cause::Forbidden),
+                Err(reason) => self.deny(now, reason, Cause::TokenRejected),
             }
         }
     }
@@ -84,11 +88,13 @@ impl AgentConnection {
     }
 
     /// Closes the tunnel, or refuses the registration, because its token is no longer accepted.
-    fn deny(&mut self, now: Instant, reason: Reason) {
+    fn deny(&mut self, now: Instant, reason: Reason, cause: Cause) {
         if let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|waiting| *waiting) {
             let subject = admitted.token.as_ref().map_or("", |(_, access)| access.name());
-            self.refuse_agent(now, reason, &admitted.endpoint, subject);
+            let token = admitted.token.as_ref().map(|(token, _)| token);
+            self.refuse_agent(now, reason, &admitted, token, subject);
         } else {
+            self.set_cause(cause);
             self.leave(reason);
             self.stage.close(now, reason);
         }
@@ -98,7 +104,8 @@ impl AgentConnection {
     pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
         if self.is_revoked_by(revocation) {
             let still_valid = revocation.of == Revoked::Endpoint;
-            self.deny(now, if still_valid { Reason::Forbidden } else { Reason::Unauthenticated });
+            let reason = if still_valid { Reason::Forbidden } else { Reason::Unauthenticated };
+            self.deny(now, reason, Cause::TokenRevoked);
         }
     }
 
@@ -115,7 +122,10 @@ impl AgentConnection {
         {
             match due {
                 Due::Renew => self.ask_to_move(now),
-                Due::Leave => self.leave(Reason::Unauthenticated),
+                Due::Leave => {
+                    self.set_cause(Cause::TokenExpired);
+                    self.leave(Reason::Unauthenticated);
+                }
                 Due::Close => self.stage.close(now, Reason::Unauthenticated),
             }
         }

@@ -3,6 +3,7 @@
 use super::{
     AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
 };
+use crate::auth::Token;
 use crate::head::ResponseHead;
 use crate::host::Port;
 use crate::http1::server as http1;
@@ -10,7 +11,6 @@ use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::Owner;
 use crate::reason::Reason;
-use crate::routing::EndpointId;
 use crate::server::access::Lease;
 use crate::server::connection::{Action, Admitted};
 use crate::server::shortcuts;
@@ -42,7 +42,7 @@ impl AgentConnection {
 
     fn requested(&mut self, now: Instant, request: &http1::Request) {
         let token = self.admission.token(Port::Upstream, &request.head.fields, None);
-        match (self.admission.registration(request), token) {
+        match (self.admission.registration(request, Port::Upstream, self.peer.ip()), token) {
             (Ok(admitted), Ok(None)) => self.claim(now, admitted),
             (Ok(admitted), Ok(Some(token))) => {
                 let waiting = Waiting::Token(admitted, token.clone());
@@ -50,9 +50,7 @@ impl AgentConnection {
                 let owner = Owner::at(self.peer.ip());
                 self.actions.push_back(Action::Verify(Port::Upstream, token, Some(owner)));
             }
-            (Ok(admitted), Err(reason)) => {
-                self.refuse_agent(now, reason, &admitted.endpoint, "");
-            }
+            (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
             (Err(reason), _) => self.refuse(now, reason),
         }
     }
@@ -73,7 +71,7 @@ impl AgentConnection {
         if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.settings.boot) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
-        let Admitted { endpoint, key, answer, token, shortcut } = admitted;
+        let Admitted { endpoint, key, answer, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.tcp_name().is_some() {
             handshake.limits = Arc::new(tcp::tunnel_limits(&self.settings.limits));
@@ -96,6 +94,8 @@ impl AgentConnection {
             awaited: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
             replacement_token: None,
+            origin,
+            cause: None,
         }));
     }
 
@@ -137,10 +137,12 @@ impl AgentConnection {
         &mut self,
         now: Instant,
         reason: Reason,
-        endpoint: &EndpointId,
+        admitted: &Admitted,
+        token: Option<&Token>,
         subject: &str,
     ) {
-        let (endpoint, subject, peer) = (endpoint.to_string(), subject.into(), self.peer);
+        self.actions.extend(admitted.refusal(token, reason));
+        let (endpoint, subject, peer) = (admitted.endpoint.to_string(), subject.into(), self.peer);
         let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
         self.refuse_with(now, reason, note);
     }

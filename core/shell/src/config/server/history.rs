@@ -1,0 +1,130 @@
+//! Configuration keys for the history and the webhook.
+
+use super::Server;
+use crate::config::key::Key;
+use crate::config::value::duration;
+use crate::config::{ConfigErrors, tls};
+use crate::webhook::{self, Receiver};
+use pico_core::internal::history::Options;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The settings of the history and the webhook.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    retention: Duration,
+    url: String,
+    secret_file: Option<PathBuf>,
+    root_cas: Option<PathBuf>,
+    delay: Duration,
+    /// The webhook's receiver, once the settings have been checked.
+    pub(crate) receiver: Option<Receiver>,
+}
+
+pub(super) const KEYS: &[Key<Server>] = &[
+    Key {
+        name: "history.retention",
+        value: "DURATION",
+        default: "7d",
+        help: "How long to keep the history of agents' connections. 0 disables the history, the \
+               list of agents and the webhook",
+        set: |s, text| {
+            let found = duration(text)?;
+            if !found.is_zero() && !(RETENTION_MIN..=RETENTION_MAX).contains(&found) {
+                return Err(format!("expected 0, or a duration from 1s to 1y, not {text:?}"));
+            }
+            s.history.retention = found;
+            Ok(())
+        },
+    },
+    Key {
+        name: "webhook.url",
+        value: "URL",
+        default: "",
+        help: "URL that receives a POST request when an endpoint goes offline or comes back",
+        set: |s, text| {
+            s.history.url = text.into();
+            Ok(())
+        },
+    },
+    Key {
+        name: "webhook.secret-file",
+        value: "FILE!",
+        default: "",
+        help: "File with the secret that signs the webhook's requests, such as a key from pico \
+               keygen",
+        set: |s, text| tls::file(&mut s.history.secret_file, text),
+    },
+    Key {
+        name: "webhook.delay",
+        value: "DURATION",
+        default: "30s",
+        help: "How long an endpoint must stay offline or online before the change is reported",
+        set: |s, text| {
+            let found = duration(text)?;
+            if found > DELAY_MAX {
+                return Err(format!("expected a duration of at most 1d, not {text:?}"));
+            }
+            s.history.delay = found;
+            Ok(())
+        },
+    },
+    Key {
+        name: "webhook.tls.root-cas",
+        value: "FILE!",
+        default: "",
+        help: "PEM file with CAs to trust for webhook.url, in addition to the system's",
+        set: |s, text| tls::file(&mut s.history.root_cas, text),
+    },
+];
+
+impl History {
+    /// Checks the webhook's settings and its files.
+    pub(super) fn check(&mut self, errors: &mut ConfigErrors) {
+        if self.url.is_empty() || errors.mentions("webhook.secret-file") {
+            return;
+        }
+        if self.retention <= self.delay {
+            errors.add(
+                "webhook.url: the webhook needs a history.retention that is longer than \
+                 webhook.delay"
+                    .into(),
+            );
+        }
+        let url = errors.take(webhook::parse_url(&self.url));
+        let Some(secret_file) = self.secret_file.clone() else {
+            return errors.add(
+                "webhook.url: requests must be signed; set webhook.secret-file to a file with a \
+                 key from pico keygen"
+                    .into(),
+            );
+        };
+        let open = |url| errors.take(Receiver::open(url, secret_file, self.root_cas.clone()));
+        self.receiver = url.and_then(open);
+    }
+
+    /// Returns the options of the node's history, or `None` if it is disabled.
+    pub(crate) fn options(&self) -> Option<Options> {
+        let mut options = Options::default();
+        options.retention = self.retention;
+        options.webhook_delay = self.receiver.is_some().then_some(self.delay);
+        (!self.retention.is_zero()).then_some(options)
+    }
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            retention: Options::default().retention,
+            url: String::new(),
+            secret_file: None,
+            root_cas: None,
+            delay: Duration::from_secs(30),
+            receiver: None,
+        }
+    }
+}
+
+const RETENTION_MIN: Duration = Duration::from_secs(1);
+const RETENTION_MAX: Duration = Duration::from_hours(365 * 24);
+const DELAY_MAX: Duration = Duration::from_hours(24);

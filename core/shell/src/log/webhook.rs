@@ -1,0 +1,16 @@
+//! Logs the results of the webhook's requests.
+
+use super::event::PROCESS;
+use pico_core::internal::history::Delivery;
+
+/// Logs the result of one attempt.
+pub(crate) fn attempted(Delivery { endpoint, id, .. }: &Delivery, result: &Result<(), String>) {
+    match result {
+        Ok(()) => tracing::info!(target: PROCESS, %endpoint, id, "webhook delivered"),
+        Err(why) => {
+            let hint = "the request is retried; check webhook.url and its server";
+            tracing::warn!(target: PROCESS, %endpoint, id, why, hint, "webhook failed");
+        }
+    }
+    super::flush();
+}

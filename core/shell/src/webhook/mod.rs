@@ -1,0 +1,132 @@
+//! Signs and sends the webhook's requests (`spec/webhook.md`). The control plane decides what to
+//! send and when to retry.
+
+use crate::http_client::{Client, Request, Url};
+use crate::log;
+use crate::parse::secret::read_secret_line;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::transport::tls::{ClientTls, ReloadedConfig};
+use aws_lc_rs::hmac;
+use data_encoding::{BASE64, BASE64_NOPAD};
+use http::Method;
+use pico_core::internal::history::Delivery;
+use pico_core::routing::EndpointId;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::Builder;
+
+/// The server that receives the webhook.
+#[derive(Clone, Debug)]
+pub(crate) struct Receiver {
+    url: Url,
+    secret_file: PathBuf,
+    tls: ClientTls,
+}
+
+/// Parses `webhook.url`. The error does not repeat the URL, which can contain a secret.
+pub(crate) fn parse_url(text: &str) -> Result<Url, String> {
+    let has_scheme = ["http://", "https://"].iter().any(|it| text.to_lowercase().starts_with(it));
+    Url::parse(text).ok().filter(|_| has_scheme).ok_or_else(|| {
+        "webhook.url: expected an http:// or https:// URL without a username, spaces or \
+         non-ASCII characters"
+            .into()
+    })
+}
+
+impl Receiver {
+    /// Checks that the secret and the CAs can be read.
+    pub(crate) fn open(
+        url: Url,
+        secret_file: PathBuf,
+        root_cas: Option<PathBuf>,
+    ) -> Result<Self, String> {
+        read_secret(&secret_file)?;
+        let tls = ClientTls { root_cas, ..ClientTls::default() };
+        if tls.root_cas.is_some() {
+            ReloadedConfig::open(&tls)
+                .map_err(|wrong| format!("webhook.tls.{}", wrong.join("; ")))?;
+        }
+        Ok(Self { url, secret_file, tls })
+    }
+
+    /// Starts the threads that send requests, which end when the returned channel is dropped. They
+    /// call `report` with the success of each delivery.
+    ///
+    /// The channel needs no limit, because the control plane limits the deliveries in flight.
+    pub(crate) fn start<P: Platform>(
+        &self,
+        report: impl Fn(EndpointId, bool) + Clone + Send + 'static,
+    ) -> io::Result<Sender<Delivery>> {
+        let (sender, deliveries) = mpsc::channel::<Delivery>();
+        let deliveries = Arc::new(Mutex::new(deliveries));
+        for _ in 0..Delivery::CONCURRENCY {
+            let (receiver, report) = (self.clone(), report.clone());
+            let deliveries = Arc::clone(&deliveries);
+            let next =
+                move || deliveries.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
+            Builder::new().name("pico-webhook".into()).spawn(move || {
+                let mut client = Client::new::<P>();
+                (client.tls, client.redirects_max) = (receiver.tls.clone(), 0);
+                while let Some(delivery) = next() {
+                    let result = receiver.send(&mut client, &delivery);
+                    log::webhook::attempted(&delivery, &result);
+                    report(delivery.endpoint, result.is_ok());
+                }
+            })?;
+        }
+        Ok(sender)
+    }
+
+    fn send(&self, client: &mut Client, delivery: &Delivery) -> Result<(), String> {
+        // The file is read each time, so that the secret can be rotated without a restart.
+        let (secret, timestamp) = (read_secret(&self.secret_file)?, Clock::wall().as_unix());
+        let request = Request::new(Method::POST, self.url.clone())
+            .header("Content-Type", "application/json")?
+            .header("webhook-id", &delivery.id)?
+            .header("webhook-timestamp", &timestamp.to_string())?
+            .header("webhook-signature", &sign(&secret, &delivery.id, timestamp, &delivery.body))?;
+        let response = client.send(request.body(&*delivery.body)).map_err(|why| why.to_string())?;
+        let status = response.head.status;
+        let failure = || format!("expected a 2xx status, received {}", status.as_u16());
+        status.is_success().then_some(()).ok_or_else(failure)
+    }
+}
+
+fn read_secret(file: &Path) -> Result<Vec<u8>, String> {
+    let line = read_secret_line("webhook.secret-file", file)?;
+    let text = line.strip_prefix("whsec_").unwrap_or(&line).trim_end_matches('=');
+    let secret = BASE64_NOPAD.decode(text.as_bytes()).ok();
+    secret.filter(|secret| secret.len() >= SECRET_MIN).ok_or_else(|| {
+        format!(
+            "webhook.secret-file: expected at least {SECRET_MIN} bytes in base64 in {}; create a \
+             secret with pico keygen",
+            file.display()
+        )
+    })
+}
+
+/// Returns the value of the `webhook-signature` header, as Standard Webhooks defines it.
+fn sign(secret: &[u8], id: &str, timestamp: u64, body: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
+    let tag = hmac::sign(&key, format!("{id}.{timestamp}.{body}").as_bytes());
+    format!("v1,{}", BASE64.encode(tag.as_ref()))
+}
+
+/// The minimum length of a secret, in bytes.
+const SECRET_MIN: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_signature_matches_the_vector_in_the_specification() {
+        let secret = BASE64.decode(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
+        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek", r#"{"test": 2432232314}"#);
+        let expected = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+        assert_eq!(sign(&secret, id, 1_614_265_330, body), expected);
+    }
+}

@@ -1,0 +1,181 @@
+//! The reasons why an agent disconnected or could not connect.
+
+use crate::host::Fault;
+use crate::note::{TlsError, Why};
+use crate::reason::Reason;
+use serde::{Serialize, Serializer};
+
+macro_rules! causes {
+    ($($variant:ident = $code:literal, $name:literal, $message:literal, $hint:expr;)+) => {
+        /// Why an agent disconnected or could not connect.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        pub enum Cause {
+            $(#[doc = concat!("`", $name, "`: ", $message, ".")] $variant,)+
+        }
+
+        impl Cause {
+            /// All causes.
+            pub const ALL: &[Self] = &[$(Self::$variant,)+];
+
+            /// Returns the number that stands for the cause in records.
+            pub const fn code(self) -> u8 {
+                match self { $(Self::$variant => $code,)+ }
+            }
+
+            /// Returns the name used in the status API and on the wire.
+            pub const fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)+ }
+            }
+
+            /// Describes the cause for an operator.
+            pub const fn message(self) -> &'static str {
+                match self { $(Self::$variant => $message,)+ }
+            }
+
+            /// Returns what an operator can do about the cause.
+            pub const fn hint(self) -> Option<&'static str> {
+                match self { $(Self::$variant => $hint,)+ }
+            }
+        }
+    };
+}
+
+causes! {
+    Unknown = 1, "unknown", "the cause is unknown", None;
+    Shutdown = 2, "shutdown", "the agent shut down cleanly", None;
+    AgentKilled = 3, "agent_killed", "the agent was killed or crashed",
+        Some("check the agent's process; a proxy that drops the connection looks the same");
+    ConnectionReset = 4, "connection_reset", "the connection was closed while the agent ran",
+        Some("check the proxies, firewalls and load balancers between the agent and the node");
+    NetworkLost = 5, "network_lost", "the network was lost",
+        Some("check the agent's network, and that its machine is not off or suspended");
+    NodeDied = 6, "node_died", "the node died", Some("check the node's process and its machine");
+    NodeDrained = 7, "node_drained", "the node shut down", None;
+    TokenExpired = 8, "token_expired", "the token expired", Some("give the agent a new token");
+    TokenRevoked = 9, "token_revoked", "the token was revoked",
+        Some("see pico status revocations, and give the agent a new token if it needs access");
+    TokenRejected = 10, "token_rejected", "the token was rejected",
+        Some("check the token against the node's keys and rules with pico token show");
+    TokenMissing = 11, "token_missing", "the agent presented no token",
+        Some("give the agent a token");
+    Forbidden = 12, "forbidden", "the token does not cover the endpoint",
+        Some("correct the endpoint's name, or give the agent a token for this endpoint");
+    Disconnected = 13, "disconnected_by_operator", "an operator disconnected the agent", None;
+    QuotaExceeded = 14, "quota_exceeded", "a quota was exceeded",
+        Some("stop other agents, or raise the limits in upstream.quota");
+    Overloaded = 15, "overloaded", "the node was overloaded or could not verify tokens", None;
+    ProtocolError = 16, "protocol_error", "the tunnel protocol was violated",
+        Some("check for a proxy that modifies WebSocket traffic, and upgrade the agent");
+    CertificateRejected = 17, "certificate_rejected", "the agent rejected the node's certificate",
+        Some("give the agent the right CA, and check the certificate's names and expiry");
+    ClientCertificateRejected = 18, "client_certificate_rejected",
+        "the node rejected the agent's certificate",
+        Some("give the agent a valid certificate from the node's client CA");
+    TlsFailed = 19, "tls_failed", "the TLS handshake failed", None;
+    DnsFailed = 20, "dns_failed", "the DNS lookup failed", None;
+    ConnectionRefused = 21, "connection_refused", "the connection was refused", None;
+    ProxyFailed = 22, "proxy_failed", "the agent's HTTP proxy did not connect", None;
+    HttpError = 23, "http_error", "the handshake received an HTTP error", None;
+}
+
+impl Cause {
+    /// Returns the cause with this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|cause| cause.name() == name)
+    }
+
+    /// Returns the cause with this code. A newer node can write codes that are not known here.
+    pub(super) fn from_code(code: u8) -> Self {
+        let at = usize::from(code).wrapping_sub(1);
+        Self::ALL.get(at).copied().unwrap_or(Self::Unknown)
+    }
+
+    /// Classifies the reason for which a node's side of a tunnel closed.
+    pub(crate) fn of_tunnel(reason: Reason) -> Self {
+        if matches!(reason, Reason::Closed | Reason::Draining | Reason::Canceled) {
+            Self::Shutdown
+        } else if reason == Reason::ConnectionLost {
+            Self::AgentKilled
+        } else if matches!(reason, Reason::HeartbeatTimeout | Reason::WriteTimeout) {
+            Self::NetworkLost
+        } else if reason == Reason::Overloaded {
+            Self::Overloaded
+        } else {
+            Self::ProtocolError
+        }
+    }
+
+    /// Classifies a node's failed TLS handshake. Returns `None` for failures that are typical of
+    /// port scanners.
+    pub(crate) const fn of_handshake(error: TlsError) -> Option<Self> {
+        match error {
+            TlsError::Refused(alert) if concerns_certificate(alert) => {
+                Some(Self::CertificateRejected)
+            }
+            TlsError::Refused(_) => Some(Self::TlsFailed),
+            TlsError::Expired
+            | TlsError::UnknownIssuer
+            | TlsError::WrongName
+            | TlsError::Revoked
+            | TlsError::BadCertificate
+            | TlsError::NoCertificate => Some(Self::ClientCertificateRejected),
+            TlsError::Clear | TlsError::Incompatible | TlsError::Broken => None,
+        }
+    }
+
+    /// Classifies an agent's lost tunnel or failed connection attempt.
+    pub(crate) const fn of_attempt(why: Why) -> Self {
+        match why {
+            Why::Fault(Fault::Refused) => Self::ConnectionRefused,
+            Why::Fault(Fault::TimedOut | Fault::Unreachable)
+            | Why::Reason(Reason::HeartbeatTimeout | Reason::WriteTimeout) => Self::NetworkLost,
+            Why::Fault(Fault::Reset)
+            | Why::Reason(Reason::ConnectionLost | Reason::UpstreamLost | Reason::Closed) => {
+                Self::ConnectionReset
+            }
+            Why::Fault(Fault::NoSuchHost) => Self::DnsFailed,
+            Why::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
+            // The roles are the reverse of those in a node's handshake.
+            Why::Fault(Fault::Tls(error)) => match Self::of_handshake(error) {
+                Some(Self::CertificateRejected) => Self::ClientCertificateRejected,
+                Some(Self::ClientCertificateRejected) => Self::CertificateRejected,
+                Some(_) | None => Self::TlsFailed,
+            },
+            Why::Status(401) | Why::Reason(Reason::Unauthenticated) => Self::TokenRejected,
+            Why::Status(403) | Why::Reason(Reason::Forbidden) => Self::Forbidden,
+            Why::Status(429) => Self::QuotaExceeded,
+            Why::Status(_) => Self::HttpError,
+            Why::Reason(Reason::Draining) => Self::NodeDrained,
+            Why::Fault(Fault::Exhausted | Fault::Other) | Why::Reason(_) => Self::Unknown,
+        }
+    }
+}
+
+impl Serialize for Cause {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+/// Returns whether a TLS alert rejects the recipient's certificate (RFC 8446, section 6.2).
+/// `decrypt_error` (51) results from trusting another CA that has the same name.
+const fn concerns_certificate(alert: u8) -> bool {
+    matches!(alert, 42..=46 | 48 | 51 | 116)
+}
+
+/// Returns the name of a TLS alert that is common in failed handshakes.
+pub(super) const fn alert_name(alert: u8) -> Option<&'static str> {
+    Some(match alert {
+        40 => "handshake_failure",
+        42 => "bad_certificate",
+        43 => "unsupported_certificate",
+        44 => "certificate_revoked",
+        45 => "certificate_expired",
+        46 => "certificate_unknown",
+        48 => "unknown_ca",
+        51 => "decrypt_error",
+        70 => "protocol_version",
+        80 => "internal_error",
+        _ => return None,
+    })
+}

@@ -1,0 +1,274 @@
+//! The encoding of an endpoint's history (`spec/history.md`), and its basic types.
+
+use super::entry::{Agent, Entry, Kind, TEXT_MAX, TokenTimes};
+use super::introduction::ERRORS_MAX;
+use super::log::Log;
+use super::webhook::Notice;
+use super::{Cause, MILLIS_MAX, Millis};
+use crate::id::Boot;
+use crate::varint::{self, Cursor};
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// Builds the value of a record.
+#[derive(Default)]
+pub(super) struct Writer(pub(super) Vec<u8>);
+
+impl Writer {
+    pub(super) fn new() -> Self {
+        Self(Vec::from([FORMAT]))
+    }
+
+    pub(super) fn byte(&mut self, byte: u8) {
+        self.0.push(byte);
+    }
+
+    pub(super) fn number(&mut self, number: u64) {
+        varint::put(&mut self.0, number.min(MILLIS_MAX));
+    }
+
+    pub(super) fn count(&mut self, count: usize) {
+        self.number(varint::wide(count));
+    }
+
+    pub(super) fn optional(&mut self, number: Option<u64>) {
+        self.number(number.map_or(0, |number| number + 1));
+    }
+
+    pub(super) fn id(&mut self, id: u64) {
+        self.0.extend(id.to_be_bytes());
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        self.count(bytes.len());
+        self.0.extend(bytes);
+    }
+
+    pub(super) fn text(&mut self, text: &str) {
+        self.bytes(text.as_bytes());
+    }
+
+    pub(super) fn address(&mut self, address: IpAddr) {
+        match address {
+            IpAddr::V4(address) => self.bytes(&address.octets()),
+            IpAddr::V6(address) => self.bytes(&address.octets()),
+        }
+    }
+
+    pub(super) fn cause(&mut self, cause: Option<Cause>) {
+        self.byte(cause.map_or(0, Cause::code));
+    }
+}
+
+/// Reads the value of a record. Each method returns `None` if the value is malformed.
+pub(super) struct Reader<'a>(Cursor<'a>);
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(value: &'a [u8]) -> Option<Self> {
+        value.strip_prefix(&[FORMAT]).map(|rest| Self(Cursor::new(rest)))
+    }
+
+    pub(super) fn byte(&mut self) -> Option<u8> {
+        self.0.byte().ok()
+    }
+
+    /// Reads a number, which is small enough that sums of a few cannot overflow.
+    pub(super) fn number(&mut self) -> Option<u64> {
+        self.0.number().ok().filter(|number| *number <= MILLIS_MAX)
+    }
+
+    pub(super) fn id(&mut self) -> Option<u64> {
+        (0..8).try_fold(0, |id, _| Some(id << 8 | u64::from(self.byte()?)))
+    }
+
+    pub(super) fn text(&mut self) -> Option<String> {
+        let bytes = self.0.text().ok().filter(|bytes| bytes.len() <= TEXT_MAX)?;
+        core::str::from_utf8(bytes).ok().map(String::from)
+    }
+
+    pub(super) fn address(&mut self) -> Option<IpAddr> {
+        let bytes = self.0.text().ok()?;
+        let v6 = || <[u8; 16]>::try_from(bytes).map(IpAddr::from);
+        <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| v6()).ok()
+    }
+
+    /// Reads a count, and then that many items.
+    pub(super) fn list<T>(
+        &mut self,
+        mut item: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
+        (0..self.number()?).map(|_| item(self)).collect()
+    }
+
+    fn index<'b, T>(&mut self, table: &'b [T]) -> Option<&'b T> {
+        table.get(varint::narrow(self.number()?))
+    }
+}
+
+/// Converts the result of [`Writer::cause`].
+pub(super) fn optional_cause(code: u8) -> Option<Cause> {
+    (code != 0).then(|| Cause::from_code(code))
+}
+
+impl Log {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let nodes: BTreeSet<_> = self.entries.iter().map(|entry| entry.node).collect();
+        let agents: BTreeSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
+        let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
+        let mut out = Writer::new();
+        out.number(self.horizon);
+        out.count(self.notice.iter().len());
+        self.notice.inspect(|notice| notice.encode(&mut out));
+        out.count(nodes.len());
+        for node in &nodes {
+            out.id(node.0);
+        }
+        out.count(agents.len());
+        for agent in &agents {
+            agent.encode(&mut out);
+        }
+        out.count(self.entries.len());
+        for entry in &self.entries {
+            out.count(nodes.partition_point(|node| *node < entry.node));
+            out.count(agents.partition_point(|agent| **agent < *entry.agent));
+            entry.encode(&mut out);
+        }
+        out.0
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+        let mut from = Reader::new(value)?;
+        let (horizon, notice) = (from.number()?, from.list(Notice::decode)?.pop());
+        let nodes = from.list(|from| from.id().map(Boot))?;
+        let agents = from.list(|from| Agent::decode(from).map(Arc::new))?;
+        let entries = from.list(|from| {
+            let (node, agent) = (*from.index(&nodes)?, Arc::clone(from.index(&agents)?));
+            Entry::decode(from, node, agent)
+        })?;
+        Some(Self { entries, horizon, notice })
+    }
+}
+
+impl Agent {
+    /// Returns an upper bound on the encoded size.
+    pub(super) const fn size(&self) -> usize {
+        let address = if self.address.is_ipv4() { 5 } else { 17 };
+        14 + address + self.name.len() + self.version.len() + self.subject.len()
+    }
+
+    fn encode(&self, out: &mut Writer) {
+        out.id(self.instance);
+        out.address(self.address);
+        for text in [&self.name, &self.version, &self.subject] {
+            out.text(text);
+        }
+    }
+
+    fn decode(from: &mut Reader<'_>) -> Option<Self> {
+        let (instance, address) = (from.id()?, from.address()?);
+        let (name, version, subject) = (from.text()?, from.text()?, from.text()?);
+        Some(Self { instance, address, name, version, subject })
+    }
+}
+
+impl Kind {
+    const ALL: [Self; 5] =
+        [Self::Tunnel, Self::Paused, Self::Unhealthy, Self::Refused, Self::Outage];
+
+    pub(super) const fn code(self) -> u8 {
+        match self {
+            Self::Tunnel => 0,
+            Self::Paused => 1,
+            Self::Unhealthy => 2,
+            Self::Refused => 3,
+            Self::Outage => 4,
+        }
+    }
+}
+
+impl Entry {
+    /// Returns an upper bound on the encoded size, without the node and the agent.
+    pub(super) fn size(&self) -> usize {
+        let mut out = Writer(Vec::with_capacity(64));
+        self.encode(&mut out);
+        out.0.len() + 4
+    }
+
+    fn encode(&self, out: &mut Writer) {
+        out.byte(self.kind.code());
+        for number in [self.serial, self.revision, self.count, self.first, self.last - self.first] {
+            out.number(number);
+        }
+        out.optional(self.end.map(|end| end - self.last));
+        out.cause(self.cause);
+        out.optional(self.token.map(|token| token.expires));
+        self.token.inspect(|token| out.number(token.notice));
+        out.count(self.errors.len());
+        for (cause, count) in &self.errors {
+            out.cause(Some(*cause));
+            out.number(u64::from(*count));
+        }
+    }
+
+    fn decode(from: &mut Reader<'_>, node: Boot, agent: Arc<Agent>) -> Option<Self> {
+        let kind = *Kind::ALL.get(usize::from(from.byte()?))?;
+        let (serial, revision, count) = (from.number()?, from.number()?, from.number()?);
+        let first: Millis = from.number()?;
+        let last = first + from.number()?;
+        let end = from.number()?.checked_sub(1).map(|length| last + length);
+        let cause = optional_cause(from.byte()?);
+        let token = match from.number()?.checked_sub(1) {
+            Some(expires) => Some(TokenTimes { expires, notice: from.number()? }),
+            None => None,
+        };
+        let error = |from: &mut Reader<'_>| {
+            Some((Cause::from_code(from.byte()?), from.number()?.try_into().ok()?))
+        };
+        let errors = from.list(error).filter(|errors| errors.len() <= ERRORS_MAX)?;
+        let entry = Self {
+            node,
+            serial,
+            revision,
+            kind,
+            agent,
+            first,
+            last,
+            count,
+            end,
+            cause,
+            token,
+            errors,
+        };
+        (count > 0).then_some(entry)
+    }
+}
+
+impl Notice {
+    fn encode(&self, out: &mut Writer) {
+        out.number(self.created);
+        out.byte(u8::from(self.is_done));
+        out.number(self.outages);
+        out.id(self.id);
+        out.number(self.since);
+        out.cause(Some(self.cause));
+        out.optional(self.back);
+    }
+
+    fn decode(from: &mut Reader<'_>) -> Option<Self> {
+        Some(Self {
+            created: from.number()?,
+            is_done: from.byte()? != 0,
+            outages: from.number()?,
+            id: from.id()?,
+            since: from.number()?,
+            cause: Cause::from_code(from.byte()?),
+            back: from.number()?.checked_sub(1),
+        })
+    }
+}
+
+/// The first byte of every value.
+const FORMAT: u8 = 1;

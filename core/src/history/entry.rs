@@ -1,0 +1,109 @@
+//! One entry in the history of an endpoint.
+
+use super::{Cause, Millis};
+use crate::id::Boot;
+use crate::rpc::Identity;
+use crate::seed::fnv1a;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// An agent process, as a node sees it. All texts are untrusted.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Agent {
+    /// The instance ID that the agent sent, with the lowest bit set. For an agent that sends none,
+    /// a hash of the other fields, with the lowest bit cleared.
+    pub(super) instance: u64,
+    pub(super) address: IpAddr,
+    pub(super) name: String,
+    pub(super) version: String,
+    pub(super) subject: String,
+}
+
+impl Agent {
+    /// Describes an agent. Long texts are truncated.
+    pub fn new(instance: Option<u64>, address: IpAddr, identity: &Identity, subject: &str) -> Self {
+        let (name, version) = (truncated(&identity.id), truncated(&identity.agent));
+        let (address, subject) = (address.to_canonical(), truncated(subject));
+        let hash = || fnv1a(format!("{address} {name} {version} {subject}").as_bytes()) & !1;
+        let instance = instance.map_or_else(hash, |instance| instance | 1);
+        Self { instance, address, name, version, subject }
+    }
+
+    /// Returns whether a restart of the agent changes its instance ID.
+    pub(super) const fn has_own_instance(&self) -> bool {
+        self.instance & 1 == 1
+    }
+
+    /// Returns what stays the same when an agent restarts. The agents of an endpoint share the
+    /// space in its history by this key.
+    pub(super) fn source(&self) -> (&str, &str) {
+        (&self.subject, &self.name)
+    }
+}
+
+/// What an entry records.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Kind {
+    /// A period in which the agent had at least one tunnel to the node.
+    Tunnel,
+    /// A period in which the agent was paused.
+    Paused,
+    /// A period in which the agent's service was unhealthy.
+    Unhealthy,
+    /// Refused handshakes.
+    Refused,
+    /// An outage that the agent reported.
+    Outage,
+}
+
+/// A period or a series of events that one node observed. Only that node changes the entry.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Entry {
+    pub(super) node: Boot,
+    /// Identifies the entry among those of its node.
+    pub(super) serial: u64,
+    /// Increases with each change.
+    pub(super) revision: u64,
+    pub(super) kind: Kind,
+    pub(super) agent: Arc<Agent>,
+    /// When the first occurrence began.
+    pub(super) first: Millis,
+    /// When the latest occurrence began.
+    pub(super) last: Millis,
+    /// The number of occurrences.
+    pub(super) count: u64,
+    /// When the latest occurrence ended, or `None` while the entry is open.
+    pub(super) end: Option<Millis>,
+    /// Why the occurrences ended or were refused. A pause or an unhealthy period has a cause only
+    /// if it ended because the tunnel closed.
+    pub(super) cause: Option<Cause>,
+    /// The lifetime of an open tunnel's token.
+    pub(super) token: Option<TokenTimes>,
+    /// The errors of an outage, and how often each occurred.
+    pub(super) errors: Vec<(Cause, u32)>,
+}
+
+/// When a token expires, and for how long before that it counts as expiring soon.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct TokenTimes {
+    pub(super) expires: Millis,
+    pub(super) notice: Millis,
+}
+
+impl Entry {
+    /// Returns what identifies the entry in all versions of a record.
+    pub(super) const fn key(&self) -> (Boot, u64) {
+        (self.node, self.serial)
+    }
+}
+
+/// Returns the part of an untrusted text that is stored.
+pub(super) fn truncated(text: &str) -> String {
+    text.get(..text.floor_char_boundary(TEXT_MAX)).unwrap_or_default().into()
+}
+
+/// The maximum length of a stored text, in bytes.
+pub(super) const TEXT_MAX: usize = 255;

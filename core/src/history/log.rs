@@ -1,0 +1,223 @@
+//! The history of one endpoint, and the changes that a node makes to it.
+
+use super::entry::{Agent, Entry, Kind, TokenTimes};
+use super::nodes::Nodes;
+use super::webhook::Notice;
+use super::{Cause, Millis, Outage, millis};
+use crate::id::Boot;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The decoded value of an endpoint's record.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct Log {
+    pub(super) entries: Vec<Entry>,
+    /// The latest end of a tunnel that was dropped for lack of space. An earlier gap between
+    /// tunnels need not be an outage.
+    pub(super) horizon: Millis,
+    /// The latest webhook event for the endpoint.
+    pub(super) notice: Option<Notice>,
+}
+
+/// The node that changes a log, and the time of the change.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Author {
+    pub(super) node: Boot,
+    pub(super) now: Millis,
+    /// A number that is higher than that of any earlier change by this node.
+    pub(super) serial: u64,
+}
+
+impl Author {
+    fn entry(self, kind: Kind, agent: Arc<Agent>) -> Entry {
+        Entry {
+            node: self.node,
+            // One change adds at most one entry of each kind.
+            serial: self.serial * 8 + u64::from(kind.code()),
+            revision: 0,
+            kind,
+            agent,
+            first: self.now,
+            last: self.now,
+            count: 1,
+            end: None,
+            cause: None,
+            token: None,
+            errors: Vec::new(),
+        }
+    }
+}
+
+impl Log {
+    /// Starts a period, unless the agent already has an open one of this kind on this node. A
+    /// period that follows two short ones with the same cause is counted as a repetition of the
+    /// latest, so that flapping needs little space.
+    pub(super) fn open(&mut self, by: Author, kind: Kind, agent: &Arc<Agent>) {
+        if self.find_open(by, kind, agent.instance).is_some() {
+            return;
+        }
+        let is_similar = |entry: &&mut Entry| {
+            (entry.node, entry.kind, entry.agent.source()) == (by.node, kind, agent.source())
+        };
+        let mut closed: Vec<_> = self.entries.iter_mut().filter(is_similar).collect();
+        closed.retain(|entry| entry.end.is_some());
+        closed.sort_by_key(|entry| (entry.end, entry.serial));
+        let is_short_before = |entry: &Entry, next: Millis| {
+            entry.end.is_some_and(|end| end < entry.last + FLAP && next < end + FLAP)
+        };
+        if let Some(latest) = closed.pop().filter(|latest| is_short_before(latest, by.now))
+            && (latest.count > 1
+                || closed.last().is_some_and(|before| {
+                    before.cause == latest.cause && is_short_before(before, latest.first)
+                }))
+        {
+            (latest.agent, latest.end) = (Arc::clone(agent), None);
+            return latest.repeat(by.now);
+        }
+        self.entries.push(by.entry(kind, Arc::clone(agent)));
+    }
+
+    /// Ends the agent's open period of this kind on this node, if there is one.
+    pub(super) fn close(&mut self, by: Author, kind: Kind, instance: u64, cause: Option<Cause>) {
+        let Some(entry) = self.find_open(by, kind, instance) else { return };
+        let end = Some(by.now.max(entry.last));
+        (entry.revision, entry.token) = (entry.revision + 1, None);
+        if entry.count == 1 || entry.cause == cause {
+            (entry.end, entry.cause) = (end, cause);
+        } else {
+            // The earlier repetitions keep their own cause.
+            entry.end = Some(entry.last);
+            let (first, new) = (entry.last, by.entry(kind, Arc::clone(&entry.agent)));
+            self.entries.push(Entry { first, last: first, end, cause, ..new });
+        }
+    }
+
+    /// Updates the description and the token of an agent that has a tunnel to this node.
+    pub(super) fn update(&mut self, by: Author, agent: &Arc<Agent>, token: Option<TokenTimes>) {
+        if let Some(entry) = self.find_open(by, Kind::Tunnel, agent.instance) {
+            (entry.agent, entry.token) = (Arc::clone(agent), token);
+            entry.revision += 1;
+        }
+    }
+
+    /// Returns the agent with this instance ID, if it has a tunnel to this node.
+    pub(super) fn connected(&mut self, by: Author, instance: u64) -> Option<Arc<Agent>> {
+        self.find_open(by, Kind::Tunnel, instance).map(|entry| Arc::clone(&entry.agent))
+    }
+
+    /// Records a refusal. Returns whether it only repeats an earlier one.
+    pub(super) fn refuse(&mut self, by: Author, mut agent: Agent, cause: Cause) -> bool {
+        let mut connected = 0;
+        for entry in self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
+            if entry.agent.instance == agent.instance {
+                agent.name.clone_from(&entry.agent.name);
+                agent.version.clone_from(&entry.agent.version);
+            }
+            if entry.agent.subject == agent.subject {
+                connected = connected.max(entry.last);
+            }
+        }
+        // The holder of a refused token chooses everything except the subject.
+        let is_same = |entry: &&mut Entry| {
+            (entry.node, entry.kind, entry.cause) == (by.node, Kind::Refused, Some(cause))
+                && entry.agent.subject == agent.subject
+                && entry.last >= connected
+        };
+        if let Some(entry) = self.entries.iter_mut().find(is_same) {
+            entry.repeat(by.now);
+            (entry.agent, entry.end) = (Arc::new(agent), Some(entry.last));
+            return true;
+        }
+        let entry = by.entry(Kind::Refused, Arc::new(agent));
+        self.entries.push(Entry { end: Some(by.now), cause: Some(cause), ..entry });
+        false
+    }
+
+    /// Records an agent's account of an outage that has just ended. The accounts of a flapping
+    /// agent are added up.
+    pub(super) fn report(&mut self, by: Author, agent: &Arc<Agent>, mut outage: Outage) {
+        let is_flapping =
+            self.find_open(by, Kind::Tunnel, agent.instance).is_some_and(|open| open.count > 1);
+        let start = by.now.saturating_sub(millis(outage.duration));
+        let is_recent = |entry: &&mut Entry| {
+            (entry.node, entry.kind) == (by.node, Kind::Outage)
+                && entry.agent.source() == agent.source()
+                && entry.end.is_some_and(|end| by.now < end + 2 * FLAP)
+        };
+        let recent = self.entries.iter_mut().filter(is_recent).max_by_key(|entry| entry.end);
+        if let Some(entry) = recent.filter(|_| is_flapping) {
+            let errors = core::mem::replace(&mut outage.errors, entry.errors.clone());
+            for (cause, count) in errors {
+                outage.add(cause, count);
+            }
+            entry.repeat(start);
+            (entry.end, entry.errors) = (Some(by.now.max(entry.last)), outage.errors);
+        } else {
+            let entry = by.entry(Kind::Outage, Arc::clone(agent));
+            let (end, errors) = (Some(by.now), outage.errors);
+            self.entries.push(Entry { first: start, last: start, end, errors, ..entry });
+        }
+    }
+
+    /// Adds the contents of a version that another node wrote.
+    ///
+    /// Only a live node itself knows whether one of its entries is still open, because the closed
+    /// revision may have been dropped. Such an entry is therefore kept only if the version of its
+    /// own node has it, or of the writer if that node is not this one.
+    pub(super) fn merge(&mut self, other: &Self, nodes: &Nodes) {
+        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        self.entries.retain_mut(|entry| match theirs.remove(&entry.key()) {
+            Some(other) => {
+                if other.revision > entry.revision {
+                    entry.clone_from(other);
+                }
+                true
+            }
+            None => entry.node == nodes.me() || nodes.end_of(entry).is_some(),
+        });
+        let is_stale = |entry: &Entry| entry.node == nodes.me() && entry.end.is_none();
+        self.entries.extend(theirs.into_values().filter(|entry| !is_stale(entry)).cloned());
+        self.horizon = self.horizon.max(other.horizon);
+        self.notice = self.notice.max(other.notice);
+    }
+
+    /// Returns which changes of this log are missing from `other`, the current record.
+    pub(super) fn missing_from(&self, other: &Self, me: Boot) -> Missing {
+        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut missing = if self.notice > other.notice { Missing::Own } else { Missing::Nothing };
+        for entry in &self.entries {
+            if theirs.remove(&entry.key()).is_none_or(|other| other.revision < entry.revision) {
+                missing =
+                    missing.max(if entry.node == me { Missing::Own } else { Missing::Others });
+            }
+        }
+        let has_stale = theirs.values().any(|entry| entry.node == me && entry.end.is_none());
+        if has_stale { Missing::Own } else { missing }
+    }
+
+    fn find_open(&mut self, by: Author, kind: Kind, instance: u64) -> Option<&mut Entry> {
+        self.entries.iter_mut().find(|entry| {
+            (entry.node, entry.kind, entry.agent.instance, entry.end)
+                == (by.node, kind, instance, None)
+        })
+    }
+}
+
+/// Whose changes a version of a record lacks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Missing {
+    Nothing,
+    Others,
+    Own,
+}
+
+impl Entry {
+    fn repeat(&mut self, at: Millis) {
+        self.last = self.last.max(at);
+        (self.count, self.revision) = (self.count + 1, self.revision + 1);
+    }
+}
+
+/// Periods that are shorter than this, and follow each other within this time, count as flapping.
+const FLAP: Millis = 60_000;

@@ -1,0 +1,472 @@
+//! The state machine that keeps the history on one node.
+
+use super::entry::{Agent, Kind as EntryKind, TokenTimes, truncated};
+use super::log::{Author, Log};
+use super::nodes::{Instance, Nodes, PeerState};
+use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
+use super::strangers::{self, Stranger, Strangers};
+use super::webhook::{Context, Delivery, Webhook};
+use super::{Cause, Millis, Observation, TunnelChange, Validity, millis};
+use crate::event::Event;
+use crate::id::Boot;
+use crate::machine::{Machine, next_action};
+use crate::records::{Kind, Record};
+use crate::routing::{AgentState, EndpointId, Place};
+use crate::seed::Seed;
+use crate::throttle::Throttle;
+use crate::time::{Instant, Monotonic};
+use crate::timers::Timers;
+use crate::wall::Wall;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The settings of the history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// How long entries are kept.
+    pub retention: Duration,
+    /// The total cost of the endpoints' records above which the longest histories are shortened. At
+    /// a quarter more, new endpoints get no history.
+    pub budget: usize,
+    /// If the node has a webhook, how long a change must last before it is reported.
+    pub webhook_delay: Option<Duration>,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { retention: Duration::from_hours(7 * 24), budget: 96 << 20, webhook_delay: None }
+    }
+}
+
+/// An input to the [`History`].
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// The current wall-clock time.
+    Wall(Wall),
+    /// A worker has observed something.
+    Observed(Observation),
+    /// A record of one of the history's kinds was added or replaced.
+    Record(Record),
+    /// The state of another node has changed.
+    Peer(Boot, PeerState),
+    /// Whether any node has a tunnel for this endpoint.
+    Online(EndpointId, bool),
+    /// Whether the receiver accepted the [`Action::Deliver`] for this endpoint.
+    Delivered(EndpointId, bool),
+    /// The node has joined the cluster, and knows its routes and records.
+    Ready,
+    /// The node has started to shut down.
+    Drain,
+    /// The node is about to exit, so all changes must be written now.
+    Stop,
+}
+
+/// An output of the [`History`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// Write a record.
+    Write {
+        /// The record's kind.
+        kind: Kind,
+        /// The record's key.
+        key: String,
+        /// The record's value.
+        value: Arc<[u8]>,
+        /// When the record expires.
+        expires: Wall,
+    },
+    /// Send a request to the webhook's receiver.
+    Deliver(Delivery),
+    /// Log an event.
+    Event(Event),
+}
+
+/// The history of the whole cluster, as one node knows it.
+#[derive(Debug)]
+pub struct History {
+    pub(super) store: Store,
+    pub(super) nodes: Nodes,
+    /// The failures on each node that belong to no endpoint.
+    pub(super) strangers: BTreeMap<Boot, Strangers>,
+    /// The endpoints for which any node has a tunnel.
+    pub(super) online: BTreeSet<EndpointId>,
+    /// This node's tunnels, from the oldest to the newest.
+    tunnels: BTreeMap<EndpointId, Vec<Tunnel>>,
+    webhook: Option<Webhook>,
+    /// The number of changes that this node has made.
+    changes: u64,
+    timers: Timers<Timer>,
+    swept: Instant,
+    full: Throttle,
+    retention: Duration,
+    /// The wall-clock time at [`Instant::ZERO`].
+    epoch: Millis,
+    clock: Monotonic,
+    actions: VecDeque<Action>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Tunnel {
+    place: Place,
+    instance: u64,
+    state: AgentState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Timer {
+    /// Write this node's record.
+    Instance,
+    /// Write this node's strangers.
+    Strangers,
+    /// Enforce the limits on age and size.
+    Sweep,
+}
+
+impl History {
+    /// Creates the history of the node `name` with the instance ID `me`. `unix_ms` is the wall-clock
+    /// time, which [`Input::Wall`] corrects if it is wrong.
+    pub fn new(
+        now: Instant,
+        unix_ms: u64,
+        (me, name): (Boot, &str),
+        options: Options,
+        seed: &Seed,
+    ) -> Self {
+        let mut clock = Monotonic::default();
+        clock.advance(now);
+        let has_webhook = options.webhook_delay.is_some();
+        let own = Instance { name: name.into(), started: 0, seen: 0, stopped: None, has_webhook };
+        Self {
+            store: Store::new(options.retention, options.budget, seed.fork("history").roll()),
+            nodes: Nodes::new(me, own),
+            strangers: BTreeMap::new(),
+            online: BTreeSet::new(),
+            tunnels: BTreeMap::new(),
+            webhook: options.webhook_delay.map(Webhook::new),
+            changes: 0,
+            timers: Timers::new(),
+            swept: now,
+            full: Throttle::default(),
+            retention: options.retention,
+            epoch: unix_ms.saturating_sub(millis(now.since(Instant::ZERO))),
+            clock,
+            actions: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
+        self.at(self.clock.now())
+    }
+
+    /// Converts a monotonic time to wall-clock time.
+    pub(super) fn at(&self, instant: Instant) -> Now {
+        Now { instant, unix: self.epoch + millis(instant.since(Instant::ZERO)) }
+    }
+
+    /// Moves the estimate of the wall-clock time into the second that the driver reports.
+    fn set_wall(&mut self, wall: Wall) {
+        let (now, second) = (self.now(), wall.as_unix() * 1_000);
+        let elapsed = now.unix - self.epoch;
+        self.epoch = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
+    }
+
+    fn observe(&mut self, observation: Observation) {
+        self.changes += 1;
+        let by = Author { node: self.nodes.me(), now: self.now().unix, serial: self.changes };
+        match observation {
+            Observation::Tunnel(endpoint, place, change) => {
+                let is_renewal = matches!(change, TunnelChange::Renewed(..));
+                let mut log = self.store.get(&endpoint).unwrap_or_default();
+                if self.apply(by, &mut log, (&endpoint, place), change).is_some() {
+                    self.put(&endpoint, log, is_renewal);
+                }
+            }
+            Observation::Refused { endpoint, agent, cause, is_named } => {
+                let log = self.store.get(&endpoint).or_else(|| is_named.then(Log::default));
+                if let Some(mut log) = log {
+                    let is_repeat = log.refuse(by, agent, cause);
+                    self.put(&endpoint, log, is_repeat);
+                } else {
+                    let stranger = Stranger::new(agent.address, cause, false);
+                    self.add_stranger(stranger.with_claim(endpoint, &agent.subject));
+                }
+            }
+            Observation::Stranger(stranger) => self.add_stranger(stranger),
+        }
+    }
+
+    /// Applies the change of a tunnel to its endpoint's log. All tunnels of one agent to this node
+    /// share one entry. Returns `None` if the log has no entry for the tunnel.
+    fn apply(
+        &mut self,
+        by: Author,
+        log: &mut Log,
+        (endpoint, place): (&EndpointId, Place),
+        change: TunnelChange,
+    ) -> Option<()> {
+        let epoch = self.epoch;
+        let times = |token: Validity| TokenTimes {
+            expires: epoch + millis(token.expires.since(Instant::ZERO)),
+            notice: millis(token.notice),
+        };
+        if let TunnelChange::Opened(Agent { instance, .. }, ..) = change {
+            let tunnels = self.tunnels.entry(endpoint.clone()).or_default();
+            tunnels.reserve_exact(1);
+            tunnels.push(Tunnel { place, instance, state: AgentState::Available });
+        }
+        let tunnels = self.tunnels.get_mut(endpoint)?;
+        let tunnel = tunnels.iter_mut().find(|tunnel| tunnel.place == place)?;
+        let (instance, mut cause) = (tunnel.instance, None);
+        match change {
+            TunnelChange::Opened(agent, token, outage) => {
+                let agent = Arc::new(agent);
+                log.open(by, EntryKind::Tunnel, &agent);
+                log.update(by, &agent, token.map(times));
+                if let Some(mut outage) = outage {
+                    outage.duration = outage.duration.min(OUTAGE_MAX);
+                    log.report(by, &agent, outage);
+                }
+            }
+            TunnelChange::Renewed(subject, token) => {
+                let agent = Arc::unwrap_or_clone(log.connected(by, instance)?);
+                let agent = Arc::new(Agent { subject: truncated(&subject), ..agent });
+                log.update(by, &agent, Some(times(token)));
+            }
+            TunnelChange::State(state) => tunnel.state = state,
+            TunnelChange::Closed(why) => {
+                tunnels.retain(|tunnel| tunnel.place != place);
+                cause = Some(why);
+            }
+        }
+        let newest = tunnels.iter().rfind(|tunnel| tunnel.instance == instance);
+        let state = newest.map(|tunnel| tunnel.state);
+        if tunnels.is_empty() {
+            self.tunnels.remove(endpoint);
+        }
+        let (agent, cause) = (log.connected(by, instance)?, cause.filter(|_| state.is_none()));
+        for (kind, is_open) in [
+            (EntryKind::Paused, state == Some(AgentState::Paused)),
+            (EntryKind::Unhealthy, state == Some(AgentState::Unhealthy)),
+            (EntryKind::Tunnel, state.is_some()),
+        ] {
+            if is_open { log.open(by, kind, &agent) } else { log.close(by, kind, instance, cause) }
+        }
+        Some(())
+    }
+
+    fn put(&mut self, endpoint: &EndpointId, log: Log, is_repeat: bool) {
+        let (now, urgency) = (self.now(), if is_repeat { Urgency::Low } else { Urgency::High });
+        if !self.store.put(now, &self.nodes, endpoint, log, urgency)
+            && let Some(suppressed) = self.full.tell(now.instant, SWEEP_INTERVAL)
+        {
+            let event = Event::HistoryFull { endpoint: endpoint.clone(), suppressed };
+            self.actions.push_back(Action::Event(event));
+        }
+        if !self.tunnels.is_empty() {
+            self.set_timer(Timer::Instance, self.heartbeat());
+        }
+        self.after_change(endpoint);
+    }
+
+    fn after_change(&mut self, endpoint: &EndpointId) {
+        let now = self.clock.now();
+        if let Some(webhook) = &mut self.webhook {
+            webhook.watch(now, endpoint);
+        }
+        if self.store.is_over_budget() {
+            self.set_timer(Timer::Sweep, (self.swept + SWEEP_INTERVAL_MIN).since(now));
+        }
+    }
+
+    fn add_stranger(&mut self, stranger: Stranger) {
+        let now = self.now().unix;
+        let is_repeat = self.strangers.entry(self.nodes.me()).or_default().add(stranger, now);
+        self.set_timer(Timer::Strangers, if is_repeat { REPEAT_DELAY } else { STRANGER_DELAY });
+    }
+
+    fn receive(&mut self, record: Record) -> Option<()> {
+        let (now, expires) = (self.now(), record.expires.as_unix() * 1_000);
+        let value = record.value.filter(|_| expires > now.unix)?;
+        if record.kind != Kind::NODE_HISTORY {
+            let endpoint = EndpointId::parse(&record.key).ok();
+            let endpoint = endpoint.filter(|endpoint| kind_of(endpoint) == record.kind)?;
+            self.store.receive(now, &self.nodes, &endpoint, value, expires);
+            self.after_change(&endpoint);
+            return Some(());
+        }
+        let (prefix, id) = core::str::from_utf8(&record.key).ok()?.split_once('/')?;
+        let node = Boot(u64::from_str_radix(id, 16).ok()?);
+        match (prefix, node == self.nodes.me()) {
+            // Another node has declared this one dead.
+            (INSTANCE, true) if Instance::decode(&value)?.stopped != self.nodes.own.stopped => {
+                self.set_timer(Timer::Instance, Duration::ZERO);
+            }
+            (INSTANCE, false) => {
+                self.nodes.insert(node, Instance::decode(&value)?);
+                self.elect();
+            }
+            (STRANGERS, false) => _ = self.strangers.insert(node, Strangers::decode(&value)?),
+            _ => {}
+        }
+        Some(())
+    }
+
+    fn elect(&mut self) {
+        if let Some(webhook) = &mut self.webhook {
+            webhook.set_sender(self.clock.now(), self.nodes.is_sender(), &self.store);
+        }
+    }
+
+    fn fire(&mut self, timer: Timer) {
+        let (now, me) = (self.now(), self.nodes.me());
+        match timer {
+            Timer::Instance => {
+                self.nodes.own.seen = now.unix;
+                self.timers.set(Timer::Instance, now.instant + self.heartbeat());
+                self.write(INSTANCE, me, self.nodes.own.encode(), millis(self.retention));
+            }
+            Timer::Strangers => {
+                let lasts = strangers::RETENTION.min(millis(self.retention));
+                if let Some(own) = self.strangers.get(&me) {
+                    self.write(STRANGERS, me, own.encode(), lasts);
+                }
+            }
+            Timer::Sweep => {
+                for endpoint in self.tunnels.keys() {
+                    self.store.refresh(now, endpoint);
+                }
+                self.store.sweep(now);
+                self.nodes.expire(self.store.oldest(now));
+                let is_recent = |last: Millis| now.unix < last + strangers::RETENTION;
+                self.strangers.retain(|_, all| all.0.iter().any(|series| is_recent(series.last)));
+                self.swept = now.instant;
+                self.timers.set(Timer::Sweep, now.instant + self.sweep_interval());
+            }
+        }
+    }
+
+    fn write(&mut self, prefix: &str, node: Boot, value: Vec<u8>, lasts: Millis) {
+        self.actions.push_back(Action::Write {
+            kind: Kind::NODE_HISTORY,
+            key: format!("{prefix}/{:016x}", node.0),
+            value: value.into(),
+            expires: Wall::from_unix((self.now().unix + lasts).div_ceil(1_000)),
+        });
+    }
+
+    /// Starts a timer, unless it already expires sooner.
+    fn set_timer(&mut self, timer: Timer, delay: Duration) {
+        let at = self.clock.now() + delay;
+        self.timers.set(timer, self.timers.get(timer).map_or(at, |due| due.min(at)));
+    }
+
+    /// Returns how often the node rewrites its own record. If all nodes die together, that record
+    /// is the only evidence of when its tunnels closed.
+    fn heartbeat(&self) -> Duration {
+        let nodes = u32::try_from(self.nodes.live()).unwrap_or(u32::MAX);
+        let busy = if self.tunnels.is_empty() { Duration::MAX } else { HEARTBEAT * nodes };
+        busy.min((self.retention / 4).max(Duration::from_secs(1)))
+    }
+
+    fn sweep_interval(&self) -> Duration {
+        (self.retention / 4).clamp(Duration::from_secs(1), SWEEP_INTERVAL)
+    }
+
+    fn with_webhook(&mut self, act: impl FnOnce(&mut Webhook, &mut Context<'_>)) {
+        let now = self.now();
+        let Self { webhook: Some(webhook), store, nodes, online, actions, .. } = self else {
+            return;
+        };
+        act(webhook, &mut Context { now, store, nodes, online, actions });
+    }
+}
+
+impl Machine for History {
+    type Input = Input;
+    type Action = Action;
+
+    fn handle(&mut self, now: Instant, input: Input) {
+        let now = self.clock.advance(now);
+        match input {
+            Input::Wall(wall) => self.set_wall(wall),
+            Input::Observed(observation) => self.observe(observation),
+            Input::Record(record) => _ = self.receive(record),
+            Input::Peer(node, state) => {
+                let unix = self.now().unix;
+                if let Some(value) = self.nodes.update(node, state, unix).map(Instance::encode) {
+                    self.write(INSTANCE, node, value, millis(self.retention));
+                }
+                self.elect();
+            }
+            Input::Online(endpoint, is_online) => {
+                let online = &mut self.online;
+                let changed = if is_online {
+                    online.insert(endpoint.clone())
+                } else {
+                    online.remove(&endpoint)
+                };
+                if let Some(webhook) = self.webhook.as_mut().filter(|_| changed) {
+                    webhook.restart_delay(now, &endpoint);
+                }
+            }
+            Input::Delivered(endpoint, success) => {
+                self.with_webhook(|webhook, cx| webhook.finish(cx, &endpoint, success));
+            }
+            Input::Ready => {
+                self.nodes.own.started = self.now().unix.max(1);
+                self.fire(Timer::Instance);
+                self.set_timer(Timer::Sweep, self.sweep_interval());
+                self.elect();
+            }
+            Input::Drain => {
+                self.nodes.own.stopped = Some(Cause::NodeDrained);
+                self.set_timer(Timer::Instance, Duration::ZERO);
+                self.elect();
+            }
+            Input::Stop => {
+                self.nodes.own.stopped = Some(Cause::NodeDrained);
+                self.fire(Timer::Instance);
+                self.fire(Timer::Strangers);
+                self.store.flush(self.at(now), &self.nodes, true, &mut self.actions);
+                self.elect();
+            }
+        }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let now = self.clock.advance(now);
+        while let Some(timer) = self.timers.pop(now) {
+            self.fire(timer);
+        }
+        self.with_webhook(Webhook::tick);
+        self.store.flush(self.at(now), &self.nodes, false, &mut self.actions);
+    }
+
+    fn poll(&mut self) -> Option<Action> {
+        next_action(&mut self.actions, true)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let webhook = self.webhook.as_ref().and_then(Webhook::deadline);
+        self.timers.deadline().into_iter().chain(self.store.deadline()).chain(webhook).min()
+    }
+}
+
+/// The key prefix of a node's record.
+const INSTANCE: &str = "node";
+/// The key prefix of a node's strangers.
+const STRANGERS: &str = "strangers";
+/// The interval between two heartbeats in the cluster.
+const HEARTBEAT: Duration = Duration::from_mins(1);
+/// The delay before a new stranger is written, which limits the rate of these writes.
+const STRANGER_DELAY: Duration = Duration::from_secs(2);
+const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
+/// The interval between sweeps while the history exceeds its budget.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(30);
+/// The longest outage that an agent can claim.
+const OUTAGE_MAX: Duration = Duration::from_hours(365 * 24);

@@ -1,0 +1,52 @@
+//! The history of agents' connections, and the webhook that reports outages (`spec/history.md`,
+//! `spec/webhook.md`).
+//!
+//! Each endpoint has one [replicated record](crate::records), whose value is a bounded set of
+//! entries. Any node can add entries. The last writer of a record wins, so a node that receives a
+//! version without some of the entries that it knows writes the union of both.
+//!
+//! An entry for a tunnel stays open until its node closes it. A node that dies writes nothing, so
+//! readers treat its open entries as closed. The death of a node therefore changes one record,
+//! however many tunnels the node had.
+
+mod cause;
+mod codec;
+mod entry;
+mod introduction;
+mod log;
+mod machine;
+mod nodes;
+mod observation;
+mod schedule;
+mod store;
+mod strangers;
+mod trim;
+pub(crate) mod view;
+mod webhook;
+
+pub use cause::Cause;
+pub use entry::Agent;
+pub use introduction::{Introduction, Outage};
+pub use machine::{Action, History, Input, Options};
+pub use nodes::PeerState;
+pub use observation::{Observation, TunnelChange, Validity};
+pub use strangers::Stranger;
+pub use webhook::Delivery;
+
+use crate::records::Kind;
+use core::time::Duration;
+
+/// Returns whether records of this kind belong to the history.
+pub(crate) fn is_own(kind: Kind) -> bool {
+    kind == Kind::NODE_HISTORY || Kind::ENDPOINT_HISTORY.contains(&kind)
+}
+
+/// A wall-clock time in Unix milliseconds, or the difference between two such times.
+type Millis = u64;
+
+fn millis(duration: Duration) -> Millis {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).min(MILLIS_MAX)
+}
+
+/// The latest time that a record can hold, which is after the year 9999.
+const MILLIS_MAX: Millis = 1 << 48;

@@ -1,0 +1,160 @@
+//! The current and former instances of the cluster's nodes.
+
+use super::codec::{Reader, Writer, optional_cause};
+use super::entry::Entry;
+use super::{Cause, Millis};
+use crate::id::Boot;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// What gossip reports about another node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PeerState {
+    /// The node responds.
+    Alive,
+    /// The node has stopped responding.
+    Suspect,
+    /// The node was declared dead, or has restarted without shutting down.
+    Dead,
+    /// The node has shut down.
+    Left,
+}
+
+/// The value of a node's record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Instance {
+    pub(super) name: String,
+    /// When the node became ready, or 0.
+    pub(super) started: Millis,
+    /// When the node last wrote the record, or when it stopped.
+    pub(super) seen: Millis,
+    /// Why the node has stopped or is stopping.
+    pub(super) stopped: Option<Cause>,
+    pub(super) has_webhook: bool,
+}
+
+impl Instance {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.text(&self.name);
+        out.number(self.started);
+        out.number(self.seen);
+        out.cause(self.stopped);
+        out.byte(u8::from(self.has_webhook));
+        out.0
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+        let mut from = Reader::new(value)?;
+        Some(Self {
+            name: from.text()?,
+            started: from.number()?,
+            seen: from.number()?,
+            stopped: optional_cause(from.byte()?),
+            has_webhook: from.byte()? != 0,
+        })
+    }
+}
+
+/// The instances that have a record, and the other nodes that are live.
+#[derive(Debug)]
+pub(super) struct Nodes {
+    me: Boot,
+    pub(super) own: Instance,
+    others: BTreeMap<Boot, Instance>,
+    /// The live nodes, and since when each has been suspected.
+    live: BTreeMap<Boot, Option<Millis>>,
+}
+
+impl Nodes {
+    pub(super) const fn new(me: Boot, own: Instance) -> Self {
+        Self { me, own, others: BTreeMap::new(), live: BTreeMap::new() }
+    }
+
+    pub(super) fn insert(&mut self, node: Boot, instance: Instance) {
+        self.others.insert(node, instance);
+    }
+
+    /// Updates the state of another node. Returns its new record if that must be written.
+    pub(super) fn update(
+        &mut self,
+        node: Boot,
+        state: PeerState,
+        now: Millis,
+    ) -> Option<&Instance> {
+        let cause = match state {
+            PeerState::Alive | PeerState::Suspect => {
+                let since = self.live.entry(node).or_default();
+                *since = (state == PeerState::Suspect).then(|| since.unwrap_or(now));
+                return None;
+            }
+            PeerState::Dead => Cause::NodeDied,
+            PeerState::Left => Cause::NodeDrained,
+        };
+        let suspected = self.live.remove(&node)?;
+        let instance = self.others.get_mut(&node)?;
+        if instance.stopped == Some(Cause::NodeDied) {
+            return None;
+        }
+        instance.seen = instance.seen.max(suspected.unwrap_or(now));
+        instance.stopped.get_or_insert(cause);
+        Some(instance)
+    }
+
+    /// Forgets the instances that stopped before `oldest`.
+    pub(super) fn expire(&mut self, oldest: Millis) {
+        self.others.retain(|node, it| it.seen >= oldest || self.live.contains_key(node));
+    }
+
+    pub(super) const fn me(&self) -> Boot {
+        self.me
+    }
+
+    /// Returns the number of live nodes, including this one.
+    pub(super) fn live(&self) -> usize {
+        self.live.len() + 1
+    }
+
+    pub(super) fn name(&self, node: Boot) -> Option<&str> {
+        let instance = if node == self.me { Some(&self.own) } else { self.others.get(&node) };
+        instance.map(|instance| &*instance.name)
+    }
+
+    /// Returns when and why an entry ended, or `None` if it is open and its node is live.
+    pub(super) fn end_of(&self, entry: &Entry) -> Option<(Millis, Option<Cause>)> {
+        if let Some(end) = entry.end {
+            return Some((end, entry.cause));
+        }
+        if entry.node == self.me || self.live.contains_key(&entry.node) {
+            return None;
+        }
+        let (seen, cause) =
+            self.others.get(&entry.node).map_or((0, None), |it| (it.seen, it.stopped));
+        Some((seen.max(entry.last), cause.or(Some(Cause::NodeDied))))
+    }
+
+    /// Iterates over the instances that are no longer live, with the reason.
+    pub(super) fn stopped(&self) -> impl Iterator<Item = (&Instance, Cause)> {
+        let stopped = self.others.iter().filter(|(node, _)| !self.live.contains_key(node));
+        stopped.map(|(_, instance)| (instance, instance.stopped.unwrap_or(Cause::NodeDied)))
+    }
+
+    /// Returns whether this node is the oldest live node that has a webhook and is not stopping.
+    pub(super) fn is_sender(&self) -> bool {
+        let can_send = |it: &Instance| {
+            it.has_webhook && it.started > 0 && it.stopped != Some(Cause::NodeDrained)
+        };
+        let is_older = |node: &Boot| {
+            let other = self.others.get(node).filter(|other| can_send(other));
+            other.is_some_and(|other| (other.started, *node) < (self.own.started, self.me))
+        };
+        can_send(&self.own) && !self.live.keys().any(is_older)
+    }
+
+    /// Returns since when any node has had a webhook.
+    pub(super) fn webhook_since(&self) -> Millis {
+        let others = self.others.values().filter(|it| it.has_webhook && it.started > 0);
+        others.fold(self.own.started, |since, instance| since.min(instance.started))
+    }
+}

@@ -1,0 +1,132 @@
+//! Failed connections that cannot be attributed to an endpoint.
+//!
+//! Anybody can cause these, so each node keeps them in one small record of its own.
+
+use super::codec::{Reader, Writer};
+use super::entry::truncated;
+use super::{Cause, Millis};
+use crate::quotas::Owner;
+use crate::routing::EndpointId;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// A failed TLS handshake, or a refusal without a token for the endpoint.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Stranger {
+    pub(super) address: IpAddr,
+    pub(super) cause: Cause,
+    pub(super) on_proxy_port: bool,
+    /// The TLS alert that the peer sent, or 0.
+    pub(super) alert: u8,
+    pub(super) server_name: String,
+    /// The endpoint that the peer asked for.
+    pub(super) endpoint: Option<EndpointId>,
+    /// The subject of a token that has a valid signature.
+    pub(super) subject: String,
+}
+
+impl Stranger {
+    /// Describes a failed connection from `address` to the upstream port or the proxy port.
+    pub fn new(address: IpAddr, cause: Cause, on_proxy_port: bool) -> Self {
+        let (address, server_name, subject) =
+            (address.to_canonical(), String::new(), String::new());
+        Self { address, cause, on_proxy_port, alert: 0, server_name, endpoint: None, subject }
+    }
+
+    /// Adds the details of a TLS handshake.
+    #[must_use]
+    pub fn with_tls(self, alert: Option<u8>, server_name: &str) -> Self {
+        Self { alert: alert.unwrap_or(0), server_name: truncated(server_name), ..self }
+    }
+
+    /// Adds the details of a registration.
+    #[must_use]
+    pub fn with_claim(self, endpoint: EndpointId, subject: &str) -> Self {
+        Self { endpoint: Some(endpoint), subject: truncated(subject), ..self }
+    }
+
+    fn size(&self) -> usize {
+        let endpoint = self.endpoint.as_ref().map_or(0, |endpoint| endpoint.as_str().len());
+        FIXED_SIZE_MAX + self.server_name.len() + endpoint + self.subject.len()
+    }
+}
+
+/// The repetitions of one failure.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Series {
+    pub(super) stranger: Stranger,
+    pub(super) first: Millis,
+    pub(super) last: Millis,
+    pub(super) count: u64,
+}
+
+/// The failures on one node, from the least to the most recent.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct Strangers(pub(super) Vec<Series>);
+
+impl Strangers {
+    /// Records a failure. Returns whether it only repeats an earlier one.
+    pub(super) fn add(&mut self, stranger: Stranger, now: Millis) -> bool {
+        self.0.retain(|series| now < series.last + RETENTION);
+        let known = self.0.iter().position(|series| series.stranger == stranger);
+        let (first, count) =
+            known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first, it.count));
+        let owner = Owner::at(stranger.address);
+        let is_same = |series: &Series| Owner::at(series.stranger.address) == owner;
+        if self.0.iter().filter(|series| is_same(series)).count() >= PER_ADDRESS_MAX
+            && let Some(oldest) = self.0.iter().position(is_same)
+        {
+            self.0.remove(oldest);
+        }
+        self.0.push(Series { stranger, first: first.min(now), last: now, count: count + 1 });
+        while self.0.iter().map(|series| series.stranger.size()).sum::<usize>() > SIZE_MAX {
+            self.0.remove(0);
+        }
+        known.is_some()
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.count(self.0.len());
+        for Series { stranger, first, last, count } in &self.0 {
+            out.address(stranger.address);
+            out.cause(Some(stranger.cause));
+            out.byte(u8::from(stranger.on_proxy_port));
+            out.byte(stranger.alert);
+            out.text(&stranger.server_name);
+            out.text(stranger.endpoint.as_ref().map_or("", EndpointId::as_str));
+            out.text(&stranger.subject);
+            for number in [*first, last - first, *count] {
+                out.number(number);
+            }
+        }
+        out.0
+    }
+
+    pub(super) fn decode(value: &[u8]) -> Option<Self> {
+        let series = |from: &mut Reader<'_>| {
+            let stranger = Stranger {
+                address: from.address()?,
+                cause: Cause::from_code(from.byte()?),
+                on_proxy_port: from.byte()? != 0,
+                alert: from.byte()?,
+                server_name: from.text()?,
+                endpoint: from.text()?.parse().ok(),
+                subject: from.text()?,
+            };
+            let first = from.number()?;
+            Some(Series { stranger, first, last: first + from.number()?, count: from.number()? })
+        };
+        Reader::new(value)?.list(series).map(Self)
+    }
+}
+
+/// How long a failure is kept after its last repetition.
+pub(super) const RETENTION: Millis = 24 * 3_600_000;
+/// The maximum number of different failures of one IPv4 address or IPv6 network.
+const PER_ADDRESS_MAX: usize = 16;
+/// The maximum size of a node's failures, in bytes.
+const SIZE_MAX: usize = 32 << 10;
+/// The maximum encoded size of a series, apart from its texts.
+const FIXED_SIZE_MAX: usize = 50;

@@ -1,0 +1,75 @@
+//! Decides which entries of an endpoint's history are kept.
+//!
+//! Trimming a subset that contains the result gives the same result. Nodes that merge and trim each
+//! other's versions therefore converge.
+
+use super::Millis;
+use super::entry::{Entry, Kind};
+use super::log::Log;
+use super::nodes::Nodes;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+impl Log {
+    /// Drops the entries that ended before `oldest`, and then those that exceed `capacity` bytes.
+    /// Open entries have a limit of their own.
+    pub(super) fn trim(&mut self, nodes: &Nodes, oldest: Millis, capacity: usize) {
+        let (mut open, mut closed) = (Vec::new(), Vec::new());
+        for entry in core::mem::take(&mut self.entries) {
+            match nodes.end_of(&entry) {
+                None => open.push(entry),
+                Some((end, _)) if end >= oldest => closed.push((end, entry)),
+                Some(_) => {}
+            }
+        }
+        open.sort_by_key(|entry| (entry.first, entry.key()));
+        // An entry pays for its node and its agent unless an earlier entry has them too.
+        let (mut known_nodes, mut known_agents) = (BTreeSet::new(), BTreeSet::new());
+        let mut size = |entry: &Entry| {
+            let node = if known_nodes.insert(entry.node) { 8 } else { 0 };
+            let is_new = known_agents.insert(Arc::clone(&entry.agent));
+            entry.size() + node + if is_new { entry.agent.size() } else { 0 }
+        };
+        let mut used = 0;
+        self.entries.extend(open.into_iter().take_while(|entry| {
+            used += size(entry);
+            used <= OPEN_MAX
+        }));
+        used = 0;
+        for (rank, (end, entry)) in by_priority(closed).into_iter().enumerate() {
+            used += size(&entry);
+            if used <= capacity || rank < KEPT_MIN {
+                self.entries.push(entry);
+            } else if entry.kind == Kind::Tunnel {
+                self.horizon = self.horizon.max(end);
+            }
+        }
+        self.entries.sort_by_key(Entry::key);
+    }
+}
+
+/// Orders entries by alternating between the newest one overall and the next in a round-robin of
+/// the agents. A flapping agent thus cannot displace another, and many former agents cannot
+/// displace the current one.
+fn by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
+    entries.sort_by_key(|(end, entry)| Reverse((*end, entry.key())));
+    let mut counts = BTreeMap::new();
+    let mut fair: Vec<(usize, usize)> = Vec::with_capacity(entries.len());
+    for (age, (_, entry)) in entries.iter().enumerate() {
+        // Refusals must not displace the entry that explains why the agent left.
+        let count = counts.entry((entry.agent.source(), entry.kind == Kind::Tunnel)).or_insert(0);
+        fair.push((*count, age));
+        *count += 1;
+    }
+    fair.sort_unstable();
+    let order = fair.into_iter().enumerate().flat_map(|(newest, (_, next))| [newest, next]);
+    let mut entries: Vec<_> = entries.into_iter().map(Some).collect();
+    order.filter_map(|age| entries.get_mut(age)?.take()).collect()
+}
+
+/// The maximum size of an endpoint's open entries, in bytes.
+const OPEN_MAX: usize = 52 << 10;
+/// The number of closed entries that are kept whatever their size.
+const KEPT_MIN: usize = 4;

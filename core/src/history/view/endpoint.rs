@@ -1,0 +1,202 @@
+//! The history of one endpoint.
+
+use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
+use super::timeline::{self, Segment};
+use super::{Item, Page, Who, Window};
+use crate::history::entry::{Entry, Kind};
+use crate::history::log::Log;
+use crate::history::nodes::Nodes;
+use crate::history::{Cause, History, Millis};
+use crate::routing::EndpointId;
+use crate::time::Instant;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt::Write as _;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Report {
+    endpoint: String,
+    state: &'static str,
+    availability: Option<f64>,
+    timeline: Vec<Segment>,
+    #[serde(flatten)]
+    page: Page<Item>,
+}
+
+impl History {
+    /// Returns the events and the timeline of an endpoint.
+    pub fn endpoint(
+        &self,
+        now: Instant,
+        id: &EndpointId,
+        window: Window,
+    ) -> impl Serialize + use<> {
+        let (from, now) = self.period(now, window);
+        let log = self.store.get(id).unwrap_or_default();
+        let lifetime = Lifetime::of(&log, &self.nodes);
+        let mut items = Vec::new();
+        for period in &lifetime.periods {
+            add_period(&mut items, period, &self.nodes);
+        }
+        items.extend(repetitions(&log, &lifetime, &self.nodes));
+        items.extend(refusals(&log, &self.nodes));
+        items.extend(outages(&log, &self.nodes));
+        items.extend(self.suspects().concerning(id, &lifetime));
+        items.retain(|item| item.last_ms >= from);
+        // Of items with the same time, the one that was added last comes first.
+        items.reverse();
+        let is_online = self.online.contains(id);
+        let timeline = timeline::segments(&log, &lifetime, is_online, (from, now));
+        Report {
+            endpoint: id.as_str().into(),
+            state: match (is_online, timeline.is_empty() && items.is_empty()) {
+                (true, _) => "online",
+                (false, false) => "offline",
+                (false, true) => "unknown",
+            },
+            availability: timeline::availability(&timeline),
+            timeline,
+            page: Page::of(now, items, window, |item| item.at_ms),
+        }
+    }
+}
+
+/// Returns the events and messages for the start and the end of a period.
+const fn names(kind: Kind) -> [(&'static str, &'static str); 2] {
+    match kind {
+        Kind::Paused => [("paused", "the agent was paused"), ("resumed", "the agent was resumed")],
+        Kind::Unhealthy => [
+            ("unhealthy", "the service fails its health check"),
+            ("healthy", "the service passes its health check"),
+        ],
+        Kind::Tunnel | Kind::Refused | Kind::Outage => {
+            [("connected", "the agent connected"), ("disconnected", "")]
+        }
+    }
+}
+
+fn add_period(items: &mut Vec<Item>, Period { first, last, inner }: &Period<'_>, nodes: &Nodes) {
+    let [start, stop] = names(first.entry.kind);
+    items.push(Item::new(first.start(), start.0, start.1, Who::of(first.entry, nodes)));
+    let who = Who::of(last.entry, nodes);
+    if first.entry.kind != Kind::Tunnel {
+        let end = last.end.filter(|(_, cause)| *cause == Cause::Unknown);
+        return items.extend(end.map(|(at, _)| Item::new(at, stop.0, stop.1, who)));
+    }
+    for span in inner {
+        let Some((at, cause)) = span.end else { continue };
+        let is_same = last.end.is_some_and(|end| end.1 == cause && end.0 <= at + SIMULTANEOUS);
+        // An agent closes the tunnels that it has replaced or no longer needs. A span of no length
+        // only ends a series of repetitions.
+        if cause != Cause::Shutdown && !is_same && (span.entry.count == 1 || at > span.start()) {
+            items.push(tunnel_closed(at, cause, Who::of(span.entry, nodes)));
+        }
+    }
+    items.extend(last.end.map(|(at, cause)| Item::with_cause(at, stop.0, cause, who)));
+}
+
+fn tunnel_closed(at: Millis, cause: Cause, who: Who) -> Item {
+    let message = format!("{}; another tunnel kept serving", cause.message());
+    Item { message, hint: None, ..Item::with_cause(at, "tunnel_closed", cause, who) }
+}
+
+/// Returns one item for each series of short periods. Two nodes usually record the same series.
+fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
+    let series = log.entries.iter().filter(|it| it.kind <= Kind::Unhealthy && it.count > 1);
+    let item = |entry: &Entry| {
+        let (at, who) = (entry.first, Who::of(entry, nodes));
+        let is_steady = |period: &Period<'_>| {
+            period.first.entry.agent.instance == entry.agent.instance
+                && period.first.start() <= entry.first
+                && period.last.until() >= entry.last
+        };
+        let [start, stop] = names(entry.kind);
+        let item = match entry.cause.filter(|_| entry.kind == Kind::Tunnel) {
+            Some(Cause::AgentKilled) if lifetime.tunnels().any(is_steady) => {
+                tunnel_closed(at, Cause::ConnectionReset, who)
+            }
+            Some(cause) if lifetime.tunnels().any(is_steady) => tunnel_closed(at, cause, who),
+            Some(cause) => Item::with_cause(at, stop.0, cause, who),
+            None => Item::new(at, start.0, start.1, who),
+        };
+        Item { last_ms: entry.last, count: entry.count - 1, ..item }
+    };
+    without_duplicates(series.map(item).collect())
+}
+
+/// Returns the refusals. Those of one subject and cause are one item until the subject connects.
+pub(super) fn refusals(log: &Log, nodes: &Nodes) -> Vec<Item> {
+    let mut entries: Vec<_> = log.entries.iter().filter(|it| it.kind == Kind::Refused).collect();
+    entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first));
+    let mut items: Vec<Item> = Vec::new();
+    for entry in entries {
+        let (cause, who) = (entry.cause.unwrap_or(Cause::Unknown), Who::of(entry, nodes));
+        let item = Item::with_cause(entry.first, "refused", cause, who);
+        let item = Item { last_ms: entry.last, count: entry.count, ..item };
+        let continues = |before: &&mut Item| {
+            let connects = |other: &Entry| {
+                (other.kind, &other.agent.subject) == (Kind::Tunnel, &entry.agent.subject)
+                    && (before.last_ms..entry.first).contains(&other.last)
+            };
+            (before.reason, &before.who.subject) == (item.reason, &item.who.subject)
+                && !log.entries.iter().any(connects)
+        };
+        match items.last_mut().filter(continues) {
+            Some(before) => before.absorb(item),
+            None => items.push(item),
+        }
+    }
+    items
+}
+
+/// Returns the agents' own accounts of their outages.
+fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
+    let item = |entry: &Entry| {
+        let end = entry.end.unwrap_or(entry.last);
+        let mut message = match entry.count {
+            1 => format!("the agent reports {} offline", duration(end - entry.first)),
+            count => {
+                format!("the agent reports {count} outages in {}", duration(end - entry.first))
+            }
+        };
+        for (index, (cause, count)) in entry.errors.iter().enumerate() {
+            _ = write!(message, "{} {}", if index == 0 { ":" } else { ", then" }, cause.message());
+            if *count > 1 {
+                _ = write!(message, " ({count} times)");
+            }
+        }
+        let item = Item::new(end, "reported", &message, Who::of(entry, nodes));
+        let reason = entry.errors.last().map(|(cause, _)| *cause);
+        Item { reason, count: entry.count, source: "agent", ..item }
+    };
+    let outages = log.entries.iter().filter(|entry| entry.kind == Kind::Outage);
+    without_duplicates(outages.map(item).collect())
+}
+
+/// Of overlapping items that different nodes recorded for one agent, keeps the most frequent.
+fn without_duplicates(mut items: Vec<Item>) -> Vec<Item> {
+    items.sort_by(|a, b| (a.event, &a.who.agent, a.at_ms).cmp(&(b.event, &b.who.agent, b.at_ms)));
+    items.dedup_by(|item, kept| {
+        let is_same = (item.event, &item.who.agent) == (kept.event, &kept.who.agent)
+            && item.who.node != kept.who.node
+            && item.at_ms <= kept.last_ms + 1_000;
+        if is_same {
+            (kept.last_ms, kept.count) =
+                (kept.last_ms.max(item.last_ms), kept.count.max(item.count));
+        }
+        is_same
+    });
+    items
+}
+
+fn duration(length: Millis) -> String {
+    let seconds = length / 1_000;
+    match seconds {
+        0 => format!("{length}ms"),
+        1..120 => format!("{seconds}s"),
+        120..7_200 => format!("{}m", seconds / 60),
+        _ => format!("{}h", seconds / 3_600),
+    }
+}

@@ -1,0 +1,165 @@
+//! The views of the history in the status API. Their fields are those of `openapi.json`.
+
+mod agents;
+mod endpoint;
+mod lifetime;
+mod offline;
+mod payload;
+mod timeline;
+mod unattributed;
+
+pub use agents::AgentFilter;
+pub(super) use lifetime::Lifetime;
+pub use offline::OfflineFilter;
+pub(super) use payload::webhook_body;
+
+use super::entry::{Agent, Entry};
+use super::nodes::Nodes;
+use super::{Cause, History, Millis, millis};
+use crate::time::Instant;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::net::IpAddr;
+use core::str::FromStr;
+use core::time::Duration;
+use serde::Serialize;
+
+/// The part of a list that a query asks for. Lists are sorted from the newest item to the oldest.
+#[derive(Clone, Copy, Debug)]
+pub struct Window {
+    /// How far the list reaches into the past, or `None` for all that is retained.
+    pub since: Option<Duration>,
+    /// The end of the previous page.
+    pub after: Option<Cursor>,
+    /// The maximum number of items.
+    pub limit: usize,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self { since: None, after: None, limit: usize::MAX }
+    }
+}
+
+/// A position in a list: a time, and the number of items with that time that precede the position.
+#[derive(Clone, Copy, Debug)]
+pub struct Cursor(Millis, usize);
+
+impl FromStr for Cursor {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let (time, count) = text.split_once('-').ok_or(())?;
+        Ok(Self(time.parse().map_err(drop)?, count.parse().map_err(drop)?))
+    }
+}
+
+#[derive(Serialize)]
+struct Page<T> {
+    now_ms: Millis,
+    total: usize,
+    next: Option<String>,
+    items: Vec<T>,
+}
+
+impl<T> Page<T> {
+    /// Sorts `items` by `time`, keeping the order of equal ones, and selects one page.
+    fn of(now_ms: Millis, mut items: Vec<T>, window: Window, time: impl Fn(&T) -> Millis) -> Self {
+        items.sort_by_key(|item| Reverse(time(item)));
+        let first_at = |at: Millis| items.partition_point(|item| time(item) > at);
+        let total = items.len();
+        let start = window.after.map_or(0, |Cursor(at, count)| {
+            first_at(at).saturating_add(count).min(items.partition_point(|item| time(item) >= at))
+        });
+        let end = start.saturating_add(window.limit).min(total);
+        let last = items.get(end.wrapping_sub(1)).filter(|_| end < total).map(&time);
+        let next = last.map(|at| format!("{at}-{}", end - first_at(at)));
+        Self { now_ms, total, next, items: items.drain(start..end).collect() }
+    }
+
+    fn map<U>(self, convert: impl FnMut(T) -> U) -> Page<U> {
+        let Self { now_ms, total, next, items } = self;
+        Page { now_ms, total, next, items: items.into_iter().map(convert).collect() }
+    }
+}
+
+/// One line of a history.
+#[derive(Clone, Serialize)]
+struct Item {
+    at_ms: Millis,
+    last_ms: Millis,
+    count: u64,
+    event: &'static str,
+    reason: Option<Cause>,
+    message: String,
+    hint: Option<&'static str>,
+    #[serde(flatten)]
+    who: Who,
+    source: &'static str,
+}
+
+impl Item {
+    /// Creates an item that a node has observed once.
+    fn new(at_ms: Millis, event: &'static str, message: &str, who: Who) -> Self {
+        let (reason, hint, message) = (None, None, message.into());
+        Self { at_ms, last_ms: at_ms, count: 1, event, reason, message, hint, who, source: "node" }
+    }
+
+    fn with_cause(at_ms: Millis, event: &'static str, cause: Cause, who: Who) -> Self {
+        let item = Self::new(at_ms, event, cause.message(), who);
+        Self { reason: Some(cause), hint: cause.hint(), ..item }
+    }
+
+    /// Adds the same event as another node saw it.
+    fn absorb(&mut self, other: Self) {
+        let (at_ms, count) = (self.at_ms.min(other.at_ms), self.count.saturating_add(other.count));
+        if other.last_ms > self.last_ms {
+            *self = other;
+        }
+        (self.at_ms, self.count) = (at_ms, count);
+    }
+}
+
+/// The node and the agent that an item concerns.
+#[derive(Clone, Default, Serialize)]
+struct Who {
+    node: Option<String>,
+    agent: Option<String>,
+    address: Option<IpAddr>,
+    version: Option<String>,
+    subject: Option<String>,
+}
+
+impl Who {
+    fn of(entry: &Entry, nodes: &Nodes) -> Self {
+        let Agent { address, name, version, subject, .. } = &*entry.agent;
+        Self {
+            node: nodes.name(entry.node).map(String::from),
+            agent: non_empty(name),
+            address: Some(*address),
+            version: non_empty(version),
+            subject: non_empty(subject),
+        }
+    }
+}
+
+impl History {
+    /// Returns the start and the end of the period that a query at `now` covers.
+    fn period(&self, now: Instant, window: Window) -> (Millis, Millis) {
+        let now = self.at(now);
+        let start = window.since.map_or(0, |since| now.unix.saturating_sub(millis(since)));
+        (start.max(self.store.oldest(now)), now.unix)
+    }
+}
+
+fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.into())
+}
+
+/// Returns whether `text` contains `part`, ignoring the case of ASCII letters.
+fn contains(text: &str, part: &str) -> bool {
+    let (text, part) = (text.as_bytes(), part.as_bytes());
+    part.is_empty() || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
+}

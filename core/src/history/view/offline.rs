@@ -1,0 +1,92 @@
+//! The endpoints that have a history and no tunnel.
+
+use super::endpoint::refusals;
+use super::lifetime::Lifetime;
+use super::unattributed::Suspects;
+use super::{Item, Page, Who, Window, contains};
+use crate::history::log::Log;
+use crate::history::{Cause, History, Millis};
+use crate::routing::EndpointId;
+use crate::time::Instant;
+use alloc::string::String;
+use serde::Serialize;
+
+/// Selects offline endpoints.
+#[derive(Clone, Default, Debug)]
+pub struct OfflineFilter {
+    /// A part of the endpoint's name.
+    pub search: Option<String>,
+    /// The reason of the disconnection or of the latest refusal.
+    pub reason: Option<Cause>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    endpoint: String,
+    since_ms: Millis,
+    reason: Cause,
+    message: &'static str,
+    hint: Option<&'static str>,
+    #[serde(flatten)]
+    who: Who,
+    was_online: bool,
+    last_refusal: Option<Item>,
+}
+
+impl History {
+    /// Returns the offline endpoints, starting with the one that went offline last.
+    pub fn offline(
+        &self,
+        now: Instant,
+        filter: &OfflineFilter,
+        window: Window,
+    ) -> impl Serialize + use<> {
+        let ((from, now), suspects) = (self.period(now, window), self.suspects());
+        let is_wanted = |row: &Row| {
+            let refusal = row.last_refusal.as_ref();
+            let has_reason = |it| row.reason == it || refusal.is_some_and(|r| r.reason == Some(it));
+            filter.reason.is_none_or(has_reason)
+                && refusal.map_or(row.since_ms, |refusal| refusal.last_ms) >= from
+        };
+        let found = self.store.iter().filter_map(|(id, value)| {
+            let matches = filter.search.as_ref().is_none_or(|part| contains(id.as_str(), part));
+            let value = Some(value).filter(|_| matches && !self.online.contains(id))?;
+            let row = self.offline_row(now, id, value, &suspects).filter(is_wanted)?;
+            Some((row.since_ms, id, value))
+        });
+        // Only the rows of one page are kept in memory.
+        let page = Page::of(now, found.collect(), window, |(since, ..)| *since);
+        page.map(|(_, id, value)| self.offline_row(now, id, value, &suspects))
+    }
+
+    fn offline_row(
+        &self,
+        now: Millis,
+        id: &EndpointId,
+        value: &[u8],
+        suspects: &Suspects,
+    ) -> Option<Row> {
+        let log = Log::decode(value)?;
+        let (lifetime, refusals) = (Lifetime::of(&log, &self.nodes), refusals(&log, &self.nodes));
+        let (since_ms, reason, who) = if let Some(last) = lifetime.last_tunnel() {
+            // The routes change before the record does.
+            let (since, cause) = last.end.unwrap_or((now, Cause::Unknown));
+            (since, cause, Who::of(last.entry, &self.nodes))
+        } else {
+            let first = refusals.iter().min_by_key(|item| item.at_ms)?;
+            (first.at_ms, first.reason?, first.who.clone())
+        };
+        let later = refusals.into_iter().chain(suspects.concerning(id, &lifetime));
+        let later = later.filter(|item| item.last_ms >= since_ms);
+        Some(Row {
+            endpoint: id.as_str().into(),
+            since_ms,
+            reason,
+            message: reason.message(),
+            hint: reason.hint(),
+            who,
+            was_online: lifetime.last_tunnel().is_some(),
+            last_refusal: later.max_by_key(|item| (item.source == "node", item.last_ms)),
+        })
+    }
+}

@@ -1,0 +1,64 @@
+//! The request body of the webhook.
+
+use super::Who;
+use crate::history::entry::Kind;
+use crate::history::log::Log;
+use crate::history::nodes::Nodes;
+use crate::history::webhook::Notice;
+use crate::history::{Cause, Millis};
+use crate::routing::EndpointId;
+use crate::wall::Wall;
+use alloc::format;
+use alloc::string::String;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Body<'a> {
+    id: &'a str,
+    r#type: &'static str,
+    timestamp: String,
+    data: Data<'a>,
+}
+
+#[derive(Serialize)]
+struct Data<'a> {
+    endpoint: &'a str,
+    offline_since_ms: Millis,
+    online_since_ms: Option<Millis>,
+    reason: Cause,
+    message: &'static str,
+    #[serde(flatten)]
+    who: Who,
+}
+
+/// Returns the JSON body of the event that `notice` stands for.
+pub(in crate::history) fn webhook_body(
+    id: &str,
+    endpoint: &EndpointId,
+    notice: &Notice,
+    log: &Log,
+    nodes: &Nodes,
+) -> String {
+    let at = notice.back.unwrap_or(notice.since);
+    let tunnels = log.entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
+    let nearest = tunnels.min_by_key(|entry| match (notice.back, nodes.end_of(entry)) {
+        (Some(_), _) => entry.last.abs_diff(at),
+        (None, end) => end.map_or(Millis::MAX, |(end, _)| end.abs_diff(at)),
+    });
+    let (year, month, day) = Wall::from_unix(at / 1_000).date();
+    let (hour, minute, second) = (at / 3_600_000 % 24, at / 60_000 % 60, at / 1_000 % 60);
+    let body = Body {
+        id,
+        r#type: if notice.back.is_some() { "endpoint.online" } else { "endpoint.offline" },
+        timestamp: format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"),
+        data: Data {
+            endpoint: endpoint.as_str(),
+            offline_since_ms: notice.since,
+            online_since_ms: notice.back,
+            reason: notice.cause,
+            message: notice.cause.message(),
+            who: nearest.map(|entry| Who::of(entry, nodes)).unwrap_or_default(),
+        },
+    };
+    serde_json::to_string(&body).expect("the body has only string keys")
+}

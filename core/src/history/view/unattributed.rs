@@ -1,0 +1,148 @@
+//! The events that belong to no endpoint, and the endpoints that they may concern.
+
+use super::lifetime::{Lifetime, Period};
+use super::{Item, Page, Who, Window, non_empty};
+use crate::history::cause::alert_name;
+use crate::history::entry::Kind;
+use crate::history::log::Log;
+use crate::history::strangers::{RETENTION, Stranger};
+use crate::history::{Cause, History};
+use crate::routing::EndpointId;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet, btree_map};
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    item: Item,
+    port: Option<&'static str>,
+    server_name: Option<String>,
+    alert: Option<String>,
+    endpoints: Vec<String>,
+    endpoints_total: usize,
+}
+
+impl Row {
+    fn new(item: Item, stranger: Option<&Stranger>) -> Self {
+        let alert = stranger.map(|it| it.alert).filter(|alert| *alert != 0);
+        let claimed = stranger.and_then(|it| it.endpoint.as_ref()).map(|id| id.as_str().into());
+        Self {
+            item,
+            port: stranger.map(|it| if it.on_proxy_port { "proxy" } else { "upstream" }),
+            server_name: stranger.and_then(|it| non_empty(&it.server_name)),
+            alert: alert.map(|code| alert_name(code).map_or_else(|| code.to_string(), Into::into)),
+            endpoints_total: claimed.iter().len(),
+            endpoints: claimed.into_iter().collect(),
+        }
+    }
+}
+
+/// The failures of all nodes that belong to no endpoint, indexed by what links them to one.
+#[derive(Default)]
+pub(super) struct Suspects {
+    by_endpoint: BTreeMap<EndpointId, Vec<Item>>,
+    by_address: BTreeMap<IpAddr, Vec<Item>>,
+}
+
+impl Suspects {
+    /// Returns the failures that name the endpoint, and the failed handshakes from an address that
+    /// one of its agents had left.
+    pub(super) fn concerning(&self, id: &EndpointId, lifetime: &Lifetime<'_>) -> Vec<Item> {
+        let mut items = self.by_endpoint.get(id).cloned().unwrap_or_default();
+        let address = |period: &Period<'_>| period.last.entry.agent.address;
+        let addresses: BTreeSet<_> = lifetime.tunnels().map(address).collect();
+        for (at, failures) in addresses.iter().filter_map(|at| self.by_address.get_key_value(at)) {
+            let had_left = |item: &&Item| {
+                let own = lifetime.tunnels().filter(|period| address(period) == *at);
+                let earlier = own.filter(|period| period.first.start() <= item.last_ms);
+                earlier.map(|period| period.last.until()).max().is_some_and(|it| it <= item.last_ms)
+            };
+            items.extend(failures.iter().filter(had_left).cloned());
+        }
+        items
+    }
+}
+
+impl History {
+    /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
+    pub fn unattributed(&self, now: Instant, window: Window) -> impl Serialize + use<> {
+        let (from, now) = self.period(now, window);
+        let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
+        let stops = self.nodes.stopped().map(|(instance, cause)| {
+            let who = Who { node: Some(instance.name.clone()), ..Who::default() };
+            Row::new(Item::with_cause(instance.seen, "node_stopped", cause, who), None)
+        });
+        let rows = failures.chain(stops).filter(|row| row.item.last_ms >= from).collect();
+        let mut page = Page::of(now, rows, window, |row| row.item.last_ms);
+        let unnamed = |row: &Row| row.item.who.address.filter(|_| row.endpoints.is_empty());
+        let seen = self.endpoints_at(page.items.iter().filter_map(unnamed));
+        for row in &mut page.items {
+            if let Some(endpoints) = unnamed(row).and_then(|address| seen.get(&address)) {
+                let names = endpoints.iter().map(|(_, id)| id.as_str().into());
+                row.endpoints = names.take(ENDPOINTS_SHOWN).collect();
+                row.endpoints_total = endpoints.len();
+            }
+        }
+        page
+    }
+
+    pub(super) fn suspects(&self) -> Suspects {
+        let mut suspects = Suspects::default();
+        for (stranger, item) in self.failures() {
+            let item = Item { source: "unverified", ..item };
+            match &stranger.endpoint {
+                Some(id) => suspects.by_endpoint.entry(id.clone()).or_default().push(item),
+                None => suspects.by_address.entry(stranger.address).or_default().push(item),
+            }
+        }
+        suspects
+    }
+
+    /// Returns each failure once, with its repetitions on all nodes.
+    fn failures(&self) -> BTreeMap<&Stranger, Item> {
+        let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
+        for (node, strangers) in &self.strangers {
+            for series in strangers.0.iter().filter(|series| now < series.last + RETENTION) {
+                let Stranger { address, cause, subject, .. } = &series.stranger;
+                let node = self.nodes.name(*node).map(String::from);
+                let (address, subject) = (Some(*address), non_empty(subject));
+                let who = Who { node, address, subject, ..Who::default() };
+                let mut item = Item::with_cause(series.first, "refused", *cause, who);
+                (item.last_ms, item.count) = (series.last, series.count);
+                if series.stranger.on_proxy_port && *cause == Cause::CertificateRejected {
+                    item.message = "an agent or a client rejected the node's certificate".into();
+                }
+                match items.entry(&series.stranger) {
+                    btree_map::Entry::Occupied(known) => known.into_mut().absorb(item),
+                    btree_map::Entry::Vacant(new) => _ = new.insert(item),
+                }
+            }
+        }
+        items
+    }
+
+    /// Returns the endpoints that had a tunnel from each address, and whether each is online.
+    fn endpoints_at(
+        &self,
+        addresses: impl Iterator<Item = IpAddr>,
+    ) -> BTreeMap<IpAddr, BTreeSet<(bool, &EndpointId)>> {
+        let mut seen: BTreeMap<_, _> = addresses.map(|at| (at, BTreeSet::new())).collect();
+        let count = if seen.is_empty() { 0 } else { usize::MAX };
+        for (id, value) in self.store.iter().take(count) {
+            let entries = Log::decode(value).unwrap_or_default().entries;
+            for entry in entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
+                if let Some(endpoints) = seen.get_mut(&entry.agent.address) {
+                    endpoints.insert((self.online.contains(id), id));
+                }
+            }
+        }
+        seen
+    }
+}
+
+/// The maximum number of endpoints that are named for one address.
+const ENDPOINTS_SHOWN: usize = 8;

@@ -1,0 +1,144 @@
+//! The queries for the [history](crate::history).
+//!
+//! The history is replicated, so the other nodes contribute nothing. They are asked only so that
+//! the response names those whose latest entries may be missing.
+
+use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::history::view::{AgentFilter, OfflineFilter, Window};
+use crate::history::{Cause, History};
+use crate::reason::Reason;
+use crate::routing::{AgentState, EndpointId};
+use crate::server::node::Node;
+use alloc::format;
+use core::net::IpAddr;
+use core::time::Duration;
+use ipnet::IpNet;
+use serde::Serialize;
+
+/// The query for the history of one endpoint.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Endpoint(EndpointId, Window);
+
+/// The query for the events that belong to no endpoint.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Unattributed(Window);
+
+/// The query for the offline endpoints.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Offline(OfflineFilter, Window);
+
+/// The query for the connected agents.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Agents(AgentFilter, usize);
+
+impl ClusterQuery for Endpoint {
+    const PATH: &'static str = "/status/history/";
+    const ASKS_WORKERS: bool = false;
+    type Part = ();
+
+    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        Ok(Self(rest.parse()?, window(parameters)?))
+    }
+
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+        Ok(history(node)?.endpoint(cx.now, &self.0, self.1))
+    }
+}
+
+impl ClusterQuery for Unattributed {
+    const PATH: &'static str = "/status/history";
+    const ASKS_WORKERS: bool = false;
+    type Part = ();
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        window(parameters).map(Self)
+    }
+
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+        Ok(history(node)?.unattributed(cx.now, self.0))
+    }
+}
+
+impl ClusterQuery for Offline {
+    const PATH: &'static str = "/status/offline";
+    const ASKS_WORKERS: bool = false;
+    type Part = ();
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let reason = convert(parameters, "reason", Cause::from_name)?;
+        let filter = OfflineFilter { search: parameters.take("search"), reason };
+        Ok(Self(filter, window(parameters)?))
+    }
+
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+        Ok(history(node)?.offline(cx.now, &self.0, self.1))
+    }
+}
+
+impl ClusterQuery for Agents {
+    const PATH: &'static str = "/status/agents";
+    const ASKS_WORKERS: bool = false;
+    type Part = ();
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let network = |text: &str| {
+            let address = || text.parse().ok().map(|it: IpAddr| IpNet::from(it.to_canonical()));
+            text.parse().ok().or_else(address)
+        };
+        let states = [AgentState::Available, AgentState::Paused, AgentState::Unhealthy];
+        let state = |name: &str| states.into_iter().find(|state| state.name() == name);
+        let filter = AgentFilter {
+            endpoint: parameters.parse("endpoint")?,
+            subject: parameters.take("subject"),
+            version: parameters.take("version"),
+            network: convert(parameters, "address", network)?,
+            search: parameters.take("search"),
+            outdated: parameters.parse("outdated")?,
+            expiring: parameters.parse("expiring")?,
+            expires_within: parameters.parse("expires_within")?.map(Duration::from_secs),
+            state: convert(parameters, "state", state)?,
+            after: convert(parameters, "after", AgentFilter::cursor)?,
+        };
+        Ok(Self(filter, limit(parameters)?))
+    }
+
+    fn merge(&self, (): &mut (), (): ()) {}
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
+        Ok(history(node)?.agents(cx.now, &self.0, self.1))
+    }
+}
+
+fn history(node: &Node) -> Result<&History, Refusal> {
+    let message = "this node keeps no history, because history.retention is 0";
+    node.history().ok_or_else(|| Refusal::new(Reason::NotImplemented, message))
+}
+
+fn window(parameters: &mut Parameters) -> Result<Window, Refusal> {
+    let since = parameters.parse("since")?.map(Duration::from_secs);
+    Ok(Window { since, after: parameters.parse("after")?, limit: limit(parameters)? })
+}
+
+/// Takes the page size, and refuses the parameter `node`, which would have no effect.
+fn limit(parameters: &mut Parameters) -> Result<usize, Refusal> {
+    if parameters.take("node").is_some() {
+        return Err(Refusal::new(Reason::InvalidQuery, "unknown parameter node"));
+    }
+    parameters.limit()
+}
+
+fn convert<T>(
+    parameters: &mut Parameters,
+    name: &str,
+    convert: impl Fn(&str) -> Option<T>,
+) -> Result<Option<T>, Refusal> {
+    let invalid =
+        || Refusal::new(Reason::InvalidQuery, format!("invalid value of parameter {name}"));
+    parameters.take(name).map(|value| convert(&value).ok_or_else(invalid)).transpose()
+}

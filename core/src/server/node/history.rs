@@ -1,0 +1,93 @@
+//! Connects the [history](crate::history) to the node's records, routes and membership.
+
+use super::{Lifecycle, Node};
+use crate::gossip::{Member, State};
+use crate::history::{Action, Delivery, History, Input, Options, PeerState};
+use crate::machine::Machine as _;
+use crate::routing::EndpointId;
+use crate::seed::Seed;
+use crate::time::Instant;
+
+impl Node {
+    /// Makes the node keep a history. Call this before the first input, and set
+    /// [`history`](crate::server::options::Options::history) for the workers.
+    #[must_use]
+    pub fn with_history(mut self, options: Options, seed: &Seed) -> Self {
+        let (now, settings) = (self.clock.now(), &self.settings);
+        let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
+        let (unix_ms, me) =
+            (settings.about.started_ms + elapsed, (settings.boot, &*settings.node_id));
+        self.history = Some(History::new(now, unix_ms, me, options, seed).into());
+        if matches!(self.lifecycle, Lifecycle::Serving) {
+            self.send_to_history(Input::Ready);
+        }
+        self
+    }
+
+    /// Returns the node's history, if it keeps one.
+    pub fn history(&self) -> Option<&History> {
+        self.history.as_deref()
+    }
+
+    /// Returns the next request for the webhook's receiver. The driver of a node with a webhook
+    /// must call this after each `tick`, and report each result with [`Input::Delivered`].
+    pub fn poll_delivery(&mut self) -> Option<Delivery> {
+        self.deliveries.pop_front()
+    }
+
+    pub(super) fn send_to_history(&mut self, input: Input) {
+        if let Some(history) = &mut self.history {
+            history.handle(self.clock.now(), input);
+            self.pump_history();
+        }
+    }
+
+    pub(super) fn tick_history(&mut self, now: Instant) {
+        if let Some(history) = &mut self.history {
+            history.tick(now);
+            self.pump_history();
+        }
+    }
+
+    /// Reports whether an endpoint has a tunnel for either protocol, after a change of the route
+    /// for `key`.
+    pub(super) fn report_route(&mut self, key: &EndpointId) {
+        if self.history.is_some() {
+            let is_routed = |key: &EndpointId| !self.routes.get(key).is_empty();
+            let is_online = is_routed(key) || key.other_protocol().is_some_and(|it| is_routed(&it));
+            self.send_to_history(Input::Online(key.without_protocol(), is_online));
+        }
+    }
+
+    pub(super) fn report_member(&mut self, member: &Member) {
+        let latest = self.gossip().and_then(|gossip| gossip.last_of(&member.id));
+        let state = match member.state {
+            State::Alive | State::Leaving => PeerState::Alive,
+            State::Suspect => PeerState::Suspect,
+            // A node that restarts before it is declared dead counts as having left.
+            State::Left if latest.is_none_or(|latest| latest.boot == member.boot) => {
+                PeerState::Left
+            }
+            State::Left | State::Dead => PeerState::Dead,
+        };
+        self.send_to_history(Input::Peer(member.boot, state));
+    }
+
+    fn pump_history(&mut self) {
+        let mut has_written = false;
+        while let Some(action) = self.history.as_mut().and_then(|history| history.poll()) {
+            match action {
+                // The history's own budget is below the limit of the records. If a write still
+                // fails, this node keeps the change in memory.
+                Action::Write { kind, key, value, expires } => {
+                    has_written |= self.records.put(kind, key.as_bytes(), &value, expires).is_ok();
+                }
+                Action::Deliver(delivery) => self.deliveries.push_back(delivery),
+                Action::Event(event) => self.events.push(event),
+            }
+        }
+        if has_written {
+            self.pump_records();
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Reports the life of an agent's tunnel to the history.
+
+use super::AgentConnection;
+use crate::event::Event;
+use crate::history::{Agent, Cause, TunnelChange};
+use crate::reason::Reason;
+use crate::server::worker::history::Report;
+
+impl AgentConnection {
+    /// Reports a change, unless the tunnel is a shortcut.
+    pub(super) fn report(&mut self, change: TunnelChange) {
+        if let Some(registration) = self.registration.as_ref().filter(|it| it.holder.is_none()) {
+            self.actions.push_back(Report::Tunnel(registration.endpoint.clone(), change).into());
+        }
+    }
+
+    pub(super) fn report_opened(&mut self) {
+        let Some(registration) = &mut self.registration else { return };
+        let outage = registration.origin.introduction.outage.take();
+        let (origin, subject) = (&registration.origin, registration.subject());
+        let Some(identity) = &registration.agent else { return };
+        let agent = Agent::new(origin.introduction.instance, origin.address, identity, subject);
+        let token = registration.lease.as_deref().map(|(_, lease)| lease.access().validity());
+        self.report(TunnelChange::Opened(agent, token, outage));
+    }
+
+    /// Records why the tunnel is about to stop serving, if its [`Reason`] would not show that.
+    pub(super) fn set_cause(&mut self, cause: Cause) {
+        if let Some(registration) = &mut self.registration {
+            registration.cause.get_or_insert(cause);
+        }
+    }
+
+    pub(super) fn report_closed(&mut self, reason: Reason) {
+        let Some(registration) = &self.registration else { return };
+        let mut cause = registration.cause.unwrap_or_else(|| Cause::of_tunnel(reason));
+        if cause == Cause::Shutdown && self.admission.is_draining() {
+            cause = Cause::NodeDrained;
+        }
+        if matches!(cause, Cause::TokenExpired | Cause::TokenRevoked)
+            && registration.holder.is_none()
+        {
+            let event = Event::TokenEnded {
+                endpoint: registration.endpoint.clone(),
+                peer: self.peer,
+                subject: registration.subject().into(),
+                revoked: cause == Cause::TokenRevoked,
+            };
+            self.actions.push_back(Report::TokenEnded(event).into());
+        }
+        self.report(TunnelChange::Closed(cause));
+    }
+}

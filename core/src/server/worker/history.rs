@@ -1,0 +1,209 @@
+//! Reports what happens to agents' connections to the node's [history](crate::history).
+
+use super::Worker;
+use crate::auth::{EndpointPattern, Grant, Token};
+use crate::event::Event;
+use crate::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
+use crate::host::{HandshakeFailure, Port};
+use crate::id::ConnId;
+use crate::note::TlsError;
+use crate::quotas::Owner;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, Place};
+use crate::rpc::Identity;
+use crate::server::connection::{Action, Admitted};
+use crate::server::message::ToNode;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use core::net::IpAddr;
+use core::time::Duration;
+
+/// What an agent's connection reports to its worker.
+#[derive(Debug)]
+pub(in crate::server) enum Report {
+    Tunnel(EndpointId, TunnelChange),
+    Refused(Refusal),
+    /// The tunnel's token has expired or was revoked.
+    TokenEnded(Event),
+}
+
+/// A registration that was refused.
+#[derive(Debug)]
+pub(in crate::server) struct Refusal {
+    endpoint: EndpointId,
+    address: IpAddr,
+    instance: Option<u64>,
+    token: Option<Token>,
+    reason: Reason,
+    on_proxy_port: bool,
+}
+
+impl From<Report> for Action {
+    fn from(report: Report) -> Self {
+        Self::History(Box::new(report))
+    }
+}
+
+impl Admitted {
+    /// Returns the action that reports the refusal of this registration, unless it is a shortcut.
+    pub(in crate::server) fn refusal(
+        &self,
+        token: Option<&Token>,
+        reason: Reason,
+    ) -> Option<Action> {
+        let refusal = Refusal {
+            endpoint: self.endpoint.clone(),
+            address: self.origin.address,
+            instance: self.origin.introduction.instance,
+            token: token.cloned(),
+            reason,
+            on_proxy_port: self.origin.on_proxy_port,
+        };
+        self.shortcut.is_none().then(|| Report::Refused(refusal).into())
+    }
+}
+
+/// What a worker needs to attribute refusals, and to limit their rate.
+#[derive(Default, Debug)]
+pub(super) struct Refusals {
+    /// The verifier's explanation for its next result.
+    announced: Option<(Token, Lapsed)>,
+    /// The tokens that were refused recently although their signature is valid.
+    lapsed: BTreeMap<Token, Lapsed>,
+    attributed: Limiter,
+    strangers: Limiter,
+}
+
+/// The cause for which a genuine token was refused, and what the token would otherwise allow.
+type Lapsed = (Cause, Arc<Grant>);
+
+impl Refusals {
+    pub(super) fn announce(&mut self, token: Token, cause: Cause, grant: Arc<Grant>) {
+        self.announced = Some((token, (cause, grant)));
+    }
+
+    /// Handles the verifier's result for an agent's token.
+    pub(super) fn verified(&mut self, token: &Token) {
+        self.lapsed.remove(token);
+        if let Some((token, lapsed)) = self.announced.take().filter(|(it, _)| it == token) {
+            if self.lapsed.len() >= LAPSED_MAX {
+                self.lapsed.pop_first();
+            }
+            self.lapsed.insert(token, lapsed);
+        }
+    }
+}
+
+/// Limits the reports per second in total, and for each address or subject.
+#[derive(Default, Debug)]
+struct Limiter {
+    until: Instant,
+    total: usize,
+    counts: BTreeMap<Owner, usize>,
+}
+
+impl Limiter {
+    fn allows(&mut self, now: Instant, owner: Owner) -> bool {
+        if self.until <= now {
+            *self = Self { until: now + Duration::from_secs(1), ..Self::default() };
+        }
+        if self.total >= REPORTS_MAX {
+            return false;
+        }
+        let count = self.counts.entry(owner).or_default();
+        *count += 1;
+        self.total += usize::from(*count <= REPORTS_EACH);
+        *count <= REPORTS_EACH
+    }
+}
+
+impl Worker {
+    pub(super) fn report_to_history(&mut self, conn: ConnId, report: Report) {
+        match report {
+            Report::TokenEnded(event) => self.events.push(event),
+            Report::Tunnel(..) | Report::Refused(_) if !self.options.history => {}
+            Report::Tunnel(endpoint, change) => {
+                let place = Place::Tunnel { worker: self.id, conn };
+                self.observe(Observation::Tunnel(endpoint, place, change));
+            }
+            Report::Refused(refusal) => self.report_refusal(refusal),
+        }
+    }
+
+    /// Reports a failed TLS handshake on a port that accepts agents.
+    pub(super) fn report_handshake(&mut self, failure: &HandshakeFailure) {
+        let HandshakeFailure { port, peer, server_name, error } = failure;
+        let on_proxy_port = *port == Port::Proxy && self.settings.agents_at_proxy;
+        if self.options.history
+            && (on_proxy_port || *port == Port::Upstream)
+            && let Some(cause) = Cause::of_handshake(*error)
+        {
+            let alert = if let TlsError::Refused(alert) = error { Some(*alert) } else { None };
+            let stranger = Stranger::new(peer.ip(), cause, on_proxy_port);
+            let name = server_name.as_deref().unwrap_or_default();
+            self.report_stranger(peer.ip(), stranger.with_tls(alert, name));
+        }
+    }
+
+    fn report_refusal(&mut self, refusal: Refusal) {
+        let (cause, grant) = self.explain(&refusal);
+        let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
+        let subject = grant.as_ref().map_or("", |grant| &grant.name);
+        let patterns = grant.iter().flat_map(|grant| &grant.endpoints);
+        let is_named =
+            patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
+        if is_named.is_none() && self.settings.tokens.contains(&Port::Upstream) {
+            let stranger = Stranger::new(address, cause, on_proxy_port);
+            return self.report_stranger(address, stranger.with_claim(endpoint, subject));
+        }
+        let owner = grant.as_ref().and_then(|grant| grant.subject.clone());
+        let owner = match owner.filter(|_| is_named == Some(false)) {
+            Some(subject) => Owner::Token(subject),
+            None => Owner::Endpoint(endpoint.clone()),
+        };
+        if self.history.attributed.allows(self.clock.now(), owner) {
+            let agent = Agent::new(instance, address, &Identity::default(), subject);
+            let is_named = is_named == Some(true);
+            self.observe(Observation::Refused { endpoint, agent, cause, is_named });
+        }
+    }
+
+    /// Returns the cause of a refusal, and the claims of the token if its signature is valid.
+    fn explain(&self, refusal: &Refusal) -> (Cause, Option<Arc<Grant>>) {
+        let Refusal { endpoint, token, reason, .. } = refusal;
+        if let Some((cause, grant)) = token.as_ref().and_then(|it| self.history.lapsed.get(it)) {
+            return (*cause, Some(Arc::clone(grant)));
+        }
+        let grant = token.as_ref().and_then(|token| self.tokens.grant(Port::Upstream, token));
+        let covers = |grant: &Grant| grant.endpoints.iter().any(|pattern| pattern.fits(endpoint));
+        let cause = match (*reason, &grant) {
+            (Reason::Unauthenticated, None) if token.is_none() => Cause::TokenMissing,
+            (Reason::Unauthenticated, None) => Cause::TokenRejected,
+            (Reason::Unauthenticated, Some(_)) => Cause::TokenExpired,
+            (Reason::Forbidden, Some(grant)) if covers(grant) => Cause::TokenRevoked,
+            (Reason::Forbidden, _) => Cause::Forbidden,
+            (Reason::QuotaExceeded, _) => Cause::QuotaExceeded,
+            _ => Cause::Overloaded,
+        };
+        (cause, grant)
+    }
+
+    fn report_stranger(&mut self, address: IpAddr, stranger: Stranger) {
+        if self.history.strangers.allows(self.clock.now(), Owner::at(address)) {
+            self.observe(Observation::Stranger(stranger));
+        }
+    }
+
+    fn observe(&mut self, observation: Observation) {
+        self.send_to_node(ToNode::History(Box::new(Input::Observed(observation))));
+    }
+}
+
+/// The maximum number of refused tokens that a worker remembers until their connections are served.
+const LAPSED_MAX: usize = 1_024;
+/// The maximum number of refusals or strangers that a worker reports per second.
+const REPORTS_MAX: usize = 256;
+/// The same limit for one address, endpoint or subject.
+const REPORTS_EACH: usize = 16;

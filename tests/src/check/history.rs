@@ -1,0 +1,76 @@
+//! Invariant 21: the history and the webhook agree with what happened.
+
+use super::{Broken, Invariant, Judge};
+use crate::case::Role;
+use crate::run::{Moment, Run};
+use pico_core::internal::history::{AgentFilter, OfflineFilter, Window};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Checks the nodes' histories and the webhook's events, once the cluster is at rest.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl Judge for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 21,
+            name: "history",
+            sentence: "at rest, all nodes have the same history, which lists each connected agent \
+                       once, and the webhook has reported the end of every outage that it reported",
+        }
+    }
+
+    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+        if run.moment != Moment::Rest || !run.case.shape.history {
+            return Ok(());
+        }
+        check_histories(run).and_then(|()| check_webhook(run)).map_err(|why| self.broken(run, why))
+    }
+}
+
+fn check_histories(run: &Run) -> Result<(), String> {
+    let agents = run.cast.of(Role::Agent).filter(|life| life.is_alive()).count();
+    let mut first: Option<Vec<Value>> = None;
+    for life in run.cast.of(Role::Node).filter(|life| life.is_alive() && !life.foreign) {
+        let Some(history) = run.node(life).and_then(|node| node.history()) else { continue };
+        let (now, all) = (run.world.local(life.process), Window::default());
+        let fleet = json!(history.agents(now, &AgentFilter::default(), usize::MAX));
+        let offline = json!(history.offline(now, &OfflineFilter::default(), all));
+        if fleet["total"] != agents || offline["total"] != 0 {
+            return Err(format!(
+                "{agents} agents run, but {} lists {fleet} and {offline}",
+                life.name
+            ));
+        }
+        let endpoints = run.work.endpoints.iter().filter_map(|name| name.parse().ok());
+        let items: Vec<_> =
+            endpoints.map(|id| json!(history.endpoint(now, &id, all))["items"].take()).collect();
+        let first = first.get_or_insert_with(|| items.clone());
+        if let Some((theirs, own)) = first.iter().zip(&items).find(|(theirs, own)| theirs != own) {
+            return Err(format!("{} has {own}, and another node has {theirs}", life.name));
+        }
+    }
+    Ok(())
+}
+
+fn check_webhook(run: &Run) -> Result<(), String> {
+    let (mut seen, mut last) = (BTreeSet::new(), BTreeMap::new());
+    for attempt in run.webhook_attempts().iter().filter(|attempt| attempt.is_accepted) {
+        let (id, endpoint) = (&attempt.delivery.id, &attempt.delivery.endpoint);
+        if !seen.insert(id.clone()) {
+            continue;
+        }
+        if id
+            .strip_suffix("online")
+            .is_some_and(|outage| !seen.contains(&format!("{outage}offline")))
+        {
+            return Err(format!("{id} ends an outage of {endpoint} that was not reported"));
+        }
+        last.insert(endpoint, id);
+    }
+    match last.into_iter().find(|(_, id)| id.ends_with("offline")) {
+        Some((endpoint, id)) => Err(format!("{endpoint} is online, but its last event is {id}")),
+        None => Ok(()),
+    }
+}
