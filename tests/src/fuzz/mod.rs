@@ -33,7 +33,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 34] = [
+pub const TARGETS: [(&str, Target); 35] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
