@@ -22,6 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Pico has chosen no provider, and rustls can choose one without panicking.
     assert!(rustls::crypto::CryptoProvider::get_default().is_none());
+    #[allow(deprecated, reason = "programs still call it")]
     rustls::ClientConfig::builder();
 
     drop((client, cluster));

@@ -20,14 +20,14 @@ use std::task::{Context, Poll};
 /// requests to the endpoint's other listeners and agents.
 #[derive(Debug)]
 pub struct Listener {
-    // Declared first, so that the drain is requested before any connection is refused.
-    tunnel: Tunnel,
+    /// Declared first, because dropping the tunnel can wait for the connections that this refuses.
     incoming: in_process::Listener,
+    tunnel: Tunnel,
 }
 
 impl Listener {
     pub(crate) fn new((tunnel, incoming): (Tunnel, in_process::Listener)) -> Self {
-        Self { tunnel, incoming }
+        Self { incoming, tunnel }
     }
 
     /// Waits for the next connection, and returns it with the [client's address](Stream::peer_addr).
