@@ -28,29 +28,33 @@ ARGS.add_argument("benchmark")
 ARGS.add_argument("--seconds", type=int, default=2)
 ARGS.add_argument("--rounds", type=int, default=5)
 
+Process = subprocess.Popen[str]
+
 # The name, path and number of connections of each load.
 LOADS = [("small, 1 connection", "/", 1), ("small, 64 connections", "/", 64),
          ("1 MiB, 8 connections", "/large", 8)]
 
 
-def cpu_seconds(processes):
+def cpu_seconds(processes: list[Process]) -> float:
     """Returns the user and system time that the processes have used."""
     stats = [pathlib.Path(f"/proc/{process.pid}/stat").read_text() for process in processes]
     ticks = sum(int(field) for stat in stats for field in stat.rsplit(")", 1)[1].split()[11:13])
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
-def start(stack, *command, **pipes):
-    process = stack.enter_context(subprocess.Popen(command, text=True, **pipes))
+def start(stack: contextlib.ExitStack, *command: str, stdout: int | None = None,
+          stderr: int | None = None) -> Process:
+    process = stack.enter_context(subprocess.Popen(command, text=True, stdout=stdout, stderr=stderr))
     stack.callback(process.kill)
     return process
 
 
-def start_node(stack, pico):
+def start_node(stack: contextlib.ExitStack, pico: str) -> dict[str, str]:
     """Starts a node on free ports, and returns the addresses of its ports by name."""
     ports = [f"--{port}.bind-addr=127.0.0.1:0" for port in ("proxy", "upstream", "admin", "gossip")]
     node = start(stack, pico, "server", *ports, "--workers=1", "--log.format=json",
                  "--log.level=warn,process=info", stderr=subprocess.PIPE)
+    assert node.stderr
     addresses: dict[str, str] = {}
     while len(addresses) < len(ports):
         line = json.loads(node.stderr.readline())
@@ -59,7 +63,7 @@ def start_node(stack, pico):
     return addresses
 
 
-def wait_until_online(proxy, endpoint):
+def wait_until_online(proxy: str, endpoint: str) -> None:
     for _ in range(100):
         with contextlib.closing(http.client.HTTPConnection(proxy)) as connection:
             connection.request("GET", "/", headers={"x-pico-endpoint": endpoint})
@@ -69,7 +73,7 @@ def wait_until_online(proxy, endpoint):
     raise SystemExit(f"{endpoint} did not come online")
 
 
-def measure(processes, *wrk):
+def measure(processes: list[Process], *wrk: str) -> float:
     """Returns the microseconds of CPU time per request."""
     before = cpu_seconds(processes)
     report = subprocess.run(["wrk", "-t1", *wrk], check=True, capture_output=True, text=True).stdout
@@ -78,10 +82,11 @@ def measure(processes, *wrk):
     return (cpu_seconds(processes) - before) * 1e6 / int(re.findall(r"(\d+) requests in", report)[0])
 
 
-def main(args, stack):
+def main(args: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     ports = start_node(stack, args.pico)
     url = f"http://{ports['upstream']}"
     service = start(stack, args.benchmark, "127.0.0.1:0", stdout=subprocess.PIPE)
+    assert service.stdout
     agent = start(stack, args.pico, "agent", "http", "agent", service.stdout.readline().strip(),
                   f"--connect.url={url}", "--quiet")
     cases = {"embedded": [start(stack, args.benchmark, url, "embedded")], "agent": [service, agent]}
