@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn a_token_is_renewed_before_it_expires_and_a_failure_is_retried() {
         let claims = format!(r#"{{"exp":{}}}"#, Clock::wall().as_unix() + 36_000);
-        let token = format!("e30.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()));
+        let token =
+            format!("eyJhbGciOiJIUzI1NiJ9.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()));
         let mut tokens = tokens();
         assert_eq!(tokens.deadline(), None);
         tokens.request(Instant::ZERO);
