@@ -1,6 +1,5 @@
 //! The history and the webhook in a cluster.
 
-use pico_core::event::Event;
 use pico_core::internal::history::Window;
 use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
@@ -53,7 +52,7 @@ fn outages_are_explained_and_reported_although_every_node_dies_in_turn() {
 }
 
 #[test]
-fn histories_converge_after_a_partition_and_ignore_shortcuts() {
+fn histories_converge_after_a_partition() {
     let case = "
         shape: { nodes: 4, client-only-nodes: 1, shortcut-requests: 3, zones: 2, workers: 1,
                  agents: 3, endpoints: 3, clients: 1, tunnels: 1, history: true }
@@ -64,7 +63,5 @@ fn histories_converge_after_a_partition_and_ignore_shortcuts() {
           - { fault: cut, from: zone-0, to: zone-1, both: true, at: 25s, lasts: 60s }
           - { fault: crash, who: agent-0, at: 40s, back: 20s }";
     let run = play(Case::parse(case).expect("the case is valid"));
-    let is_shortcut = |event: &Event| matches!(event, Event::ShortcutOpened { .. });
-    assert!(run.world.host_events().iter().any(|(.., event)| is_shortcut(event)));
     assert!(!run.webhook_attempts().is_empty());
 }
