@@ -138,6 +138,10 @@ impl<T> ConnMap<T> {
         self.sides.iter().flatten().flatten().map(|(id, value)| (*id, value))
     }
 
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.sides.iter_mut().flatten().flatten().map(|(_, value)| value)
+    }
+
     fn slot(&self, id: ConnId) -> Option<&Option<(ConnId, T)>> {
         self.sides.get(usize::from(id.side == Side::Dialed))?.get(index(id.slot))
     }

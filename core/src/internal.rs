@@ -93,6 +93,7 @@ pub mod server {
         AvoidedUpstreams, Details, HealthDetails, Receipt, Render,
     };
     pub use crate::server::worker::Worker;
+    pub use crate::traffic::Counts as TrafficCounts;
 }
 
 /// The client's side of a connection to a TCP endpoint.

@@ -337,6 +337,7 @@ mod tcp;
 pub mod throttle;
 pub mod time;
 pub mod timers;
+mod traffic;
 pub mod tunnel;
 mod varint;
 pub mod wall;

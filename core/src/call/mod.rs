@@ -12,6 +12,7 @@ mod record;
 mod remainder;
 mod response;
 mod retry;
+mod trail;
 
 pub(crate) use body::Body;
 pub(crate) use record::{Outcome, Record, path, text};
@@ -31,6 +32,7 @@ use core::time::Duration;
 use credit::RelayCredit;
 use http::StatusCode;
 use retry::{Failed, reason_for_client};
+use trail::Trail;
 
 /// The state of one proxied request and its response.
 #[derive(Debug)]
@@ -79,6 +81,8 @@ pub(crate) struct Call {
     due: Option<Instant>,
     /// The call's data for the access log and metrics.
     pub(crate) record: Record,
+    /// The call's data for the traffic statistics. Only a client's call reports it.
+    pub(crate) trail: Trail,
 }
 
 /// The origin of a call.
@@ -196,6 +200,7 @@ impl Call {
             upgrade_body_left: 0,
             stop_sending: None,
             due: None,
+            trail: Trail::new(record.since),
             record,
         }
     }
@@ -235,6 +240,7 @@ impl Call {
                 self.retry_request = Some((endpoint, head));
                 self.stage = Stage::Live(place);
                 self.record.place = Some(place);
+                self.trail.begin_attempt(now, place, holder);
                 self.send(now, place, out);
             }
             Err(route_error) => {
@@ -265,6 +271,9 @@ impl Call {
                 let record = &mut self.record;
                 let taken = wide(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
+                if !self.upgrade && self.response <= Response::Interim {
+                    self.trail.uploaded = now;
+                }
                 self.upgrade_body_left = self.upgrade_body_left.saturating_sub(taken);
                 self.upload.push(bytes, end || self.is_upgrade_declined());
                 self.moved(taken, out);

@@ -39,7 +39,7 @@ pub(crate) struct Record {
     /// The number of body bytes sent to the caller.
     pub(crate) bytes_out: u64,
     /// When the request headers were complete.
-    since: Instant,
+    pub(super) since: Instant,
     /// The time from the end of the request headers until the response headers arrived.
     first: Option<Duration>,
     /// The target of the most recent attempt.

@@ -122,6 +122,7 @@ impl Call {
         self.duplex = for_client && !self.upload.is_over() && rules::accepts_request_body(&head);
         self.due = None;
         self.record.respond(now, head.status);
+        self.trail.responded = Some(now);
         out.push_back(Action::ToCaller(Word::Response { head, end }));
         if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new

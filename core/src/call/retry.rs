@@ -67,6 +67,7 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) {
         self.started |= reset.started;
+        self.trail.reset_attempt(now, reset.reason);
         let failed = Failed { place, reset };
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.holder {

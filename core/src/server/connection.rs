@@ -28,6 +28,7 @@ use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId, Place};
 use crate::rpc::Word;
 use crate::time::Instant;
+use crate::traffic::Sample;
 use crate::tunnel::shortcut::ShortcutField;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -119,6 +120,9 @@ pub(super) trait Connection {
     fn call(&self, _serial: u64) -> Option<&Call> {
         None
     }
+
+    /// Passes each of a client's calls in flight to `visit`.
+    fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 
     /// Handles a stream event from the callee, for the call with serial number `serial`.
     fn callee_event(&mut self, _now: Instant, _serial: u64, _word: Word) {}
@@ -233,7 +237,7 @@ pub(super) enum Action {
     /// follows.
     Begun,
     /// A client request has ended.
-    Ended(Outcome),
+    Ended(Outcome, Sample),
     /// A call forwarded by another node has ended.
     Relayed {
         /// Whether the response was complete.

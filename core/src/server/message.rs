@@ -151,6 +151,8 @@ pub enum ToNode {
     Stored(bool),
     /// An input for the history.
     History(Box<crate::history::Input>),
+    /// The traffic that a worker has counted since its previous report.
+    Traffic(crate::traffic::Batch),
     /// A quota usage report or request.
     Usage(Usage),
     /// An operator's status query.

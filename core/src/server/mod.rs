@@ -30,6 +30,7 @@ mod shortcuts;
 #[doc(hidden)]
 pub mod status;
 mod tally;
+mod traffic;
 mod tunnel;
 pub(crate) mod worker;
 

@@ -31,9 +31,15 @@ pub struct Options {
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
     /// Whether workers report the connections of agents to the control plane's history.
     pub history: bool,
+    /// The latency from which a request counts as slow. `None` means one second.
+    pub slow_request: Option<Duration>,
 }
 
 impl Options {
+    pub(super) fn slow_request(&self) -> Duration {
+        self.slow_request.unwrap_or(crate::traffic::SLOW_DEFAULT)
+    }
+
     /// Returns whether the `x-pico-endpoint` header selects the endpoint of a client request.
     pub(super) fn selects_by_header(&self, fields: &Fields) -> bool {
         !self.ignore_endpoint_header && fields.get(HEADER).is_some()

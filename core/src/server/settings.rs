@@ -104,8 +104,11 @@ impl Settings {
     pub(super) fn client(&self, peer: IpAddr, fields: &Fields) -> Option<IpAddr> {
         let mut client = peer.to_canonical();
         if self.trusts(client) {
-            let chain: Vec<&[u8]> = fields.all("x-forwarded-for").collect();
-            let chain = chain.iter().rev().flat_map(|part| part.rsplit(|byte| *byte == b','));
+            // Nearly every request has at most one such header, and then needs no allocation.
+            let mut lines = fields.all("x-forwarded-for");
+            let (first, more) = (lines.next(), lines.collect::<Vec<_>>());
+            let lines = more.into_iter().rev().chain(first);
+            let chain = lines.flat_map(|part| part.rsplit(|byte| *byte == b','));
             for text in chain.map(<[u8]>::trim_ascii).filter(|text| !text.is_empty()) {
                 client = address(text)?;
                 if !self.trusts(client) {

@@ -38,7 +38,7 @@ impl Workload {
     }
 
     /// Returns the name of the endpoint that `plan` targets.
-    pub(super) fn endpoint(&self, plan: &Plan) -> &str {
+    pub(crate) fn endpoint(&self, plan: &Plan) -> &str {
         &self.endpoints[plan.endpoint]
     }
 }

@@ -6,6 +6,7 @@ mod authorized;
 mod bounded;
 mod bytes;
 mod conserved;
+mod counted;
 mod drained;
 mod fair;
 pub mod ghosts;
@@ -146,6 +147,7 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
         Box::<authorized::Checker>::default(),
         Box::<retried::Checker>::default(),
         Box::<history::Checker>::default(),
+        Box::<counted::Checker>::default(),
     ]
 }
 

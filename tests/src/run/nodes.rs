@@ -58,6 +58,7 @@ impl Run {
             };
             if options.history { node.with_history(super::history::options(), seed) } else { node }
         };
+        let make = |seed: &Seed, now| make(seed, now).with_endpoint_metrics(usize::MAX);
         let mut seats = vec![self.world.seat(place, name, make)];
         for id in (0..workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };

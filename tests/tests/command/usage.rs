@@ -72,6 +72,7 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
             "pico: --grace-period: expected a duration with a unit, such as 5s or 5ms\n",
         ),
         (&["token"], "pico: expected create or show; see pico token --help\n"),
+        (&["status", "top", "--since", "1h"], "pico: --since: expected 10s to 15m, not \"1h\"\n"),
         (
             &["agent", "http", "a b", "70000", "--workers", "0"],
             "pico: ENDPOINT: expected 1 to 128 letters, digits, '-', '.', '_' or '~', not \"a \

@@ -51,7 +51,10 @@ fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
     assert_eq!(status, 200);
     let told: BTreeSet<String> = scrape::families(&text).into_iter().map(|f| f.name).collect();
     let page = table::page("metrics.md");
-    let rows = table::rows(&page, "metric").into_iter().map(|row| row[0].clone()).collect();
+    // The metrics by endpoint are off by default.
+    let rows =
+        table::rows(&page, "metric").into_iter().filter(|row| !row[3].contains("endpoint_id"));
+    let rows = rows.map(|row| row[0].clone()).collect();
     assert_eq!(told, rows);
     assert!(text.contains(&format!("runtime=\"{}\"", on.server.name)), "{text}");
     // The client can receive a response slightly before the node counts it.

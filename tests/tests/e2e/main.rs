@@ -64,6 +64,7 @@ mod tls_status;
 mod tls_switch;
 mod tokens;
 mod tokens_switch;
+mod traffic;
 mod transparent;
 mod untrusted;
 mod upgrade;

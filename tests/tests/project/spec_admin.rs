@@ -19,6 +19,7 @@ fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
     let mut rig = Rig::among(2, settings).with_details().with_history();
+    rig.node = rig.node.with_endpoint_metrics(1);
     let mut options = Options::default();
     options.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
     let first = rig.workers.remove(0).with_options(options.into());
@@ -29,6 +30,12 @@ fn rig() -> Rig {
         rig.ask(0, &format!("GET /p HTTP/1.1\r\n{fields}"));
     }
     agent.called(&mut rig);
+    rig.ask(0, "GET /p HTTP/1.1\r\nHost: a.x\r\nX-Request-Id: failed\r\n\r\n");
+    let (stream, _) = agent.called(&mut rig);
+    agent.interim(&mut rig, stream, 500, &[("content-length", "1")]);
+    agent.say(&mut rig, stream, crate::kit::data(b"x", true));
+    // A query makes the workers report their traffic.
+    get(&mut rig, "/status/traffic", "*/*");
     let ends = Message::Worker(ToWorker::CertificateExpiry(Port::Proxy, 1_900_000_000));
     rig.input(0, host::Input::Letter(ends));
     let renewal = ToNode::CertificateRenewal("proxy", 1_899_000_000);
@@ -205,6 +212,11 @@ fn answers_are_what_the_description_says() {
         ("/status/offline", "OfflineEndpoints"),
         ("/status/history", "UnattributedHistory"),
         ("/status/history/gone", "EndpointHistory"),
+        ("/status/traffic", "TrafficSummary"),
+        ("/status/traffic/endpoints", "TrafficList"),
+        ("/status/traffic/endpoints/a", "TrafficEndpoint"),
+        ("/status/failures", "Traces"),
+        ("/status/requests/failed", "Traces"),
         ("/status/cluster", "Cluster"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),

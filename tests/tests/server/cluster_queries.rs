@@ -14,31 +14,31 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The node `n0`, and peers `n1`, `n2` and so on that only gossip. The test answers their requests.
-struct Net {
-    rig: Rig,
+pub(crate) struct Net {
+    pub(crate) rig: Rig,
     /// The peers by number, which is also their port.
     peers: BTreeMap<u16, gossip::Machine>,
 }
 
-fn settings(node: u16) -> Settings {
+pub(crate) fn settings(node: u16) -> Settings {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let boot = Boot(u64::from(node) + 1);
     Settings { write, node_id: format!("n{node}"), boot, ..Settings::default() }
 }
 
-fn send(rig: &mut Rig, path: &str) -> At {
+pub(crate) fn send(rig: &mut Rig, path: &str) -> At {
     let at = rig.accept(0, Port::Admin);
     rig.receive(at, format!("GET {path} HTTP/1.1\r\nHost: n\r\n\r\n").as_bytes());
     at
 }
 
-fn response(rig: &mut Rig, at: At) -> (u16, Value) {
+pub(crate) fn response(rig: &mut Rig, at: At) -> (u16, Value) {
     let text = rig.text(at);
     let (head, body) = text.split_once("\r\n\r\n").expect("a response");
     (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())
 }
 
-fn get(rig: &mut Rig, path: &str) -> (u16, Value) {
+pub(crate) fn get(rig: &mut Rig, path: &str) -> (u16, Value) {
     let at = send(rig, path);
     response(rig, at)
 }
@@ -52,7 +52,7 @@ fn address(peer: u16) -> SocketAddr {
 }
 
 impl Net {
-    fn new(peers: u16) -> Self {
+    pub(crate) fn new(peers: u16) -> Self {
         let rig = Rig::among(2, settings(0)).with_details();
         let start = |peer: u16| {
             let settings = gossip::Settings {
@@ -102,7 +102,7 @@ impl Net {
     }
 
     /// Takes the node's new connections, by peer.
-    fn dials(&mut self) -> BTreeMap<u16, ConnId> {
+    pub(crate) fn dials(&mut self) -> BTreeMap<u16, ConnId> {
         self.rig.dials.drain(..).map(|((_, conn), to)| (to.port(), conn)).collect()
     }
 
@@ -112,7 +112,7 @@ impl Net {
     }
 
     /// Accepts a connection, and responds with what `respond` returns for the request.
-    fn serve(&mut self, conn: ConnId, respond: impl FnOnce(&[u8]) -> Vec<u8>) {
+    pub(crate) fn serve(&mut self, conn: ConnId, respond: impl FnOnce(&[u8]) -> Vec<u8>) {
         let (node, now) = (&mut self.rig.node, self.rig.now);
         node.handle(now, Input::Connected { conn, peer: address(1) });
         let request = node.outbox(conn).unwrap().pieces().collect::<Vec<_>>().concat();

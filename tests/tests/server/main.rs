@@ -41,5 +41,6 @@ mod stale_routes;
 mod status;
 mod tcp;
 mod tokens;
+mod traffic;
 mod uploads;
 mod webhook;

@@ -3,6 +3,7 @@
 
 mod acme;
 pub(crate) mod agent;
+mod endpoints;
 
 use pico_core::Reason;
 use pico_core::event::AgentState;
@@ -55,6 +56,7 @@ impl Collector for Scrape {
         self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
         self.1.iter().try_for_each(|details| fixed_ports(&mut page, details))?;
         self.1.iter().try_for_each(|details| acme::write(&mut page, &details.acme))?;
+        self.1.iter().try_for_each(|details| endpoints::write(&mut page, &details.traffic))?;
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
 }

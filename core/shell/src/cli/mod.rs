@@ -113,6 +113,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("completions", matches)) => Ok(completions::run(matches, &command(P::NAME))?),
         Some(("man", matches)) => Ok(man::run(matches, command(P::NAME))?),
         Some(("status", matches)) => status::run::<P>(matches),
+        Some(("explain", matches)) => status::explain::run::<P>(matches),
         Some(("demo", matches)) => demo::run::<P>(matches.get_flag("once"), Logs::quiet()),
         Some(_) | None => Err(Refusal("expected a command; see pico --help".into()).into()),
     }
@@ -140,6 +141,7 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(expose::agent_command())
         .subcommand(forward::command())
         .subcommand(status::command())
+        .subcommand(status::explain::command())
         .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
         .subcommand(config::command())
         .subcommand(cert::command())

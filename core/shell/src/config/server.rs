@@ -106,6 +106,8 @@ pub struct Server {
     /// Settings for the node's state machines.
     pub node: Settings,
     pub(crate) options: Options,
+    /// The maximum number of endpoints with metrics of their own.
+    pub(crate) endpoint_metrics: usize,
     limits: Limits,
 }
 
@@ -324,6 +326,7 @@ impl Default for Server {
             logs: Logs::default(),
             node: Settings { via: false, ..Settings::default() },
             options: Options::default(),
+            endpoint_metrics: 0,
             limits: Limits::default(),
         }
     }

@@ -260,6 +260,7 @@ impl Plan {
         let membership = self.membership.clone();
         let (now, workers) = (self.clock.now(), self.server.workers);
         let mut node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
+        node = node.with_endpoint_metrics(self.server.endpoint_metrics);
         let (dir, records) = self.state.take().unzip();
         let file = self.server.revocations.take();
         if dir.is_some() || file.is_some() {

@@ -206,6 +206,7 @@ impl Exchange {
             head.fields.push(rules::DUPLEX.as_bytes(), b"1");
         }
         self.open(client, end, upgrade, record);
+        self.describe(endpoint.as_ref().ok().filter(|id| id.is_public()).cloned(), head.target());
         (self.vary, self.page) = (vary, page);
         let (next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
@@ -299,14 +300,22 @@ impl Exchange {
 
     /// Refuses a request that exceeds `quota`.
     fn mark_over_quota(&mut self, client: &mut Client, quota: Quota) {
-        self.refused_by(client, || quota.key().into());
+        self.refused_by(quota.key().into());
         self.refuse_with(client, Reason::QuotaExceeded, &quota);
     }
 
-    /// Records for the request log which rule or quota refused the request.
-    fn refused_by(&mut self, client: &Client, name: impl FnOnce() -> String) {
-        if let Some(call) = self.call.as_mut().filter(|_| client.settings.log_requests) {
-            call.record.refused_by = Some(name());
+    /// Records the routing key and path of the request for the traffic statistics.
+    fn describe(&mut self, key: Option<EndpointId>, target: &[u8]) {
+        if let Some(call) = &mut self.call {
+            call.trail.endpoint = key;
+            call.trail.path.set(target);
+        }
+    }
+
+    /// Records which rule or quota refused the request.
+    fn refused_by(&mut self, name: String) {
+        if let Some(call) = &mut self.call {
+            call.record.refused_by = Some(name);
         }
     }
 
@@ -400,6 +409,11 @@ impl Exchange {
         self.call.as_deref().filter(|_| serial == self.serial)
     }
 
+    /// Returns the call in flight, if any.
+    pub(super) fn call_mut(&mut self) -> Option<&mut Call> {
+        self.call.as_deref_mut()
+    }
+
     /// Handles a stream event from the callee, for the call with serial number `serial`. `full`
     /// means that the client's output buffer is over its limit.
     pub(super) fn callee_event(
@@ -455,7 +469,7 @@ impl Exchange {
         // Do not keep the token of an unauthorized client in memory.
         self.presented = None;
         if let Some(rule) = refusal.rule_name() {
-            self.refused_by(client, || rule);
+            self.refused_by(rule);
         }
         self.send_error(client, (refusal.reason, refusal.message()), |fields| refusal.hint(fields));
         client.actions.extend(refusal.note(endpoint).map(Action::note));
@@ -530,7 +544,8 @@ impl Exchange {
         let now = client.clock.now();
         let outcome = call.record.outcome(now, call.stalls());
         client.idle_since = now;
-        client.actions.push_back(Action::Ended(outcome));
+        let sample = call.sample_end(now, client.admission.options.slow_request());
+        client.actions.push_back(Action::Ended(outcome, sample));
         if client.settings.log_requests {
             client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
         }

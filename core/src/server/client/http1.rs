@@ -336,6 +336,10 @@ impl Connection for Http1Connection {
         self.exchange.call(serial)
     }
 
+    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
+        self.exchange.call_mut().into_iter().for_each(visit);
+    }
+
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         self.client.update_detached(serial, &word);

@@ -418,6 +418,10 @@ impl Connection for Http2Connection {
         self.streams.get(&stream_of(serial))?.call(serial)
     }
 
+    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
+        self.streams.values_mut().filter_map(Exchange::call_mut).for_each(visit);
+    }
+
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         self.client.update_detached(serial, &word);

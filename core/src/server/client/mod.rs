@@ -125,9 +125,9 @@ impl Client {
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
         if self.settings.log_requests {
             record.path = call::path(head);
-            let peer = self.peer.ip().to_canonical();
-            record.client = self.settings.client(peer, &head.fields).or(Some(peer));
         }
+        let peer = self.peer.ip().to_canonical();
+        record.client = self.settings.client(peer, &head.fields).or(Some(peer));
         record
     }
 

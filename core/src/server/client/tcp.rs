@@ -300,6 +300,10 @@ impl Connection for TcpConnection {
         self.exchange.call(serial)
     }
 
+    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
+        self.exchange.call_mut().into_iter().for_each(visit);
+    }
+
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, word));
     }

@@ -108,6 +108,11 @@ queries! {
     History(super::history::Endpoint),
     Offline(super::history::Offline),
     Unattributed(super::history::Unattributed),
+    Traffic(crate::server::traffic::Summary),
+    TrafficList(crate::server::traffic::List),
+    TrafficDetail(crate::server::traffic::Detail),
+    Failures(crate::server::traffic::Failures),
+    Explain(crate::server::traffic::Explain),
 }
 
 impl Job {

@@ -17,6 +17,7 @@ mod revocations;
 mod revoke_requests;
 mod seeds;
 mod silent_tunnels;
+mod traffic;
 
 pub use cluster::Membership;
 
@@ -72,6 +73,7 @@ pub struct Node {
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
     health: Health,
+    traffic: crate::traffic::Store,
     records: records::Machine,
     history: Option<Box<History>>,
     /// The webhook's requests that the driver has not taken yet.
@@ -173,6 +175,7 @@ impl Node {
             pending: PendingCalls::default(),
             suspected: BTreeSet::new(),
             health: Health::default(),
+            traffic: crate::traffic::Store::default(),
             records: records::Machine::new(records),
             history: None,
             deliveries: VecDeque::new(),
@@ -269,6 +272,7 @@ impl Node {
             ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::History(input) => self.send_to_history(*input),
+            ToNode::Traffic(batch) => self.traffic.add(now, batch, &self.routes),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }
     }
@@ -319,6 +323,7 @@ impl Node {
         self.report_route(key);
         if let Change::Remove(endpoint, place) = change {
             self.forget_health(endpoint, *place);
+            self.traffic.on_upstream_removed(endpoint, &self.routes);
         }
         self.pending.changed(self.clock.now(), change, &self.routes);
         self.balance.schedule_check(self.clock.now());
@@ -501,6 +506,7 @@ impl Machine for Node {
         }
         if let Input::Wall(wall) = input {
             self.expire_revocations(wall);
+            self.traffic.align(now, wall);
             self.send_to_records(records::Input::Wall(wall));
             self.send_to_history(HistoryInput::Wall(wall));
         } else if let Input::Letter(message) = input {
@@ -518,6 +524,7 @@ impl Machine for Node {
         let due = self.gossip().and_then(Machine::deadline);
         let now = self.clock.advance(now);
         self.pending.tick(now, due);
+        self.traffic.tick(now);
         if let Lifecycle::Draining(drain) = &self.lifecycle
             && drain.until <= now
         {
@@ -574,7 +581,8 @@ impl Machine for Node {
         let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
         let own = own.into_iter().chain(waiting).chain(self.records.deadline());
         let own = own.chain(self.revoke_requests.deadline()).chain(self.cluster_queries.deadline());
-        let own = own.chain(self.history().and_then(Machine::deadline));
+        let own =
+            own.chain(self.history().and_then(Machine::deadline)).chain(self.traffic.deadline());
         own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
     }
 }

@@ -37,7 +37,8 @@ impl Node {
         }
         let part = self.part_of(&inquiry.query);
         if let Some(health) = self.health_details(&inquiry.query, &part) {
-            self.send_details(by, ask, None, health);
+            let traffic = (inquiry.query == Query::Metrics).then(|| self.traffic.labeled());
+            self.send_details(by, ask, None, health, traffic.unwrap_or_default());
         }
         if !inquiry.query.concerns_workers() {
             return self.report(by, ask, Part::Node(part, 0));
@@ -178,7 +179,11 @@ impl Node {
 
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
-    fn row(&self, endpoint: &EndpointId, upstreams: &[Upstream]) -> (EndpointRow, Vec<PlaceRow>) {
+    pub(in crate::server) fn row(
+        &self,
+        endpoint: &EndpointId,
+        upstreams: &[Upstream],
+    ) -> (EndpointRow, Vec<PlaceRow>) {
         let mut places: Vec<PlaceRow> = Vec::new();
         let mut here = 0;
         for upstream in upstreams {

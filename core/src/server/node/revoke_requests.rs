@@ -7,11 +7,13 @@ use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::host::Port;
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
+use crate::routing::EndpointId;
 use crate::server::answer;
 use crate::server::message::ToWorker;
 use crate::server::status::details::{Details, HealthDetails, Receipt};
 use crate::server::status::{Inquiry, NodePart, Paging, Part, Query, listing};
 use crate::time::Instant;
+use crate::traffic::Counts;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -198,7 +200,7 @@ impl Node {
                 Part::Node(NodePart::Revocations(removed), 0)
             }
         };
-        self.send_details(id.0, id.1, Some(receipt), HealthDetails::default());
+        self.send_details(id.0, id.1, Some(receipt), HealthDetails::default(), Vec::new());
         self.report(id.0, id.1, part);
     }
 
@@ -215,13 +217,22 @@ impl Node {
         ask: AskId,
         receipt: Option<Receipt>,
         health: HealthDetails,
+        traffic: Vec<(Option<EndpointId>, Counts)>,
     ) {
         let revocations = self.revocations.list.len();
         let (storage_failing, renew_by) = (self.records.is_failing(), self.renew_by.clone());
         let fixed_ports = Vec::new();
         let acme = self.certificates().acme.clone();
-        let details =
-            Details { revocations, storage_failing, renew_by, acme, receipt, health, fixed_ports };
+        let details = Details {
+            revocations,
+            storage_failing,
+            renew_by,
+            acme,
+            receipt,
+            health,
+            fixed_ports,
+            traffic,
+        };
         self.send_to_worker(to, ToWorker::StatusDetails(ask, Box::new(details)));
     }
 

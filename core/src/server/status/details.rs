@@ -29,6 +29,8 @@ pub struct Details {
     pub health: HealthDetails,
     /// The address and the TCP endpoint of each fixed port. The worker adds them.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// For metrics: the counters by routing key. `None` stands for all endpoints beyond the limit.
+    pub traffic: Vec<(Option<EndpointId>, crate::traffic::Counts)>,
 }
 
 /// The unavailable and ejected upstreams. Only the fields that concern the query are filled in.

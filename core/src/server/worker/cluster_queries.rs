@@ -29,6 +29,8 @@ impl Worker {
 
     /// Sends this worker's part of a query to the control plane.
     pub(super) fn gather(&mut self, round: u64, unix: u64, mut job: Job) {
+        // The traffic arrives before the part, so a query sees every request so far.
+        self.report_traffic();
         let cx = Context { now: self.clock.now(), unix, node: &self.settings.node_id };
         job.gather_worker(self, &cx);
         self.send_to_node(ToNode::Gathered(round, job));

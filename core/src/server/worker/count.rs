@@ -207,6 +207,7 @@ impl Worker {
     fn count_request_for(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
             self.tally.begin();
+            self.meter.schedule(self.clock.now());
         } else {
             self.tally.begin_relayed();
         }
@@ -230,7 +231,7 @@ impl Worker {
         for action in connection.abandon(self.clock.now()) {
             match action {
                 connection::Action::Begun => self.count_request_for(Some(role)),
-                connection::Action::Ended(outcome) => self.tally.end(&outcome),
+                connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
                 connection::Action::Relayed { answered, stalls } => {
                     self.tally.end_relayed(answered, stalls);
                 }

@@ -19,6 +19,7 @@ mod revocations;
 mod shortcuts;
 mod status;
 mod tokens;
+mod traffic;
 
 use super::admin::AdminConnection;
 use super::admit::{self, Admission};
@@ -47,6 +48,7 @@ use crate::routing::{EndpointId, Loads, Place, Routes};
 use crate::seed::{Dice, Seed};
 use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
+use crate::traffic::Meter;
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -103,6 +105,7 @@ pub struct Worker {
     accepting: Option<(ConnId, Box<ConnectionInfo>)>,
     evictable: EvictionCandidates,
     tally: Tally,
+    meter: Meter,
     refusals: Refusals,
     tokens: Tokens,
     revocations: Revocations,
@@ -155,6 +158,7 @@ impl Worker {
             accepting: None,
             evictable: EvictionCandidates::default(),
             tally: Tally::default(),
+            meter: Meter::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
             revocations: Revocations::default(),
@@ -342,7 +346,7 @@ impl Worker {
                 }
             }
             connection::Action::Begun => self.count_request(conn),
-            connection::Action::Ended(outcome) => self.tally.end(&outcome),
+            connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
             connection::Action::Relayed { answered, stalls } => {
                 self.tally.end_relayed(answered, stalls);
             }
@@ -538,6 +542,7 @@ impl Machine for Worker {
         }
         self.tick_passwords(now);
         self.tick_status(now);
+        self.tick_traffic(now);
         self.tick_shutdown(now);
     }
 
@@ -555,7 +560,7 @@ impl Machine for Worker {
 
     fn deadline(&self) -> Option<Instant> {
         let own = self.due().into_iter().chain(self.status_due()).chain(self.passwords.deadline());
-        let next = self.agenda.deadline().into_iter().chain(own).min();
+        let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }

@@ -1,9 +1,12 @@
 //! `pico status`: queries a node's status API and prints the result as a table or JSON.
 
 mod certificates;
+pub(super) mod explain;
 mod history;
 pub(crate) mod missing;
 mod summary;
+mod traffic;
+mod units;
 mod view;
 
 use super::admin::{self, Session};
@@ -54,10 +57,13 @@ pub(super) fn command() -> Command {
         Command::new(name).about(about).args(shared).args(admin::arguments()).arg(&limit)
     };
     Command::new("status")
-        .about("Show a node's status: nodes, endpoints, tunnels, certificates and more")
-        .after_help(HELP)
-        .args(admin::arguments().map(|flag| flag.hide_short_help(true)))
+        .about("Show the cluster's health, nodes, endpoints, traffic and tunnels")
+        .after_help(OVERVIEW_HELP)
+        .args(shared.clone())
+        .args(admin::arguments().map(|arg| arg.hide_short_help(true)))
         .args_conflicts_with_subcommands(true)
+        .subcommand(traffic::top(sub("top", "Show the busiest, slowest and failing endpoints")))
+        .subcommand(traffic::failures(sub("failures", "List recent failed and slow requests")))
         .subcommand(sub("nodes", "List the cluster's nodes and the links to them").arg(&limit))
         .subcommand(
             history::offline(sub("endpoints", "List the endpoints and the nodes that serve them"))
@@ -78,19 +84,24 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else {
         return summary::run::<P>(matches);
     };
+    let open = || Session::open::<P>(matches);
+    if let "top" | "failures" = name {
+        let query = traffic::Query::new(Some(name), matches)?;
+        return show(open()?, matches, |session| Ok(query.fetch(session, width())?));
+    }
     if let Some(query) = history::Query::new(name, matches)? {
-        return show::<P>(matches, |session| Ok(query.fetch(session, width())?));
+        return show(open()?, matches, |session| Ok(query.fetch(session, width())?));
     }
     let query = query(name, matches)?;
-    show::<P>(matches, |session| query.fetch(session, width()))
+    show(open()?, matches, |session| query.fetch(session, width()))
 }
 
 /// Prints the text that `fetch` returns: once, or repeatedly with `--watch`.
-fn show<P: Platform>(
+fn show(
+    mut session: Session,
     matches: &ArgMatches,
     fetch: impl Fn(&mut Session) -> Result<String, Failure>,
 ) -> Result<(), Failure> {
-    let mut session = Session::open::<P>(matches)?;
     let terminal = io::stdout().is_terminal();
     let mut text = fetch(&mut session)?;
     if !matches.get_flag("watch") {
@@ -143,6 +154,9 @@ fn is_name_byte(byte: u8) -> bool {
 impl Query {
     /// Runs the query once and returns the text to print.
     fn fetch(&self, session: &mut Session, width: Option<usize>) -> Result<String, Failure> {
+        let search = self.path.strip_prefix("endpoints").filter(|_| !self.json);
+        let problems = search.map(|id| traffic::problems(session, id.trim_start_matches('/')));
+        let problems = problems.unwrap_or_default();
         let ask = &mut |limit: Option<usize>, after: Option<&str>| {
             let answer = session.get(&self.target(limit, after));
             answer.map_err(|error| match self.path.strip_prefix("endpoints/") {
@@ -160,12 +174,12 @@ impl Query {
         }
         Ok(match &*self.path {
             "nodes" => view::nodes(ask, self.limit, width)?,
-            "endpoints" => view::endpoints(ask, self.limit, width)?,
+            "endpoints" => view::endpoints(ask, self.limit, width, &problems)?,
             "tunnels" => view::tunnels(ask, self.limit, width)?,
             "certificates" => certificates::view(ask, self.limit.unwrap_or(DEFAULT_ROWS), width)?,
             "gossip" => view::gossip(ask, width)?,
             "revocations" => view::revocations(ask, self.limit, width)?,
-            _ => view::endpoint(ask, width)?,
+            _ => view::endpoint(ask, width, &problems)?,
         })
     }
 
@@ -192,13 +206,21 @@ const PAGE_MAX: usize = 1_000;
 /// The refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
+const OVERVIEW_HELP: &str = "\
+Without a command, summarizes the cluster and lists the endpoints that need attention. It queries
+the admin port of one node: --url selects the node, and --help lists all options.
+
+Examples:
+  pico status
+  pico status top --watch
+  pico status nodes --url https://pico-1:8003 --tls.root-cas ca.pem";
+
 const HELP: &str = "\
 Queries the admin port of one node, which listens only on loopback by default. --json prints one
 page of up to 1000 rows, in the format described by spec/openapi.json. On a terminal, columns
 that do not fit are omitted. Output to a file or pipe has all columns.
 
 Examples:
-  pico status
   pico status endpoints my-endpoint --json
   pico status tunnels --node pico-2 --watch
   pico status nodes --url https://pico-1:8003 --tls.root-cas ca.pem";

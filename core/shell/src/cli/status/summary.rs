@@ -1,5 +1,6 @@
 //! `pico status` without a subcommand: a summary for an operator or for a user.
 
+use super::{DEFAULT_ROWS, Query, traffic, view};
 use crate::cli::admin::Session;
 use crate::cli::admin_target::Source;
 use crate::cli::login::describe_token;
@@ -9,7 +10,7 @@ use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::ArgMatches;
 
-/// Lists the nodes and endpoints, or describes the profile of a user who has no admin access.
+/// Summarizes the nodes, endpoints and traffic, or describes the profile of a user who has no admin access.
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let target = Session::target(matches)?;
     if let Source::UserProfile(name, profile) = &target.source {
@@ -21,13 +22,26 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         ))?;
         return Ok(());
     }
-    let mut session = Session::open_target::<P>(matches, target)?;
-    let mut tables = Vec::new();
-    for name in ["nodes", "endpoints"] {
-        let list = super::command().get_matches_from(["status", name]);
-        let query = super::query(name, list.subcommand_matches(name).unwrap_or(&list))?;
-        tables.push(query.fetch(&mut session, width())?);
-    }
-    log::write_stdout(&tables.join("\n"))?;
-    Ok(())
+    let overview = traffic::Query::new(None, matches)?;
+    super::show(Session::open_target::<P>(matches, target)?, matches, |session| {
+        if matches.get_flag("json") {
+            return Ok(overview.fetch(session, width())?);
+        }
+        let list = |name: &str| Query {
+            path: name.into(),
+            node: None,
+            limit: Some(DEFAULT_ROWS),
+            json: false,
+        };
+        let mut sections = vec![list("nodes").fetch(session, width())?];
+        let endpoints: serde_json::Value = view::read(&session.get("/status/endpoints?limit=1")?)?;
+        if endpoints["total"].as_u64().is_some_and(|total| total <= ENDPOINTS_LISTED_MAX) {
+            sections.push(list("endpoints").fetch(session, width())?);
+        }
+        sections.push(overview.fetch(session, width())?);
+        Ok(sections.join("\n"))
+    })
 }
+
+/// The number of endpoints up to which the summary lists them all.
+const ENDPOINTS_LISTED_MAX: u64 = 20;

@@ -1,6 +1,7 @@
 //! Formats status API responses as tables.
 
 use super::PAGE_MAX;
+use super::traffic::Problems;
 use crate::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
@@ -53,15 +54,22 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
 }
 
 /// Formats the output of `pico status endpoints`.
-pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<String> {
+pub(super) fn endpoints(
+    fetch: Fetch<'_>,
+    limit: Limit,
+    width: Width,
+    problems: &Problems,
+) -> io::Result<String> {
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES"]);
     list(fetch, limit, width, table, |table, found: Endpoints| {
         for row in found.endpoints {
             let more = row.nodes_total.saturating_sub(row.nodes.len());
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let nodes = row.nodes.join(", ") + &more;
+            let problem = problem(problems, &row.endpoint, row.protocol.as_deref());
+            let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
             let endpoint = with_protocol(row.endpoint, row.protocol.as_deref());
-            let endpoint = endpoint + &avoided(row.unavailable, row.ejected);
+            let endpoint = endpoint + &problem + &avoided(row.unavailable, row.ejected);
             table.row([endpoint, row.upstreams.to_string(), nodes]);
         }
         Page { total: found.total, next: found.next, complete: true }
@@ -69,16 +77,26 @@ pub(super) fn endpoints(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Res
 }
 
 /// Formats the output of `pico status endpoints ENDPOINT`.
-pub(super) fn endpoint(fetch: Fetch<'_>, width: Width) -> io::Result<String> {
+pub(super) fn endpoint(fetch: Fetch<'_>, width: Width, problems: &Problems) -> io::Result<String> {
     let table = Table::new(&["NODE", "STATE", "UPSTREAMS>"]);
-    list(fetch, None, width, table, |table, found: Endpoint| {
+    let mut note = None;
+    let text = list(fetch, None, width, table, |table, found: Endpoint| {
+        let (id, protocol) = (&found.endpoint, found.protocol.as_deref());
+        let state = problem(problems, id, protocol);
+        note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
         for place in found.places {
             let node = marked(place.node, place.this);
             let state = place.state + &avoided(place.unavailable, place.ejected);
             table.row([node, state, place.upstreams.to_string()]);
         }
         Page { total: found.nodes_total, next: None, complete: true }
-    })
+    })?;
+    Ok(text + &note.map(|note| format!("\n{}\n", crate::log::escape(&note))).unwrap_or_default())
+}
+
+/// Returns the state of an endpoint if its traffic shows a problem.
+fn problem<'a>(problems: &'a Problems, id: &str, protocol: Option<&str>) -> Option<&'a String> {
+    problems.get(&(id.into(), protocol?.into()))
 }
 
 /// Formats the output of `pico status revocations`.
@@ -137,7 +155,7 @@ fn list<T: DeserializeOwned>(
     limit: Limit,
     width: Width,
     mut table: Table,
-    fill: fn(&mut Table, T) -> Page,
+    mut fill: impl FnMut(&mut Table, T) -> Page,
 ) -> io::Result<String> {
     let (mut left, mut after, mut complete) = (limit, None::<String>, true);
     let Page { total, next, .. } = loop {
@@ -164,7 +182,7 @@ fn list<T: DeserializeOwned>(
 }
 
 /// Appends `(tcp)` to the ID of a TCP endpoint.
-fn with_protocol(endpoint: String, protocol: Option<&str>) -> String {
+pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String {
     if protocol == Some("tcp") { endpoint + " (tcp)" } else { endpoint }
 }
 
@@ -241,7 +259,7 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
 }
 
 /// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
-fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
+pub(super) fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
     let some = all.into_iter().filter(|(_, count)| *count > 0);
     some.map(|(of, count)| format!("{count} {of}")).collect::<Vec<_>>().join(", ")
 }

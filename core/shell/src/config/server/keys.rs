@@ -431,6 +431,25 @@ const ADMIN: &[Key<Server>] = &[
         },
     },
     Key {
+        name: "admin.slow-request",
+        value: "DURATION",
+        default: "1s",
+        help: "Time to the response headers from which pico status and pico explain treat a \
+               request as slow",
+        set: |s, text| timeout(text).map(|found| s.options.slow_request = Some(found)),
+    },
+    Key {
+        name: "admin.endpoint-metrics",
+        value: "NUMBER",
+        default: "off",
+        help: "Export Prometheus metrics by endpoint, for up to this many endpoints",
+        set: |s, text| {
+            let is_off = text.eq_ignore_ascii_case("off");
+            s.endpoint_metrics = if is_off { 0 } else { count(text, 10_000).map_err(or_off)? };
+            Ok(())
+        },
+    },
+    Key {
         name: "admin.allowed-hosts",
         value: "NAME...!",
         default: "",

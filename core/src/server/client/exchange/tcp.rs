@@ -4,6 +4,7 @@ use super::{Exchange, PendingRequest};
 use crate::call::Record;
 use crate::quotas::Quota;
 use crate::reason::Reason;
+use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::server::admit::TcpRequest;
 use crate::server::client::{Client, forward};
@@ -26,9 +27,10 @@ impl Exchange {
         if client.settings.log_requests {
             record.endpoint = endpoint.as_ref().map_or("", |id| id.as_str()).into();
             record.path = way.name().into();
-            record.client = origin.client.or(Some(peer.ip().to_canonical()));
         }
+        record.client = origin.client.or(Some(peer.ip().to_canonical()));
         self.open(client, false, true, record);
+        self.describe(endpoint.as_ref().ok().and_then(EndpointId::tcp_key), b"");
         let rate_limit_key = client.admission.rate_limit_key(&head.fields, peer.ip());
         let next = match client.admission.request(endpoint) {
             Err(Reason::QuotaExceeded) => {

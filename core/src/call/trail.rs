@@ -1,0 +1,179 @@
+//! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
+
+use super::Call;
+use crate::id::Boot;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, Place};
+use crate::time::Instant;
+use crate::traffic::{Attempt, Cause, Path, Sample, Trace};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The course of a call, and how much of it has been reported. A call that succeeds at its first
+/// attempt allocates nothing for it.
+#[derive(Debug, Default)]
+pub(crate) struct Trail {
+    /// The routing key that the client asked for.
+    pub(crate) endpoint: Option<EndpointId>,
+    pub(crate) path: Path,
+    attempt: Option<Attempt>,
+    /// The attempts before `attempt`.
+    earlier: Vec<Attempt>,
+    /// When the last request byte before the response arrived. Latency is measured from this time,
+    /// so that a slow upload does not look like a slow service.
+    pub(super) uploaded: Instant,
+    /// When the headers of the service's final response arrived.
+    pub(super) responded: Option<Instant>,
+    reported: Reported,
+}
+
+/// What the samples of a call have reported so far.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+struct Reported {
+    request: bool,
+    cause: bool,
+    open: bool,
+    waiting: bool,
+    bytes: (u64, u64),
+}
+
+impl Trail {
+    pub(super) fn new(began: Instant) -> Self {
+        Self { uploaded: began, ..Self::default() }
+    }
+
+    pub(super) fn begin_attempt(&mut self, now: Instant, place: Place, holder: Option<Boot>) {
+        let previous = self.attempt.replace(Attempt { place, holder, began: now, reset: None });
+        if let Some(previous) = previous.filter(|_| self.earlier.len() < ATTEMPTS_MAX) {
+            self.earlier.push(previous);
+        }
+    }
+
+    pub(super) const fn reset_attempt(&mut self, now: Instant, reason: Reason) {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.reset = Some((now, reason));
+        }
+    }
+}
+
+impl Call {
+    /// Reports the progress of a call that is still open, if it has made any. A request is slow from
+    /// the latency `slow`.
+    pub(crate) fn sample_open(&mut self, now: Instant, slow: Duration) -> Option<Sample> {
+        self.trail.attempt?;
+        let is_overdue = self.wait(now).is_some_and(|wait| wait >= slow);
+        let mut sample = self.sample(now, slow, false);
+        sample.open = toggle(&mut self.trail.reported.open, true);
+        sample.waiting = toggle(&mut self.trail.reported.waiting, is_overdue);
+        let is_news = sample.request || sample.cause.is_some() || sample.bytes != (0, 0);
+        (is_news || sample.open != 0 || sample.waiting != 0).then(|| {
+            sample.endpoint.clone_from(&self.trail.endpoint);
+            sample
+        })
+    }
+
+    /// Reports the rest of a call that has ended, with a trace if it did not succeed or was slow.
+    pub(crate) fn sample_end(&mut self, now: Instant, slow: Duration) -> Sample {
+        let mut sample = self.sample(now, slow, true);
+        sample.open = toggle(&mut self.trail.reported.open, false);
+        sample.waiting = toggle(&mut self.trail.reported.waiting, false);
+        let is_slow = self.latency(now, slow).is_some_and(|latency| latency >= slow);
+        if is_slow || self.trail.reported.cause {
+            sample.trace = Some(Box::new(self.trace(now, is_slow.then_some(slow))));
+        }
+        sample.endpoint = self.trail.endpoint.take();
+        sample
+    }
+
+    /// Takes the counts that have not been reported yet.
+    #[inline]
+    fn sample(&mut self, now: Instant, slow: Duration, has_ended: bool) -> Sample {
+        let has_response = self.trail.responded.is_some();
+        let mut sample = Sample { routed: self.trail.attempt.is_some(), ..Sample::default() };
+        if has_ended || has_response {
+            sample.request = !core::mem::replace(&mut self.trail.reported.request, true);
+            sample.cause = self.cause().filter(|_| !self.trail.reported.cause);
+            self.trail.reported.cause |= sample.cause.is_some();
+        }
+        if sample.request {
+            let latency = self.latency(now, slow);
+            sample.latency = latency.map(|one| u32::try_from(one.as_micros()).unwrap_or(u32::MAX));
+            sample.slow = latency.is_some_and(|latency| latency >= slow);
+            sample.service_4xx = has_response && (400..500).contains(&self.record.status);
+        }
+        let (received, sent) = (self.record.bytes_in, self.record.bytes_out);
+        let before = core::mem::replace(&mut self.trail.reported.bytes, (received, sent));
+        sample.bytes = (received.saturating_sub(before.0), sent.saturating_sub(before.1));
+        sample
+    }
+
+    fn cause(&self) -> Option<Cause> {
+        if self.trail.responded.is_none() {
+            return self.record.reason.map(Cause::Pico);
+        }
+        if self.record.status >= 500 {
+            return Some(Cause::Service5xx);
+        }
+        // Leaving is how a client normally ends a stream.
+        let is_normal = |reason: &Reason| {
+            matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
+        };
+        let cause = Cause::Pico(self.record.reason.filter(|reason| !is_normal(reason))?);
+        Some(if self.is_upgraded() && cause.is_error() { Cause::StreamReset } else { cause })
+    }
+
+    /// Returns how long the service took to respond. If it never did, returns how long the client
+    /// waited before the request timed out or, if that wait was slow, before the client left.
+    fn latency(&self, now: Instant, slow: Duration) -> Option<Duration> {
+        if let Some(responded) = self.trail.responded {
+            return Some(responded - self.trail.uploaded);
+        }
+        let reason = self.record.reason?;
+        if reason == Reason::UpstreamTimeout {
+            return Some(now - self.trail.uploaded);
+        }
+        self.wait(now).filter(|wait| *wait >= slow && !Cause::Pico(reason).is_error())
+    }
+
+    /// Returns how long a complete request has been waiting for the service's response.
+    fn wait(&self, now: Instant) -> Option<Duration> {
+        let is_sent = self.trail.attempt.is_some() && (self.upgrade || self.upload.has_ended());
+        (is_sent && self.trail.responded.is_none()).then(|| now - self.trail.uploaded)
+    }
+
+    #[cold]
+    fn trace(&self, now: Instant, slow: Option<Duration>) -> Trace {
+        let (record, trail) = (&self.record, &self.trail);
+        let method = record.method.as_ref().map(http::Method::as_str);
+        let attempts = trail.earlier.iter().chain(&trail.attempt);
+        Trace {
+            id: record.id.clone(),
+            endpoint: trail.endpoint.clone(),
+            method: method.map(|method| method.chars().take(METHOD_MAX_BYTES).collect()),
+            path: trail.path.clone(),
+            client: record.client,
+            status: record.status,
+            cause: self.cause(),
+            slow,
+            refused_by: record.refused_by.clone(),
+            began: record.since,
+            uploaded: trail.uploaded,
+            responded: trail.responded,
+            ended: now,
+            bytes: (record.bytes_in, record.bytes_out),
+            attempts: attempts.map(|attempt| (*attempt, None)).collect(),
+        }
+    }
+}
+
+/// Sets a flag that counts toward a gauge, and returns the change of the gauge.
+fn toggle(flag: &mut bool, value: bool) -> i8 {
+    i8::from(value) - i8::from(core::mem::replace(flag, value))
+}
+
+/// The maximum number of attempts that a trace lists before the last one.
+const ATTEMPTS_MAX: usize = 7;
+/// The number of bytes of a method that a trace keeps.
+const METHOD_MAX_BYTES: usize = 24;

@@ -1,0 +1,85 @@
+//! `/status/traffic/endpoints/<id>`: the traffic and time series of one endpoint.
+
+use super::json::{Point, Row, Writer};
+use super::part::Part;
+use super::{choice, name, window};
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::node::Node;
+use crate::server::worker::Worker;
+use crate::traffic::STEPS;
+use alloc::format;
+use alloc::vec::Vec;
+use serde::Serialize;
+
+/// The query for one endpoint.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Detail {
+    window: u64,
+    /// The routing key that the request names.
+    key: EndpointId,
+    /// The key of the TCP endpoint with the same ID, if the request names no protocol.
+    fallback: Option<EndpointId>,
+}
+
+/// The parts for a query's key and for its fallback.
+type Parts = (Part, Part);
+
+#[derive(Serialize)]
+struct Fields {
+    window_seconds: f64,
+    #[serde(flatten)]
+    row: Row,
+    series: Vec<Point>,
+}
+
+impl ClusterQuery for Detail {
+    const PATH: &'static str = "/status/traffic/endpoints/";
+
+    type Part = Parts;
+
+    fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
+        let tcp = id.tcp_key();
+        let (key, fallback) =
+            match choice(parameters, "protocol", &[("http", false), ("tcp", true)])? {
+                Some(true) => (tcp.ok_or(Reason::InvalidEndpoint)?, None),
+                Some(false) => (id, None),
+                None => (id, tcp),
+            };
+        Ok(Self { window: window(parameters)?, key, fallback })
+    }
+
+    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Parts {
+        (Part::of_worker(worker), Part::of_worker(worker))
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, (first, second): &mut Parts) {
+        for (key, part) in [&self.key].into_iter().chain(&self.fallback).zip([first, second]) {
+            part.include(node, cx, self.window, key);
+            part.series = node.traffic().series(Some(key), cx.now);
+        }
+    }
+
+    fn merge(&self, parts: &mut Parts, other: Parts) {
+        parts.0.add(other.0);
+        parts.1.add(other.1);
+    }
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, all: Parts) -> Result<impl Serialize, Refusal> {
+        let mut choices = [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1]);
+        let online = choices.clone().find(|(key, _)| !node.routes().get(key).is_empty());
+        let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
+        let Some((key, part)) = found else {
+            let (name, minutes) = (name(&self.key), STEPS * crate::traffic::STEP_SECONDS / 60);
+            let message = format!(
+                "endpoint {name} has no agent, and no traffic in the last {minutes} minutes"
+            );
+            return Err(Refusal::new(Reason::NotFound, message));
+        };
+        let writer = Writer::new(node, cx, self.window, part);
+        let (row, series) = (writer.row(key), writer.series());
+        Ok(Fields { window_seconds: writer.window_seconds(), row, series })
+    }
+}

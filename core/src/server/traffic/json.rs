@@ -1,0 +1,178 @@
+//! The JSON objects that the traffic queries share, as described in `spec/openapi.json`.
+
+use super::part::{Part, count_upstreams};
+use super::{name, protocol};
+use crate::routing::EndpointId;
+use crate::server::cluster_query::Context;
+use crate::server::node::Node;
+use crate::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::Serialize;
+
+/// Builds the objects of one response.
+pub(super) struct Writer<'a> {
+    node: &'a Node,
+    part: &'a Part,
+    /// The number of complete steps in the window.
+    window: u64,
+    /// How much of the current step has passed.
+    elapsed: Duration,
+    unix: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct Row {
+    endpoint: String,
+    protocol: &'static str,
+    upstreams: u64,
+    unavailable: u64,
+    nodes: Vec<String>,
+    nodes_total: usize,
+    state: &'static str,
+    cause: Option<&'static str>,
+    remedy: Option<&'static str>,
+    diagnosis: Option<String>,
+    traffic: Traffic,
+}
+
+#[derive(Serialize)]
+pub(super) struct Traffic {
+    #[serde(flatten)]
+    totals: Totals,
+    rate: f64,
+    current_rate: f64,
+    error_ratio: f64,
+    rejected: u64,
+    slow: u64,
+    service_4xx: u64,
+    causes: BTreeMap<&'static str, u64>,
+    max_ms: Option<f64>,
+    open: u64,
+}
+
+#[derive(Serialize)]
+pub(super) struct Point {
+    at: u64,
+    seconds: f64,
+    #[serde(flatten)]
+    totals: Totals,
+}
+
+#[derive(Serialize)]
+struct Totals {
+    requests: u64,
+    errors: u64,
+    bytes_in: u64,
+    bytes_out: u64,
+    p50_ms: Option<f64>,
+    p95_ms: Option<f64>,
+    p99_ms: Option<f64>,
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(node: &'a Node, cx: &Context<'_>, window: u64, part: &'a Part) -> Self {
+        Self { node, part, window, elapsed: node.traffic().elapsed(cx.now), unix: cx.unix }
+    }
+
+    pub(super) fn window_seconds(&self) -> f64 {
+        ratio(self.span_ms(self.window), 1_000)
+    }
+
+    pub(super) fn row(&self, endpoint: &EndpointId) -> Row {
+        let (routes, none) = (self.node.routes(), Activity::default());
+        let activity = self.part.endpoints.get(endpoint.as_str()).unwrap_or(&none);
+        let (upstreams, available) = count_upstreams(routes, endpoint, routes.get(endpoint));
+        let (listed, _) = self.node.row(endpoint, routes.get(endpoint));
+        let state = activity.state(upstreams, available);
+        let diagnosis = activity.diagnose(state, self.part.slow);
+        Row {
+            endpoint: name(endpoint).into(),
+            protocol: protocol(endpoint),
+            upstreams,
+            unavailable: upstreams - available,
+            nodes: listed.nodes,
+            nodes_total: listed.nodes_total,
+            state: state.name(),
+            cause: diagnosis.as_ref().map(|one| one.cause),
+            remedy: diagnosis.as_ref().map(|one| one.remedy),
+            diagnosis: diagnosis.map(|one| one.text),
+            traffic: self.traffic(activity),
+        }
+    }
+
+    pub(super) fn traffic(&self, activity: &Activity) -> Traffic {
+        let counts = activity.counts.counts();
+        let rate = |count: u64, steps| ratio(count.saturating_mul(1_000), self.span_ms(steps));
+        Traffic {
+            totals: Totals::new(&counts),
+            rate: rate(counts.requests(), self.window),
+            current_rate: rate(activity.current, 1),
+            error_ratio: ratio(counts.errors(), counts.requests().max(counts.errors())),
+            rejected: counts.rejected(),
+            slow: counts.slow(),
+            service_4xx: counts.service_4xx(),
+            causes: counts.codes().collect(),
+            max_ms: percentile(&counts, 100),
+            open: activity.open,
+        }
+    }
+
+    /// Returns the whole series, oldest point first.
+    pub(super) fn series(&self) -> Vec<Point> {
+        // Steps start within a few seconds of a multiple of their length. Rounding keeps their
+        // times the same from one query to the next.
+        let start = self.unix.saturating_sub(self.elapsed.as_secs());
+        let current = start.saturating_add(STEP_SECONDS / 2) / STEP_SECONDS;
+        let point = |age: u64| {
+            let counts = u8::try_from(age).ok().and_then(|age| self.part.series.get(&age));
+            Point {
+                at: current.saturating_sub(age) * STEP_SECONDS,
+                seconds: if age == 0 {
+                    ratio(self.span_ms(0), 1_000)
+                } else {
+                    ratio(STEP_SECONDS, 1)
+                },
+                totals: Totals::new(&counts.map(Sparse::counts).unwrap_or_default()),
+            }
+        };
+        (0..STEPS).rev().map(point).collect()
+    }
+
+    /// Returns the length of the current step and the `steps` before it, in milliseconds.
+    fn span_ms(&self, steps: u64) -> u64 {
+        let span = Duration::from_secs(steps * STEP_SECONDS) + self.elapsed;
+        u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1)
+    }
+}
+
+impl Totals {
+    fn new(counts: &Counts) -> Self {
+        let (bytes_in, bytes_out) = counts.bytes();
+        let [p50_ms, p95_ms, p99_ms] = [50, 95, 99].map(|percent| percentile(counts, percent));
+        let (requests, errors) = (counts.requests(), counts.errors());
+        Self { requests, errors, bytes_in, bytes_out, p50_ms, p95_ms, p99_ms }
+    }
+}
+
+fn percentile(counts: &Counts, percent: u64) -> Option<f64> {
+    counts.percentile(percent).map(|micros| ratio(micros, 1_000))
+}
+
+/// Converts a duration to milliseconds, with a resolution of one microsecond.
+pub(super) fn millis(span: Duration) -> f64 {
+    ratio(u64::try_from(span.as_micros()).unwrap_or(u64::MAX), 1_000)
+}
+
+/// Divides two numbers, to six decimal places. A divisor of 0 counts as 1.
+#[expect(
+    clippy::as_conversions,
+    clippy::cast_precision_loss,
+    clippy::float_arithmetic,
+    reason = "the result is only displayed"
+)]
+fn ratio(dividend: u64, divisor: u64) -> f64 {
+    (u128::from(dividend) * 1_000_000 / u128::from(divisor.max(1))) as f64 / 1e6
+}

@@ -1,0 +1,139 @@
+//! `/status/traffic/endpoints`: searches, sorts and pages the endpoints with their traffic.
+
+use super::json::{Row, Writer};
+use super::part::{Part, Ranked, Ranking, capacity, matches};
+use super::{by_name, choice, page, window};
+use crate::routing::EndpointId;
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::node::Node;
+use crate::server::worker::Worker;
+use crate::traffic::{Rank, State};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::ops::RangeInclusive;
+use serde::Serialize;
+
+/// The query for one page of endpoints.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct List {
+    window: u64,
+    search: String,
+    states: Option<RangeInclusive<State>>,
+    /// The order of the list, or `None` to sort by name.
+    rank: Option<Rank>,
+    ascending: bool,
+    offset: usize,
+    limit: usize,
+}
+
+#[derive(Serialize)]
+struct Fields {
+    window_seconds: f64,
+    approximate: bool,
+    total: usize,
+    offset: usize,
+    next: Option<usize>,
+    endpoints: Vec<Row>,
+}
+
+impl List {
+    /// Returns whether the routing table alone determines the page.
+    const fn ignores_traffic(&self) -> bool {
+        self.rank.is_none() && self.states.is_none()
+    }
+
+    fn by_name(&self, one: &EndpointId, other: &EndpointId) -> Ordering {
+        if self.ascending { by_name(one, other) } else { by_name(other, one) }
+    }
+}
+
+impl ClusterQuery for List {
+    const PATH: &'static str = "/status/traffic/endpoints";
+
+    type Part = Part;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let mut states: Vec<_> = State::ALL.map(|state| (state.name(), state..=state)).into();
+        states.push(("attention", State::Slow..=State::Offline));
+        let ranks = [
+            ("name", None),
+            ("state", Some(Rank::State)),
+            ("requests", Some(Rank::Requests)),
+            ("errors", Some(Rank::Errors)),
+            ("latency", Some(Rank::Latency)),
+            ("bytes", Some(Rank::Bytes)),
+        ];
+        let rank = choice(parameters, "sort", &ranks)?.flatten();
+        let ascending = choice(parameters, "order", &[("asc", true), ("desc", false)])?;
+        Ok(Self {
+            window: window(parameters)?,
+            search: parameters.take("search").unwrap_or_default().trim().to_ascii_lowercase(),
+            states: choice(parameters, "state", &states)?,
+            rank,
+            ascending: ascending.unwrap_or(rank.is_none()),
+            offset: parameters.parse("offset")?.unwrap_or(0),
+            limit: parameters.limit()?,
+        })
+    }
+
+    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Part {
+        Part::of_worker(worker)
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+        let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
+        let (rank, ascending) = match self.rank {
+            Some(rank) if !wants_problems => (rank, self.ascending),
+            Some(_) | None => (Rank::State, !wants_problems),
+        };
+        let mut candidates = part.candidates(node, cx, (self.window, &self.search), rank);
+        if !(part.truncated && self.ignores_traffic()) {
+            let at = (node, cx, self.window);
+            return part.include_top(at, &mut candidates, capacity(node), ascending);
+        }
+        // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
+        let all = node.routes().iter().map(|(endpoint, _)| endpoint);
+        let mut all: Vec<_> = all.filter(|id| matches(id, &self.search)).collect();
+        let (offset, limit) = (self.offset.saturating_sub(MARGIN), self.limit + 2 * MARGIN);
+        for endpoint in page(&mut all, offset, limit, |one, other| self.by_name(one, other)) {
+            part.include(node, cx, self.window, endpoint);
+        }
+    }
+
+    fn merge(&self, part: &mut Part, other: Part) {
+        part.add(other);
+    }
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
+        let writer = Writer::new(node, cx, self.window, &part);
+        let ranking = Ranking::new(&part, node.routes());
+        // If nodes have left out endpoints, an endpoint without a report may not be idle.
+        let is_certain = |one: &Ranked<'_>| match (part.truncated, self.ignores_traffic()) {
+            (false, _) => true,
+            (true, true) => one.state != State::Offline,
+            (true, false) => one.state != State::Idle,
+        };
+        let is_wanted =
+            |one: &Ranked<'_>| self.states.as_ref().is_none_or(|all| all.contains(&one.state));
+        let all = ranking.endpoints(node.routes(), &self.search);
+        let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
+        let total = all.len();
+        let listed = page(&mut all, self.offset, self.limit, |one, other| match self.rank {
+            Some(rank) => one.compare(other, rank, self.ascending),
+            None => self.by_name(one.endpoint, other.endpoint),
+        });
+        Ok(Fields {
+            window_seconds: writer.window_seconds(),
+            approximate: part.truncated && !self.ignores_traffic(),
+            total,
+            offset: self.offset,
+            next: Some(self.offset.saturating_add(self.limit)).filter(|next| *next < total),
+            endpoints: listed.iter().map(|one| writer.row(one.endpoint)).collect(),
+        })
+    }
+}
+
+/// How many endpoints before and after a page a node also reports, in case its routes differ from
+/// those of the merging node.
+const MARGIN: usize = 100;

@@ -1,0 +1,90 @@
+//! The cluster-wide queries for traffic and for failed requests (`spec/traffic.md`).
+
+mod detail;
+mod json;
+mod list;
+mod part;
+mod requests;
+mod summary;
+
+pub(super) use detail::Detail;
+pub(super) use list::List;
+pub(super) use requests::{Explain, Failures};
+pub(super) use summary::Summary;
+
+use super::cluster_query::{Parameters, Refusal};
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::traffic::{STEP_SECONDS, STEPS};
+use alloc::format;
+use core::cmp::Ordering;
+use core::ops::RangeInclusive;
+
+/// Takes the `window` parameter, and returns it as a number of steps.
+fn window(parameters: &mut Parameters) -> Result<u64, Refusal> {
+    let seconds = number(parameters, "window", STEP_SECONDS..=STEPS * STEP_SECONDS)?;
+    Ok(seconds.unwrap_or(WINDOW_DEFAULT_SECONDS).div_ceil(STEP_SECONDS))
+}
+
+/// Takes a parameter whose value must be in `range`.
+fn number(
+    parameters: &mut Parameters,
+    name: &str,
+    range: RangeInclusive<u64>,
+) -> Result<Option<u64>, Refusal> {
+    let value = parameters.parse(name)?;
+    if value.is_none_or(|value| range.contains(&value)) {
+        return Ok(value);
+    }
+    let message = format!("parameter {name} must be between {} and {}", range.start(), range.end());
+    Err(Refusal::new(Reason::InvalidQuery, message))
+}
+
+/// Takes a parameter whose value must be one of the names in `choices`.
+fn choice<T: Clone>(
+    parameters: &mut Parameters,
+    name: &str,
+    choices: &[(&str, T)],
+) -> Result<Option<T>, Refusal> {
+    let Some(value) = parameters.take(name) else { return Ok(None) };
+    if let Some((_, chosen)) = choices.iter().find(|(choice, _)| *choice == value) {
+        return Ok(Some(chosen.clone()));
+    }
+    let names: alloc::vec::Vec<&str> = choices.iter().map(|(choice, _)| *choice).collect();
+    let message = format!("parameter {name} must be one of {}", names.join(", "));
+    Err(Refusal::new(Reason::InvalidQuery, message))
+}
+
+/// Returns the ID of the endpoint that has this routing key.
+fn name(key: &EndpointId) -> &str {
+    key.tcp_name().unwrap_or(key.as_str())
+}
+
+fn protocol(key: &EndpointId) -> &'static str {
+    if key.tcp_name().is_some() { "tcp" } else { "http" }
+}
+
+/// Orders routing keys by endpoint ID.
+fn by_name(one: &EndpointId, other: &EndpointId) -> Ordering {
+    name(one).cmp(name(other)).then_with(|| protocol(one).cmp(protocol(other)))
+}
+
+/// Returns up to `limit` of the items from position `offset` in the given order. It sorts only
+/// those, so the time is linear in the number of items.
+fn page<T>(
+    items: &mut [T],
+    offset: usize,
+    limit: usize,
+    order: impl Fn(&T, &T) -> Ordering + Copy,
+) -> &[T] {
+    let end = offset.saturating_add(limit);
+    let items = if end < items.len() { items.select_nth_unstable_by(end, order).0 } else { items };
+    if (1..items.len()).contains(&offset) {
+        items.select_nth_unstable_by(offset, order);
+    }
+    let items = items.get_mut(offset..).unwrap_or_default();
+    items.sort_unstable_by(order);
+    items
+}
+
+const WINDOW_DEFAULT_SECONDS: u64 = 300;

@@ -1,0 +1,204 @@
+//! A node's part of a traffic query, and the ranking of the merged parts.
+
+use super::{by_name, name, page};
+use crate::routing::{EndpointId, Routes, Upstream};
+use crate::server::cluster_query::Context;
+use crate::server::node::Node;
+use crate::server::worker::Worker;
+use crate::traffic::{Activity, Rank, Sparse, State};
+use crate::varint::{narrow, wide};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The traffic at one node, or the sum for several.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::server) struct Part {
+    /// The traffic by routing key.
+    pub(super) endpoints: BTreeMap<String, Activity>,
+    /// Whether a node has left out endpoints with traffic.
+    pub(super) truncated: bool,
+    /// The largest number of active endpoints at any one node.
+    pub(super) active: u64,
+    pub(super) total: Activity,
+    pub(super) unknown_requests: u64,
+    /// The steps of a time series, by how many steps ago they were.
+    pub(super) series: BTreeMap<u8, Sparse>,
+    /// The latency from which a request is slow.
+    pub(super) slow: Duration,
+}
+
+/// An endpoint with the values by which it can be ranked.
+#[derive(Clone, Copy)]
+pub(super) struct Ranked<'a> {
+    pub(super) endpoint: &'a EndpointId,
+    pub(super) state: State,
+    /// `None` if no node has reported any traffic.
+    values: Option<&'a Values>,
+}
+
+/// The values of the endpoints that have traffic.
+pub(super) struct Ranking(BTreeMap<EndpointId, Values>);
+
+struct Values {
+    state: State,
+    requests: u64,
+    errors: u64,
+    latency: Option<u64>,
+    bytes: u64,
+}
+
+impl Part {
+    /// Returns a worker's part. Its traffic has already reached the control plane.
+    pub(super) fn of_worker(worker: &Worker) -> Self {
+        Self { slow: worker.slow_request(), ..Self::default() }
+    }
+
+    /// Adds a node's traffic for one endpoint, if it has any.
+    pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, id: &EndpointId) {
+        if !self.endpoints.contains_key(id.as_str()) {
+            let activity = node.traffic().activity(Some(id), cx.now, window);
+            if !activity.is_empty() {
+                self.endpoints.insert(id.as_str().into(), activity);
+            }
+        }
+    }
+
+    /// Returns a node's active endpoints whose ID contains `search`, with estimates of their `rank`.
+    pub(super) fn candidates<'a>(
+        &mut self,
+        node: &'a Node,
+        cx: &Context<'_>,
+        (window, search): (u64, &str),
+        rank: Rank,
+    ) -> Vec<(u64, &'a EndpointId)> {
+        let active = node.traffic().active(cx.now, window, rank);
+        let found: Vec<_> = active.filter(|(_, id)| matches(id, search)).collect();
+        self.active = wide(found.len());
+        self.truncated = found.len() > capacity(node);
+        found
+    }
+
+    /// Adds the `count` candidates with the highest estimates, or the lowest if `ascending`.
+    pub(super) fn include_top(
+        &mut self,
+        (node, cx, window): (&Node, &Context<'_>, u64),
+        candidates: &mut [(u64, &EndpointId)],
+        count: usize,
+        ascending: bool,
+    ) {
+        let order = |one: &(u64, &EndpointId), other: &(u64, &EndpointId)| {
+            let by_value = if ascending { one.0.cmp(&other.0) } else { other.0.cmp(&one.0) };
+            // All nodes must break ties alike, so that they report the same endpoints.
+            by_value.then_with(|| one.1.cmp(other.1))
+        };
+        for (_, endpoint) in page(candidates, 0, count, order) {
+            self.include(node, cx, window, endpoint);
+        }
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        for (endpoint, activity) in other.endpoints {
+            if self.endpoints.len() < MERGED_MAX || self.endpoints.contains_key(&endpoint) {
+                self.endpoints.entry(endpoint).or_default().add(activity);
+            } else {
+                self.truncated = true;
+            }
+        }
+        for (age, counts) in other.series {
+            self.series.entry(age).or_default().add(&counts);
+        }
+        self.truncated |= other.truncated;
+        self.active = self.active.max(other.active);
+        self.total.add(other.total);
+        self.unknown_requests = self.unknown_requests.saturating_add(other.unknown_requests);
+        self.slow = self.slow.max(other.slow);
+    }
+}
+
+impl Ranking {
+    pub(super) fn new(part: &Part, routes: &Routes) -> Self {
+        let values = |(endpoint, activity): (&String, &Activity)| {
+            let endpoint: EndpointId = endpoint.parse().ok()?;
+            let (upstreams, available) = count_upstreams(routes, &endpoint, routes.get(&endpoint));
+            let counts = activity.counts.counts();
+            let values = Values {
+                state: activity.state(upstreams, available),
+                requests: counts.requests(),
+                errors: counts.errors(),
+                latency: counts.percentile(95),
+                bytes: counts.bytes().0.saturating_add(counts.bytes().1),
+            };
+            Some((endpoint, values))
+        };
+        Self(part.endpoints.iter().filter_map(values).collect())
+    }
+
+    /// Iterates over the endpoints that have an upstream or traffic, and whose ID contains `search`.
+    pub(super) fn endpoints<'a>(
+        &'a self,
+        routes: &'a Routes,
+        search: &'a str,
+    ) -> impl Iterator<Item = Ranked<'a>> {
+        let quiet = routes.iter().filter(|(id, _)| matches(id, search));
+        let quiet = quiet.filter(|(id, _)| !self.0.contains_key(*id)).map(|(endpoint, all)| {
+            let (upstreams, available) = count_upstreams(routes, endpoint, all);
+            let state = Activity::default().state(upstreams, available);
+            Ranked { endpoint, state, values: None }
+        });
+        let active = self.0.iter().filter(|(id, _)| matches(id, search));
+        let active =
+            active.map(|(endpoint, one)| Ranked { endpoint, state: one.state, values: Some(one) });
+        quiet.chain(active)
+    }
+}
+
+impl Ranked<'_> {
+    pub(super) const fn has_traffic(&self) -> bool {
+        self.values.is_some()
+    }
+
+    pub(super) fn value(&self, rank: Rank) -> Option<u64> {
+        match rank {
+            Rank::State => State::ALL.iter().position(|state| *state == self.state).map(wide),
+            Rank::Requests => self.values.map(|values| values.requests),
+            Rank::Errors => self.values.map(|values| values.errors),
+            Rank::Latency => self.values?.latency,
+            Rank::Bytes => self.values.map(|values| values.bytes),
+        }
+    }
+
+    /// Orders endpoints by `rank` and then by name. Those without a value come last.
+    pub(super) fn compare(&self, other: &Self, rank: Rank, ascending: bool) -> Ordering {
+        let by_value = match (self.value(rank), other.value(rank)) {
+            (Some(one), Some(other)) if ascending => one.cmp(&other),
+            (one, other) => other.cmp(&one),
+        };
+        by_value.then_with(|| by_name(self.endpoint, other.endpoint))
+    }
+}
+
+/// Returns the number of an endpoint's upstreams, and of those that are available.
+pub(super) fn count_upstreams(routes: &Routes, id: &EndpointId, all: &[Upstream]) -> (u64, u64) {
+    let available = routes.availability(id);
+    let total = all.iter().map(|one| u64::from(one.weight)).sum();
+    (total, all.iter().map(|one| u64::from(available.tunnels(*one))).sum())
+}
+
+/// Returns the maximum number of endpoints in a node's part. It limits the time that the merging
+/// node spends, however many endpoints and nodes there are.
+pub(super) fn capacity(node: &Node) -> usize {
+    narrow((wide(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
+}
+
+/// Returns whether the ID of the endpoint with this routing key contains `search`.
+pub(super) fn matches(key: &EndpointId, search: &str) -> bool {
+    search.is_empty() || name(key).contains(search)
+}
+
+/// The maximum number of endpoints in the merged parts.
+const MERGED_MAX: usize = 20_000;

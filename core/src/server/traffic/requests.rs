@@ -1,0 +1,201 @@
+//! `/status/failures` and `/status/requests/<id>`: recent failed, rejected and slow requests.
+
+use super::json::millis;
+use super::{name, number, page, protocol};
+use crate::reason::Reason;
+use crate::routing::{EndpointId, Place};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::node::Node;
+use crate::traffic::{Attempt, Trace};
+use crate::varint::narrow;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use serde::{Deserialize, Serialize};
+
+/// The query for the latest traces of one endpoint, or of all.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Failures {
+    endpoint: Option<EndpointId>,
+    limit: usize,
+}
+
+/// The query for the traces with one request ID. Clients can choose and reuse IDs.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Explain {
+    id: String,
+}
+
+/// A list of requests, newest first. It is both a node's part and the response.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::server) struct Requests {
+    requests: Vec<Request>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Request {
+    id: String,
+    node: String,
+    at: u64,
+    age_ms: f64,
+    endpoint: Option<String>,
+    protocol: String,
+    method: Option<String>,
+    path: String,
+    client: Option<IpAddr>,
+    status: u16,
+    outcome: String,
+    cause: String,
+    diagnosis: String,
+    remedy: String,
+    refused_by: Option<String>,
+    upload_ms: f64,
+    response_ms: Option<f64>,
+    total_ms: f64,
+    bytes_in: u64,
+    bytes_out: u64,
+    attempts: Vec<Hop>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Hop {
+    via: String,
+    node: Option<String>,
+    tunnel: Option<String>,
+    start_ms: f64,
+    duration_ms: f64,
+    error: Option<String>,
+}
+
+impl ClusterQuery for Failures {
+    const PATH: &'static str = "/status/failures";
+
+    type Part = Requests;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let limit = narrow(number(parameters, "limit", 1..=100)?.unwrap_or(20));
+        Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Requests) {
+        let wanted = self.endpoint.as_ref().map(EndpointId::as_str);
+        *part = Requests::newest(node, cx, self.limit, |trace| {
+            wanted.is_none() || trace.endpoint.as_ref().map(name) == wanted
+        });
+    }
+
+    fn merge(&self, part: &mut Requests, other: Requests) {
+        part.add(other, self.limit);
+    }
+
+    fn finish(&self, _: &Node, _: &Context<'_>, part: Requests) -> Result<impl Serialize, Refusal> {
+        Ok(part)
+    }
+}
+
+impl ClusterQuery for Explain {
+    const PATH: &'static str = "/status/requests/";
+
+    type Part = Requests;
+
+    fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, Refusal> {
+        if !(1..=128).contains(&rest.len()) {
+            return Err(Refusal::new(Reason::InvalidQuery, "a request ID has 1 to 128 characters"));
+        }
+        Ok(Self { id: rest.into() })
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Requests) {
+        *part = Requests::newest(node, cx, SAME_ID_MAX, |trace| trace.id == self.id);
+    }
+
+    fn merge(&self, part: &mut Requests, other: Requests) {
+        part.add(other, SAME_ID_MAX);
+    }
+
+    fn finish(&self, _: &Node, _: &Context<'_>, part: Requests) -> Result<impl Serialize, Refusal> {
+        Ok(part)
+    }
+}
+
+impl Requests {
+    /// Returns up to `limit` of a node's traces that are `wanted`.
+    fn newest(
+        node: &Node,
+        cx: &Context<'_>,
+        limit: usize,
+        wanted: impl Fn(&Trace) -> bool,
+    ) -> Self {
+        // Traces from one turn of the event loop have the same time, so their position decides.
+        let found = node.traffic().traces().filter(|trace| wanted(trace));
+        let mut found: Vec<_> = found.enumerate().collect();
+        let newest = page(&mut found, 0, limit, |(at, one), (other_at, other)| {
+            (other.ended, other_at).cmp(&(one.ended, at))
+        });
+        Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, cx)).collect() }
+    }
+
+    fn add(&mut self, mut other: Self, limit: usize) {
+        self.requests.append(&mut other.requests);
+        self.requests.sort_by(|one, other| one.age_ms.total_cmp(&other.age_ms));
+        self.requests.truncate(limit);
+    }
+}
+
+impl Request {
+    fn new(trace: &Trace, cx: &Context<'_>) -> Self {
+        let ((outcome, diagnosis), age) = (trace.diagnose(), cx.now - trace.ended);
+        let hop = |(attempt, node): &(Attempt, Option<String>)| {
+            let (via, node, tunnel) = match attempt.place {
+                Place::Node(_) => ("link", node.clone(), None),
+                Place::Tunnel { worker, conn } => {
+                    let tunnel = Some(format!("{}-{}", worker.0, conn.number()));
+                    match attempt.holder {
+                        Some(_) => ("shortcut", node.clone(), tunnel),
+                        None => ("tunnel", Some(cx.node.into()), tunnel),
+                    }
+                }
+            };
+            // An agent also resets a call that has no further use for the request body.
+            let reset = attempt
+                .reset
+                .filter(|(_, reason)| *reason != Reason::Closed || trace.responded.is_none());
+            let ended = reset.map(|(at, _)| at).or(trace.responded).unwrap_or(trace.ended);
+            Hop {
+                via: via.into(),
+                node,
+                tunnel,
+                start_ms: millis(attempt.began - trace.began),
+                duration_ms: millis(ended - attempt.began),
+                error: reset.map(|(_, reason)| reason.told().code.into()),
+            }
+        };
+        Self {
+            id: trace.id.clone(),
+            node: cx.node.into(),
+            at: cx.unix.saturating_sub(age.as_secs()),
+            age_ms: millis(age),
+            endpoint: trace.endpoint.as_ref().map(|key| name(key).into()),
+            protocol: trace.endpoint.as_ref().map_or("http", protocol).into(),
+            method: trace.method.clone(),
+            path: trace.path.text(),
+            client: trace.client,
+            status: trace.status,
+            outcome: outcome.into(),
+            cause: diagnosis.cause.into(),
+            diagnosis: diagnosis.text,
+            remedy: diagnosis.remedy.into(),
+            refused_by: trace.refused_by.clone(),
+            upload_ms: millis(trace.uploaded - trace.began),
+            response_ms: trace.responded.map(|at| millis(at - trace.began)),
+            total_ms: millis(trace.ended - trace.began),
+            bytes_in: trace.bytes.0,
+            bytes_out: trace.bytes.1,
+            attempts: trace.attempts.iter().map(hop).collect(),
+        }
+    }
+}
+
+/// The maximum number of requests that are listed for one ID.
+const SAME_ID_MAX: usize = 10;

@@ -1,0 +1,108 @@
+//! `/status/traffic`: the traffic of the whole cluster, and the endpoints that stand out.
+
+use super::json::{Point, Row, Traffic, Writer, millis};
+use super::part::{Part, Ranked, Ranking, capacity};
+use super::{number, page, window};
+use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use crate::server::node::Node;
+use crate::server::worker::Worker;
+use crate::traffic::{Rank, State};
+use crate::varint::narrow;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use serde::Serialize;
+
+/// The query for the cluster's traffic.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Summary {
+    window: u64,
+    /// The maximum length of each list.
+    limit: usize,
+}
+
+#[derive(Serialize)]
+struct Fields {
+    window_seconds: f64,
+    slow_ms: f64,
+    approximate: bool,
+    endpoints: usize,
+    states: BTreeMap<&'static str, usize>,
+    traffic: Traffic,
+    unknown_requests: u64,
+    attention: Vec<Row>,
+    busiest: Vec<Row>,
+    slowest: Vec<Row>,
+    failing: Vec<Row>,
+    series: Vec<Point>,
+}
+
+impl ClusterQuery for Summary {
+    const PATH: &'static str = "/status/traffic";
+
+    type Part = Part;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let limit = narrow(number(parameters, "limit", 1..=50)?.unwrap_or(10));
+        Ok(Self { window: window(parameters)?, limit })
+    }
+
+    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Part {
+        Part::of_worker(worker)
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+        let (store, window) = (node.traffic(), self.window);
+        part.total = store.activity(None, cx.now, window);
+        part.series = store.series(None, cx.now);
+        part.unknown_requests = store.unknown_requests(cx.now, window);
+        let ranks = [Rank::State, Rank::Requests, Rank::Latency, Rank::Errors];
+        for rank in ranks {
+            let mut candidates = part.candidates(node, cx, (window, ""), rank);
+            let count = capacity(node) / if part.truncated { ranks.len() } else { 1 };
+            part.include_top((node, cx, window), &mut candidates, count, false);
+            if !part.truncated {
+                break;
+            }
+        }
+    }
+
+    fn merge(&self, part: &mut Part, other: Part) {
+        part.add(other);
+    }
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
+        let writer = Writer::new(node, cx, self.window, &part);
+        let ranking = Ranking::new(&part, node.routes());
+        let all = ranking.endpoints(node.routes(), "");
+        let notable: Vec<Ranked<'_>> = all.filter(|one| one.state != State::Idle).collect();
+        let count = |state| notable.iter().filter(|one| one.state == state).count();
+        let mut states: BTreeMap<_, _> = State::ALL.map(|one| (one.name(), count(one))).into();
+        let endpoints = node.routes().len() + count(State::Offline);
+        let quiet = endpoints.saturating_sub(notable.len());
+        // The active endpoints that no node has reported are those with the fewest problems.
+        let unreported = narrow(part.active).saturating_sub(part.endpoints.len());
+        let unreported = if part.truncated { unreported.min(quiet) } else { 0 };
+        states.insert(State::Ok.name(), count(State::Ok) + unreported);
+        states.insert(State::Idle.name(), quiet - unreported);
+        let top = |rank, is_listed: &dyn Fn(&Ranked<'_>) -> bool| {
+            let mut listed: Vec<_> = notable.iter().filter(|one| is_listed(one)).collect();
+            let top =
+                page(&mut listed, 0, self.limit, |one, other| one.compare(other, rank, false));
+            top.iter().map(|one| writer.row(one.endpoint)).collect()
+        };
+        Ok(Fields {
+            window_seconds: writer.window_seconds(),
+            slow_ms: millis(part.slow),
+            approximate: part.truncated,
+            endpoints,
+            states,
+            traffic: writer.traffic(&part.total),
+            unknown_requests: part.unknown_requests,
+            attention: top(Rank::State, &|one| one.state > State::Ok),
+            busiest: top(Rank::Requests, &|one| one.has_traffic()),
+            slowest: top(Rank::Latency, &|one| one.value(Rank::Latency).is_some()),
+            failing: top(Rank::Errors, &|one| one.value(Rank::Errors) > Some(0)),
+            series: writer.series(),
+        })
+    }
+}

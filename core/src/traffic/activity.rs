@@ -1,0 +1,205 @@
+//! An endpoint's traffic within a window, and the diagnosis that follows from it.
+
+use super::cause::SLOW_REMEDY;
+use super::series::Series;
+use super::{Cause, Counts, STEP_SECONDS, Sparse};
+use crate::reason::Reason;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// The traffic of an endpoint within a window, at one node or at several.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Activity {
+    pub(crate) counts: Sparse,
+    /// The number of requests in the current step and the one before.
+    pub(crate) current: u64,
+    /// The number of calls in progress.
+    pub(crate) open: u64,
+    /// The number of calls whose response is overdue.
+    waiting: u64,
+    /// The outcomes of the latest requests. A diagnosis from the whole window would be slow to
+    /// notice both a failure and a recovery.
+    latest: Sparse,
+    /// How many steps ago the last request was counted.
+    age: u64,
+}
+
+/// The condition of an endpoint, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum State {
+    Idle,
+    Ok,
+    Slow,
+    /// Every agent is paused or fails its health check.
+    Unhealthy,
+    Failing,
+    /// The endpoint has recent traffic, but no agent.
+    Offline,
+}
+
+/// What is wrong with an endpoint or a request.
+#[derive(Debug)]
+pub(crate) struct Diagnosis {
+    pub(crate) cause: &'static str,
+    pub(crate) text: String,
+    pub(crate) remedy: &'static str,
+}
+
+impl Activity {
+    /// Sums the steps of `series` that are at most `window` steps before the step `now`.
+    pub(super) fn new(series: &Series, now: u64, window: u64, open: u64, waiting: u64) -> Self {
+        let mut activity = Self { open, waiting, ..Self::default() };
+        let steps: Vec<_> = series.steps().filter(|(step, _)| step + window >= now).collect();
+        let (mut sum, mut latest) = (Counts::default(), None);
+        for (step, bytes) in steps.into_iter().rev() {
+            let age = now.saturating_sub(step);
+            if sum.requests() == 0 {
+                activity.age = age;
+            } else if sum.requests() >= LATEST_REQUESTS || age > activity.age + LATEST_STEPS {
+                latest.get_or_insert_with(|| sum.to_outline());
+            }
+            sum.add_encoded(bytes);
+            if age <= 1 {
+                activity.current = sum.requests();
+            }
+        }
+        activity.latest = latest.unwrap_or_else(|| sum.to_outline());
+        activity.counts = sum.to_sparse();
+        activity
+    }
+
+    /// Adds the activity at another node.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.counts.add(&other.counts);
+        self.current = self.current.saturating_add(other.current);
+        self.open = self.open.saturating_add(other.open);
+        self.waiting = self.waiting.saturating_add(other.waiting);
+        if other.latest.is_empty() {
+            return;
+        }
+        // What one node saw long before the other's latest requests is outdated.
+        if self.latest.is_empty() || other.age.saturating_add(LATEST_STEPS) < self.age {
+            (self.latest, self.age) = (other.latest, other.age);
+        } else if other.age <= self.age.saturating_add(LATEST_STEPS) {
+            self.latest.add(&other.latest);
+            self.age = self.age.min(other.age);
+        }
+    }
+
+    /// Returns whether there was no traffic at all.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.counts.is_empty() && self.open == 0
+    }
+
+    /// Returns the state of an endpoint with this many upstreams, of which `available` are neither
+    /// paused nor unhealthy.
+    pub(crate) fn state(&self, upstreams: u64, available: u64) -> State {
+        if upstreams == 0 {
+            return State::Offline;
+        }
+        if self.is_empty() {
+            return if available == 0 { State::Unhealthy } else { State::Idle };
+        }
+        let latest = self.latest.counts();
+        // These errors have stopped, and the agent is known to be back.
+        let is_resolved = |cause| match cause {
+            Some(Cause::Pico(Reason::Paused)) => true,
+            Some(Cause::Pico(Reason::NoUpstream)) => self.age > 1,
+            Some(_) | None => false,
+        };
+        if is_significant(latest.errors(), latest.requests()) && !is_resolved(latest.main_error()) {
+            State::Failing
+        } else if available == 0 {
+            State::Unhealthy
+        } else if is_significant(self.slow(&latest), self.samples(&latest)) {
+            State::Slow
+        } else {
+            State::Ok
+        }
+    }
+
+    /// Explains a state that needs attention. A request is slow from the latency `slow`.
+    pub(crate) fn diagnose(&self, state: State, slow: Duration) -> Option<Diagnosis> {
+        let latest = self.latest.counts();
+        let minutes = self.age.saturating_mul(STEP_SECONDS) / 60;
+        let when = if minutes > 0 { format!(", {minutes} min ago") } else { String::new() };
+        let mut diagnosis = match state {
+            State::Idle | State::Ok => return None,
+            State::Offline => Diagnosis::of(Cause::Pico(Reason::NoUpstream)),
+            State::Failing => Diagnosis::of(latest.main_error()?),
+            State::Slow => Diagnosis::slow(slow),
+            State::Unhealthy => Diagnosis {
+                cause: "unavailable",
+                text: "every agent is paused or fails its health check".into(),
+                remedy: "Check the service and its health check, or resume the agent.",
+            },
+        };
+        let Diagnosis { text, .. } = &diagnosis;
+        if state == State::Failing {
+            let percent = percent(latest.errors(), latest.requests());
+            diagnosis.text = format!("{text} ({percent}% of requests{when})");
+        } else if state == State::Slow {
+            let (percent, waiting) =
+                (percent(self.slow(&latest), self.samples(&latest)), self.waiting);
+            let when = if waiting > 0 { format!(", {waiting} still waiting") } else { when };
+            diagnosis.text = format!("{text} ({percent}% of requests{when})");
+        }
+        Some(diagnosis)
+    }
+
+    fn slow(&self, latest: &Counts) -> u64 {
+        latest.slow().saturating_add(self.waiting)
+    }
+
+    fn samples(&self, latest: &Counts) -> u64 {
+        latest.samples().saturating_add(self.waiting)
+    }
+}
+
+impl State {
+    /// All states, from best to worst.
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Idle, Self::Ok, Self::Slow, Self::Unhealthy, Self::Failing, Self::Offline];
+
+    /// Returns the name used in the status API.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Ok => "ok",
+            Self::Slow => "slow",
+            Self::Unhealthy => "unhealthy",
+            Self::Failing => "failing",
+            Self::Offline => "offline",
+        }
+    }
+}
+
+impl Diagnosis {
+    pub(super) fn of(cause: Cause) -> Self {
+        Self { cause: cause.code(), text: cause.describe(), remedy: cause.remedy() }
+    }
+
+    pub(super) fn slow(threshold: Duration) -> Self {
+        let text = format!("the service took longer than {threshold:?} to respond");
+        Self { cause: "slow", text, remedy: SLOW_REMEDY }
+    }
+}
+
+/// Returns whether `part` is at least 5% of `whole`.
+const fn is_significant(part: u64, whole: u64) -> bool {
+    part > 0 && part.saturating_mul(20) >= whole
+}
+
+/// Returns a share in percent. A stream can fail long after it was counted, so `part` can be larger.
+fn percent(part: u64, whole: u64) -> u64 {
+    (part.saturating_mul(100) / whole.max(1)).min(100)
+}
+
+/// The number of requests that suffices for a diagnosis.
+const LATEST_REQUESTS: u64 = 100;
+/// How many steps a diagnosis looks back from the last request, if there are fewer requests.
+const LATEST_STEPS: u64 = 3;

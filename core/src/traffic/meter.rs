@@ -1,0 +1,113 @@
+//! A worker's traffic counters since it last reported them.
+
+use super::{Counts, Sample, Trace};
+use crate::routing::EndpointId;
+use crate::seed::fnv1a;
+use crate::time::Instant;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+
+/// Adds up the samples of one worker by endpoint.
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    readings: Vec<Reading>,
+    /// The hash of each endpoint in `readings`, and its position there, sorted by hash.
+    index: Vec<(u64, usize)>,
+    /// The number of traces in `readings`.
+    traces: usize,
+    /// The end of the current reporting interval, if a request was in flight during it.
+    due: Option<Instant>,
+}
+
+/// The readings that a worker sends to the control plane.
+#[derive(Clone, Debug)]
+pub struct Batch {
+    /// A time within the interval that the readings cover.
+    pub(super) at: Instant,
+    pub(super) readings: Vec<Reading>,
+}
+
+/// The sum of the samples for one routing key, or of those without a key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    pub(super) endpoint: Option<EndpointId>,
+    pub(super) routed: bool,
+    pub(super) counts: Counts,
+    pub(super) open: i32,
+    pub(super) waiting: i32,
+    /// The latest traces of failed or slow requests, and of rejected requests.
+    pub(super) traces: [VecDeque<Trace>; 2],
+}
+
+impl Meter {
+    /// Schedules a report at the end of the current interval.
+    ///
+    /// Intervals are aligned with the steps of the time series. Otherwise a constant load would
+    /// appear to fluctuate.
+    #[inline]
+    pub(crate) fn schedule(&mut self, now: Instant) {
+        if self.due.is_none() {
+            let end = (now.as_nanos() / INTERVAL_NANOS + 1).saturating_mul(INTERVAL_NANOS);
+            self.due = Some(Instant::from_nanos(end));
+        }
+    }
+
+    /// Adds a sample. Returns the readings if the meter is now full.
+    pub(crate) fn add(&mut self, now: Instant, mut sample: Sample) -> Option<Batch> {
+        let endpoint = sample.endpoint.take();
+        let hash = endpoint.as_ref().map_or(0, |id| fnv1a(id.as_str().as_bytes()));
+        let is_same = |at: usize| self.readings.get(at).is_some_and(|one| one.endpoint == endpoint);
+        let first = self.index.partition_point(|(other, _)| *other < hash);
+        let same_hash = self.index.iter().skip(first).take_while(|(other, _)| *other == hash);
+        let found = same_hash.map(|(_, at)| *at).find(|at| is_same(*at));
+        let at = found.unwrap_or_else(|| {
+            self.index.insert(first, (hash, self.readings.len()));
+            self.readings.push(Reading { endpoint, ..Reading::default() });
+            self.readings.len() - 1
+        });
+        let reading = self.readings.get_mut(at).expect("the index holds positions of readings");
+        reading.routed |= sample.routed;
+        reading.counts.count(&sample);
+        reading.open += i32::from(sample.open);
+        reading.waiting += i32::from(sample.waiting);
+        if let Some(trace) = sample.trace {
+            let [failed, rejected] = &mut reading.traces;
+            let traces = if trace.is_rejection() { rejected } else { failed };
+            if traces.len() < ENDPOINT_TRACES_MAX {
+                self.traces += 1;
+            } else {
+                traces.pop_front();
+            }
+            traces.push_back(*trace);
+        }
+        let is_full = self.readings.len() >= READINGS_MAX || self.traces >= TRACES_MAX;
+        if is_full { self.take(now) } else { None }
+    }
+
+    /// Takes the readings, if there are any.
+    pub(crate) fn take(&mut self, now: Instant) -> Option<Batch> {
+        let last = self.due.map(|due| Instant::from_nanos(due.as_nanos() - 1));
+        let at = last.map_or(now, |last| last.min(now));
+        self.due.take_if(|due| *due <= now);
+        self.index.clear();
+        self.traces = 0;
+        let readings = core::mem::take(&mut self.readings);
+        (!readings.is_empty()).then_some(Batch { at, readings })
+    }
+
+    /// Returns when the readings must be taken.
+    pub(crate) const fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+}
+
+/// The length of a reporting interval. It divides the step of a time series.
+pub(super) const INTERVAL_SECONDS: u64 = 2;
+const INTERVAL_NANOS: u64 = INTERVAL_SECONDS * 1_000_000_000;
+/// The number of endpoints at which a worker reports early. A reading takes about 1 KiB.
+const READINGS_MAX: usize = 256;
+/// The number of traces at which a worker reports early.
+const TRACES_MAX: usize = 4_096;
+/// The maximum number of traces of each kind for one endpoint in one report. This limits the work
+/// that a failing endpoint under load causes for the control plane.
+const ENDPOINT_TRACES_MAX: usize = 512;

@@ -1,0 +1,57 @@
+//! Traffic statistics by endpoint, and traces of failed and slow requests (`spec/traffic.md`).
+//!
+//! A client's call yields [`Sample`]s. Each worker adds them up in its [`Meter`], and sends the sums
+//! to the control plane every two seconds and before it answers a query. The control plane's
+//! [`Store`] keeps the time series, so their memory does not grow with the number of workers.
+
+mod activity;
+mod cause;
+mod counts;
+mod labeled;
+mod meter;
+mod series;
+mod store;
+mod traces;
+
+pub(crate) use activity::{Activity, Diagnosis, State};
+pub(crate) use cause::Cause;
+pub use counts::Counts;
+pub(crate) use counts::Sparse;
+pub(crate) use meter::{Batch, Meter};
+pub(crate) use store::{Rank, Store};
+pub(crate) use traces::{Attempt, Path, Trace};
+
+use crate::routing::EndpointId;
+use alloc::boxed::Box;
+use core::time::Duration;
+
+/// What a client's call has done since its previous sample. Most calls yield only one.
+#[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+pub(crate) struct Sample {
+    /// The routing key that the client asked for, which may name no endpoint.
+    pub(crate) endpoint: Option<EndpointId>,
+    /// Whether the call was sent to an upstream, which proves that the endpoint exists.
+    pub(crate) routed: bool,
+    /// Whether this sample counts the request. Exactly one sample of each call does.
+    pub(crate) request: bool,
+    /// The service's latency, in microseconds.
+    pub(crate) latency: Option<u32>,
+    pub(crate) slow: bool,
+    pub(crate) service_4xx: bool,
+    pub(crate) cause: Option<Cause>,
+    /// The body bytes from the client and to the client.
+    pub(crate) bytes: (u64, u64),
+    /// The change in the number of open calls.
+    pub(crate) open: i8,
+    /// The change in the number of calls whose response is overdue.
+    pub(crate) waiting: i8,
+    pub(crate) trace: Option<Box<Trace>>,
+}
+
+/// The length of one step of a time series, in seconds.
+pub(crate) const STEP_SECONDS: u64 = 10;
+/// The number of steps in a time series, and the longest window of a query.
+pub(crate) const STEPS: u64 = 90;
+/// The latency from which a request is slow, unless configured otherwise.
+pub(crate) const SLOW_DEFAULT: Duration = Duration::from_secs(1);

@@ -1,0 +1,296 @@
+//! The traffic that has entered the cluster at one node.
+
+use super::labeled::Labeled;
+use super::meter::{INTERVAL_SECONDS, Reading};
+use super::series::Series;
+use super::traces::Traces;
+use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, Sparse, Trace};
+use crate::routing::{EndpointId, Routes};
+use crate::time::Instant;
+use crate::wall::Wall;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::ops::Bound;
+use core::time::Duration;
+
+/// The time series and traces of a node. Only endpoints with recent traffic have an entry.
+#[derive(Debug, Default)]
+pub(crate) struct Store {
+    endpoints: BTreeMap<EndpointId, Entry>,
+    /// The total size of the series in `endpoints`.
+    series_bytes: usize,
+    /// The sum for all known endpoints.
+    total: Entry,
+    /// The requests that named no known endpoint.
+    unknown: Series,
+    /// The endpoints that recently lost their last upstream: the newer and the older generation.
+    departed: [BTreeSet<EndpointId>; 2],
+    labeled: Labeled,
+    traces: Traces,
+    /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
+    phase: Option<u64>,
+    /// When to expire old data next, and the endpoint after which to continue.
+    cleanup: Option<(Instant, Option<EndpointId>)>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    series: Series,
+    /// The last step with traffic.
+    active: u64,
+    open: u32,
+    waiting: u32,
+    scores: Scores,
+}
+
+/// Exponentially decaying sums as of an entry's last active step. They rank many endpoints much
+/// faster than the series could.
+#[derive(Clone, Copy, Debug, Default)]
+struct Scores {
+    requests: u64,
+    errors: u64,
+    slow: u64,
+    latency: u64,
+    bytes: u64,
+}
+
+/// An order of endpoints.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rank {
+    State,
+    Requests,
+    Errors,
+    Latency,
+    Bytes,
+}
+
+impl Store {
+    /// Enables the metrics by endpoint, for up to `limit` endpoints.
+    pub(crate) const fn label_endpoints(&mut self, limit: usize) {
+        self.labeled.limit = limit;
+    }
+
+    /// Aligns the steps with the first wall-clock time. Later jumps of that clock have no effect.
+    pub(crate) fn align(&mut self, now: Instant, wall: Wall) {
+        let phase = (wall.as_unix() + STEP_SECONDS - seconds(now) % STEP_SECONDS) % STEP_SECONDS;
+        self.phase.get_or_insert(phase - phase % INTERVAL_SECONDS);
+    }
+
+    /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
+    /// for requests for an invented name.
+    pub(crate) fn on_upstream_removed(&mut self, endpoint: &EndpointId, routes: &Routes) {
+        if !routes.get(endpoint).is_empty() {
+            return;
+        }
+        let [newer, older] = &mut self.departed;
+        if newer.len() >= DEPARTED_MAX {
+            *older = core::mem::take(newer);
+        }
+        newer.insert(endpoint.clone());
+    }
+
+    /// Adds a worker's readings.
+    pub(crate) fn add(&mut self, now: Instant, batch: Batch, routes: &Routes) {
+        let step = self.step(batch.at);
+        let (mut total, mut unknown) = (Reading::default(), Counts::default());
+        for mut reading in batch.readings {
+            let is_known = |id: &EndpointId| {
+                reading.routed
+                    || !routes.get(id).is_empty()
+                    || self.endpoints.contains_key(id)
+                    || self.departed.iter().any(|generation| generation.contains(id))
+            };
+            let endpoint = reading.endpoint.clone().filter(is_known);
+            for trace in core::mem::take(&mut reading.traces).into_iter().flatten() {
+                self.traces.add(endpoint.clone(), trace);
+            }
+            if let Some(endpoint) = endpoint {
+                total.counts.add(&reading.counts);
+                total.open += reading.open;
+                self.labeled.add(&endpoint, step, &reading.counts);
+                self.add_to_endpoint(endpoint, step, &reading);
+            } else {
+                unknown.add(&reading.counts);
+            }
+        }
+        self.total.add(step, &total);
+        if !unknown.is_empty() {
+            self.unknown.add(step, &unknown);
+        }
+        self.cleanup.get_or_insert((now + CLEANUP_INTERVAL, None));
+    }
+
+    fn add_to_endpoint(&mut self, endpoint: EndpointId, step: u64, reading: &Reading) {
+        let count = self.endpoints.len();
+        if count >= ENDPOINTS_MAX && !self.endpoints.contains_key(&endpoint) {
+            return;
+        }
+        let entry = self.endpoints.entry(endpoint).or_default();
+        self.series_bytes -= entry.series.size();
+        entry.add(step, reading);
+        if self.series_bytes > SERIES_MAX_BYTES {
+            entry.series.shorten(SERIES_MAX_BYTES / count.max(1));
+        }
+        self.series_bytes += entry.series.size();
+    }
+
+    /// Frees the data that has expired, for a limited number of endpoints at a time.
+    pub(crate) fn tick(&mut self, now: Instant) {
+        let Some((_, after)) = self.cleanup.take_if(|(due, _)| *due <= now) else { return };
+        let (step, from) = (self.step(now), after.map_or(Bound::Unbounded, Bound::Excluded));
+        let (mut idle, mut last) = (Vec::new(), None);
+        let slice = self.endpoints.range_mut((from, Bound::Unbounded)).take(CLEANUP_ENDPOINTS);
+        for (count, (endpoint, entry)) in (1..).zip(slice) {
+            self.series_bytes -= entry.series.size();
+            entry.series.expire(step);
+            if entry.series.is_empty() && entry.open == 0 {
+                idle.push(endpoint.clone());
+            } else {
+                self.series_bytes += entry.series.size();
+            }
+            last = (count == CLEANUP_ENDPOINTS).then(|| endpoint.clone());
+        }
+        for endpoint in idle {
+            self.endpoints.remove(&endpoint);
+        }
+        if last.is_some() {
+            self.cleanup = Some((now + CLEANUP_PAUSE, last));
+            return;
+        }
+        self.labeled.expire(step);
+        if !self.endpoints.is_empty() || !self.labeled.is_empty() {
+            self.cleanup = Some((now + CLEANUP_INTERVAL, None));
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.cleanup.as_ref().map(|(due, _)| *due)
+    }
+
+    /// Returns the traffic of an endpoint, or of all known endpoints, in the current step and the
+    /// `window` steps before it.
+    pub(crate) fn activity(&self, of: Option<&EndpointId>, now: Instant, window: u64) -> Activity {
+        let activity = |entry: &Entry| {
+            let (open, waiting) = (entry.open.into(), entry.waiting.into());
+            Activity::new(&entry.series, self.step(now), window, open, waiting)
+        };
+        self.entry(of).map(activity).unwrap_or_default()
+    }
+
+    /// Returns the number of requests in the window that named no known endpoint.
+    pub(crate) fn unknown_requests(&self, now: Instant, window: u64) -> u64 {
+        Activity::new(&self.unknown, self.step(now), window, 0, 0).counts.counts().requests()
+    }
+
+    /// Returns the steps of an endpoint, or of all known endpoints, by how many steps ago they were.
+    pub(crate) fn series(&self, of: Option<&EndpointId>, now: Instant) -> BTreeMap<u8, Sparse> {
+        let point = |(step, bytes): (u64, &[u8])| {
+            let age = Some(self.step(now).saturating_sub(step)).filter(|age| *age < STEPS)?;
+            let mut counts = Counts::default();
+            counts.add_encoded(bytes);
+            Some((u8::try_from(age).ok()?, counts.to_sparse()))
+        };
+        let steps = self.entry(of).into_iter().flat_map(|entry| entry.series.steps());
+        steps.filter_map(point).collect()
+    }
+
+    /// Iterates over the endpoints with traffic in the window, each with an estimate of its `rank`.
+    pub(crate) fn active(
+        &self,
+        now: Instant,
+        window: u64,
+        rank: Rank,
+    ) -> impl Iterator<Item = (u64, &EndpointId)> {
+        let step = self.step(now);
+        let entries = self.endpoints.iter();
+        let active = entries.filter(move |(_, one)| one.active + window >= step || one.open > 0);
+        active.map(move |(endpoint, entry)| (entry.estimate(step, rank), endpoint))
+    }
+
+    /// Returns the counters for the metrics by endpoint.
+    pub(crate) fn labeled(&self) -> Vec<(Option<EndpointId>, Counts)> {
+        self.labeled.snapshot()
+    }
+
+    pub(crate) fn traces(&self) -> impl Iterator<Item = &Trace> {
+        self.traces.iter()
+    }
+
+    /// Returns how much of the current step has passed.
+    pub(crate) fn elapsed(&self, now: Instant) -> Duration {
+        let shifted = now + Duration::from_secs(self.phase.unwrap_or_default());
+        shifted - (Instant::ZERO + Duration::from_secs(self.step(now) * STEP_SECONDS))
+    }
+
+    fn step(&self, at: Instant) -> u64 {
+        (seconds(at) + self.phase.unwrap_or_default()) / STEP_SECONDS
+    }
+
+    fn entry(&self, of: Option<&EndpointId>) -> Option<&Entry> {
+        of.map_or(Some(&self.total), |endpoint| self.endpoints.get(endpoint))
+    }
+}
+
+impl Entry {
+    fn add(&mut self, step: u64, reading: &Reading) {
+        self.open = self.open.saturating_add_signed(reading.open);
+        self.waiting = self.waiting.saturating_add_signed(reading.waiting);
+        let counts = &reading.counts;
+        if counts.is_empty() {
+            return;
+        }
+        self.series.add(step, counts);
+        let add = |score: u64, more: u64| score.saturating_add(more.saturating_mul(SCORE_UNIT));
+        let (old, (received, sent)) = (self.scores_at(step), counts.bytes());
+        let micros = u64::try_from(counts.latency_sum().as_micros()).unwrap_or(u64::MAX);
+        self.scores = Scores {
+            requests: add(old.requests, counts.requests()),
+            errors: add(old.errors, counts.errors()),
+            slow: add(old.slow, counts.slow()),
+            latency: add(old.latency, micros),
+            bytes: add(add(old.bytes, received), sent),
+        };
+        self.active = self.active.max(step);
+    }
+
+    fn scores_at(&self, step: u64) -> Scores {
+        let halvings = (step / HALF_LIFE_STEPS).saturating_sub(self.active / HALF_LIFE_STEPS);
+        let Scores { requests, errors, slow, latency, bytes } = self.scores;
+        let [requests, errors, slow, latency, bytes] =
+            [requests, errors, slow, latency, bytes].map(|score| score >> halvings.min(63));
+        Scores { requests, errors, slow, latency, bytes }
+    }
+
+    fn estimate(&self, step: u64, rank: Rank) -> u64 {
+        let Scores { requests, errors, slow, latency, bytes } = self.scores_at(step);
+        match rank {
+            Rank::State => {
+                let slow = slow.saturating_add(u64::from(self.waiting) * SCORE_UNIT);
+                errors.saturating_mul(2_000).max(slow.saturating_mul(1_000)) / requests.max(1)
+            }
+            Rank::Requests => requests,
+            Rank::Errors => errors,
+            Rank::Latency => latency / requests.max(1),
+            Rank::Bytes => bytes,
+        }
+    }
+}
+
+fn seconds(at: Instant) -> u64 {
+    at.since(Instant::ZERO).as_secs()
+}
+
+/// The maximum number of endpoints with an entry. Further endpoints count only toward the total.
+const ENDPOINTS_MAX: usize = 250_000;
+/// The total size of all series beyond which each is limited to an equal share.
+const SERIES_MAX_BYTES: usize = 128 << 20;
+/// The number of departed endpoints in one generation.
+const DEPARTED_MAX: usize = 10_000;
+/// The score of one event. It is large enough not to decay to 0 within the longest window.
+const SCORE_UNIT: u64 = 256;
+/// The half-life of scores, which is about half of the default window.
+const HALF_LIFE_STEPS: u64 = 12;
+const CLEANUP_INTERVAL: Duration = Duration::from_mins(1);
+/// The number of endpoints that a cleanup visits before it pauses for other work.
+const CLEANUP_ENDPOINTS: usize = 4_096;
+const CLEANUP_PAUSE: Duration = Duration::from_millis(50);

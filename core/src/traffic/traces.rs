@@ -1,0 +1,198 @@
+//! Traces of recent failed, rejected and slow requests.
+
+use super::{Cause, Diagnosis};
+use crate::id::Boot;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, Place};
+use crate::server::status::route::contains_jwt;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::fmt;
+use core::net::IpAddr;
+use core::time::Duration;
+
+/// What happened to one request. It contains no header, body or query string.
+#[derive(Clone, Debug)]
+pub(crate) struct Trace {
+    pub(crate) id: String,
+    pub(crate) endpoint: Option<EndpointId>,
+    pub(crate) method: Option<String>,
+    pub(crate) path: Path,
+    pub(crate) client: Option<IpAddr>,
+    pub(crate) status: u16,
+    /// Why the request did not succeed, or `None` if it was only slow.
+    pub(crate) cause: Option<Cause>,
+    /// The threshold that the latency reached, if the request was slow.
+    pub(crate) slow: Option<Duration>,
+    pub(crate) refused_by: Option<String>,
+    pub(crate) began: Instant,
+    /// When the last request byte before the response arrived.
+    pub(crate) uploaded: Instant,
+    /// When the service's response headers arrived.
+    pub(crate) responded: Option<Instant>,
+    pub(crate) ended: Instant,
+    pub(crate) bytes: (u64, u64),
+    /// Each attempt, and the name of the other node that held its agent.
+    pub(crate) attempts: Vec<(Attempt, Option<String>)>,
+}
+
+/// One attempt to deliver a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) place: Place,
+    /// The node that the attempt bypassed, if `place` is a shortcut.
+    pub(crate) holder: Option<Boot>,
+    pub(crate) began: Instant,
+    /// When and why the target reset the attempt.
+    pub(crate) reset: Option<(Instant, Reason)>,
+}
+
+/// The start of a request's path. It is stored inline, because every request needs one before its
+/// outcome is known.
+#[derive(Clone)]
+pub(crate) struct Path {
+    bytes: [u8; PATH_MAX_BYTES],
+    /// The length of the whole path.
+    len: usize,
+}
+
+/// A node's traces. When they are too many, the longest queue loses its oldest trace, so a failing
+/// endpoint cannot displace the traces of others.
+#[derive(Debug, Default)]
+pub(super) struct Traces {
+    queues: BTreeMap<Key, VecDeque<Trace>>,
+    /// The queues in the order of eviction, from last to first.
+    order: BTreeSet<(usize, Reverse<Instant>, Key)>,
+    len: usize,
+}
+
+/// An endpoint or `None` for all unknown names, and whether the requests were rejected.
+type Key = (Option<EndpointId>, bool);
+
+impl Trace {
+    /// Returns whether the request was refused or ended because of its client, and was not slow.
+    pub(crate) fn is_rejection(&self) -> bool {
+        let by_client = |cause: Cause| !cause.is_error() && cause != Cause::StreamReset;
+        self.slow.is_none() && self.cause.is_some_and(by_client)
+    }
+
+    /// Returns the outcome's name in the status API, and its explanation.
+    pub(crate) fn diagnose(&self) -> (&'static str, Diagnosis) {
+        match self.cause {
+            Some(cause) if self.is_rejection() => ("rejected", Diagnosis::of(cause)),
+            Some(cause) if cause.is_error() || self.slow.is_none() => {
+                ("failed", Diagnosis::of(cause))
+            }
+            Some(_) | None => ("slow", Diagnosis::slow(self.slow.unwrap_or_default())),
+        }
+    }
+}
+
+impl Path {
+    /// Stores the path of a request target, without its authority, query and path parameters, all of
+    /// which can contain credentials.
+    #[inline]
+    pub(crate) fn set(&mut self, target: &[u8]) {
+        let mut path = target;
+        if !target.starts_with(b"/") {
+            let start = memchr::memmem::find(target, b"://").map_or(target.len(), |at| at + 3);
+            let rest = target.get(start..).unwrap_or_default();
+            let end = memchr::memchr3(b'/', b'?', b'#', rest).unwrap_or(rest.len());
+            path = rest.get(end..).unwrap_or_default();
+        }
+        self.len = memchr::memchr3(b'?', b'#', b';', path).unwrap_or(path.len());
+        let kept = ..self.len.min(PATH_MAX_BYTES);
+        if let (Some(to), Some(from)) = (self.bytes.get_mut(kept), path.get(kept)) {
+            to.copy_from_slice(from);
+        }
+    }
+
+    /// Returns the path as text, in which tokens are redacted.
+    pub(crate) fn text(&self) -> String {
+        let text = String::from_utf8_lossy(self.bytes.get(..self.len).unwrap_or(&self.bytes));
+        // The header of a JWT starts with `eyJ`, and may have been cut off before its end.
+        let is_token = |segment: &str| segment.starts_with("eyJ") || contains_jwt(segment);
+        let segments = text.split('/').map(|one| if is_token(one) { "[token]" } else { one });
+        segments.collect::<Vec<_>>().join("/") + if self.len > PATH_MAX_BYTES { "…" } else { "" }
+    }
+}
+
+impl Default for Path {
+    fn default() -> Self {
+        Self { bytes: [0; PATH_MAX_BYTES], len: 0 }
+    }
+}
+
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text().fmt(f)
+    }
+}
+
+impl Traces {
+    /// Adds a trace of `endpoint`, which is `None` if the request named no known endpoint.
+    pub(super) fn add(&mut self, endpoint: Option<EndpointId>, trace: Trace) {
+        self.change((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
+        if self.len > TRACES_MAX
+            && let Some((.., key)) = self.order.last().cloned()
+        {
+            self.change(key, |queue| drop(queue.pop_front()));
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Trace> {
+        self.queues.values().flatten()
+    }
+
+    fn change(&mut self, key: Key, change: impl FnOnce(&mut VecDeque<Trace>)) {
+        let rank = |queue: &VecDeque<Trace>| {
+            Some((queue.len(), Reverse(queue.front()?.ended), key.clone()))
+        };
+        let mut queue = self.queues.remove(&key).unwrap_or_default();
+        if let Some(rank) = rank(&queue) {
+            self.order.remove(&rank);
+        }
+        self.len -= queue.len();
+        change(&mut queue);
+        self.len += queue.len();
+        if queue.capacity() > 2 * queue.len() {
+            queue.shrink_to_fit();
+        }
+        if let Some(rank) = rank(&queue) {
+            self.order.insert(rank);
+            self.queues.insert(key, queue);
+        }
+    }
+}
+
+/// The number of bytes of a path that a trace keeps.
+const PATH_MAX_BYTES: usize = 96;
+/// The maximum number of traces on a node.
+const TRACES_MAX: usize = 10_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_keeps_no_credentials() {
+        let long = "/x".repeat(100);
+        for (target, expected) in [
+            ("/a/b?key=secret", "/a/b"),
+            ("/a;jsessionid=secret", "/a"),
+            ("/a#secret", "/a"),
+            ("http://user:sec;ret@host/a?b", "/a"),
+            ("http://user:secret@host?key=/secret", ""),
+            ("/reset/eyJhbGciOiJIUzI1NiJ9.e30.c2ln/now", "/reset/[token]/now"),
+            ("*", ""),
+            (&long, &("/x".repeat(48) + "…")),
+        ] {
+            let mut path = Path::default();
+            path.set(target.as_bytes());
+            assert_eq!(path.text(), expected);
+        }
+    }
+}

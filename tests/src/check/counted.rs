@@ -1,0 +1,89 @@
+//! Invariant 22: the traffic statistics match what the clients saw.
+
+use super::{Broken, Invariant, Judge};
+use crate::actors::{Client, Outcome};
+use crate::case::Role;
+use crate::run::{Life, Moment, Run};
+use std::collections::BTreeMap;
+
+/// Compares each endpoint's counters, summed over all nodes, with the records of its clients.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+/// The requests for one endpoint.
+#[derive(Debug, Default)]
+struct Sums {
+    requests: u64,
+    bytes_out: u64,
+    /// The requests that failed on their way to the service or back, by error code.
+    failures: BTreeMap<String, u64>,
+}
+
+impl Judge for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 22,
+            name: "counted",
+            sentence: "the traffic statistics count no request twice, and miss no response that a \
+                       client received unless a node has stopped",
+        }
+    }
+
+    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+        if run.moment != Moment::Rest || run.case.shape.gossip_only {
+            return Ok(());
+        }
+        let (counted, none) = (counted(run), Sums::default());
+        // A node takes its latest counts with it.
+        let is_whole = run.cast.of(Role::Node).all(Life::is_alive);
+        for (endpoint, (sent, seen)) in seen(run) {
+            let counted = counted.get(endpoint).unwrap_or(&none);
+            let covers = |(code, count)| counted.failures.get(code) >= Some(count);
+            let is_covered = counted.requests >= seen.requests
+                && counted.bytes_out >= seen.bytes_out
+                && seen.failures.iter().all(covers);
+            if counted.requests > sent || is_whole && !is_covered {
+                let detail = format!(
+                    "clients sent {sent} requests to {endpoint} and saw {seen:?}, but the nodes \
+                     counted {counted:?}"
+                );
+                return Err(self.broken(run, detail));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn counted(run: &Run) -> BTreeMap<String, Sums> {
+    let mut all = BTreeMap::<String, Sums>::new();
+    let nodes = run.cast.of(Role::Node).filter_map(|life| run.node(life));
+    for (endpoint, counts) in nodes.flat_map(pico_core::internal::server::Node::endpoint_metrics) {
+        let sums = all.entry(endpoint.map(|id| id.to_string()).unwrap_or_default()).or_default();
+        sums.requests += counts.requests();
+        sums.bytes_out += counts.bytes().1;
+        for (code, count) in counts.codes() {
+            *sums.failures.entry(code.into()).or_default() += count;
+        }
+    }
+    all
+}
+
+/// Returns for each endpoint the number of requests sent, and those known to have been routed.
+fn seen(run: &Run) -> BTreeMap<&str, (u64, Sums)> {
+    let mut all = BTreeMap::<&str, (u64, Sums)>::new();
+    let clients = run.cast.of(Role::Client).flat_map(|life| &life.seats);
+    for record in clients.flat_map(|seat| run.world.host::<Client>(*seat).records()) {
+        let (sent, sums) = all.entry(run.work.endpoint(&run.work.plan(record.id))).or_default();
+        *sent += u64::from(record.outcome != Outcome::Unreachable);
+        if let Outcome::Complete { .. } = record.outcome {
+            sums.requests += 1;
+            sums.bytes_out += record.received as u64;
+        } else if let Outcome::Error { code, .. } = &record.outcome
+            && ["service_unreachable", "upstream_lost", "bad_response"].contains(&code.as_str())
+        {
+            sums.requests += 1;
+            *sums.failures.entry(code.clone()).or_default() += 1;
+        }
+    }
+    all
+}

@@ -1,0 +1,62 @@
+//! End-to-end test of `pico status top` and `pico explain` on a cluster.
+
+use pico_sim::e2e::{
+    Agent, Ended, Head, Runtime, Scripted, Server, Service, dead_address, until, until_some,
+};
+
+pico_sim::once!(any_node_diagnoses_dead_slow_and_failing_services);
+
+fn any_node_diagnoses_dead_slow_and_failing_services(on: &Runtime) {
+    // The threshold is so low that a service is slow if it responds at all.
+    let entry = Server::start(on, &["--cluster.node-id", "n1", "--admin.slow-request", "1ms"]);
+    let other = crate::cluster::node(on, "n2", &[&entry]);
+    let (slow, broken) = (Service::start("slow"), Scripted::start());
+    let services = [
+        ("dead", dead_address().to_string()),
+        ("slow", slow.target()),
+        ("broken", broken.address.to_string()),
+    ];
+    let _agents = services.map(|(endpoint, address)| Agent::start(on, &other, endpoint, &address));
+    let pico = |node: &Server, args: &[&str]| -> Ended {
+        on.run(&[args, &["--url", &format!("http://{}", node.admin)]].concat()).wait()
+    };
+    until("the routes", || pico(&entry, &["status", "endpoints"]).stdout.len() == 4);
+
+    let dead = entry.client().call("GET", "/cart?key=secret", "dead", "");
+    let body: serde_json::Value = serde_json::from_str(&dead.text()).expect("an error response");
+    let id = body["request_id"].as_str().expect("a request ID");
+    let mut waiting = entry.client();
+    waiting.head("GET", "/hang/x", "slow", "");
+    let mut client = entry.client();
+    client.head("GET", "/", "broken", "");
+    let mut service = broken.accept();
+    let _: Head = service.next_head();
+    service.send("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n").expect("the agent waits");
+    assert_eq!(client.response("GET").status, 500);
+
+    let has = |ended: &Ended, words: &[&str]| {
+        ended.stdout.iter().any(|line| words.iter().all(|word| line.contains(word)))
+    };
+    let diagnoses =
+        [["dead", "service_unreachable"], ["broken", "service_5xx"], ["slow ", " slow"]];
+    for args in [&["status", "top"][..], &["status", "top", "--sort", "state"]] {
+        until("the diagnoses", || {
+            let ended = pico(&other, args);
+            diagnoses.iter().all(|words| has(&ended, words))
+        });
+    }
+    let (status, endpoints) = (pico(&other, &["status"]), pico(&other, &["status", "endpoints"]));
+    for (endpoint, state) in [("dead", "failing"), ("broken", "failing"), ("slow", "slow")] {
+        assert!(has(&status, &[&format!("{endpoint} is {state}")]), "{status:?}");
+        assert!(has(&endpoints, &[&format!("{endpoint} ({state}")]), "{endpoints:?}");
+    }
+    assert!(has(&pico(&other, &["status", "failures", "dead"]), &[id, "GET /cart"]));
+    let explained = until_some("the trace", || {
+        Some(pico(&other, &["explain", id])).filter(|ended| ended.status.success())
+    });
+    assert!(has(&explained, &["link to node n2", "service_unreachable"]), "{explained:?}");
+    assert!(!has(&explained, &["secret"]), "{explained:?}");
+    let unknown = pico(&other, &["explain", "no/such?id"]);
+    assert_eq!(unknown.status.code(), Some(1));
+    assert!(unknown.stderr[0].contains("no record of request no/such?id"), "{unknown:?}");
+}

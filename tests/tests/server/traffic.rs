@@ -1,0 +1,485 @@
+//! Traffic by endpoint, and traces of failed requests (`spec/traffic.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::{Net, get, response, send, settings};
+use crate::kit::words::fields;
+use crate::kit::{Agent, At, Cluster, Rig, data};
+use http::StatusCode;
+use pico_core::event::AgentState;
+use pico_core::head::ResponseHead;
+use pico_core::host::{Input, Port};
+use pico_core::id::{StreamId, WorkerId};
+use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::quotas::{Quota, Quotas};
+use pico_core::routing::{Change, Place, Upstream};
+use pico_core::rpc::{Reset, Word};
+use pico_core::server::Settings;
+use pico_core::{Machine as _, Reason};
+use pico_shell::clock::Clock;
+use pico_sim::scrape;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// A node, and an agent that serves all of its endpoints on one tunnel.
+struct Site {
+    rig: Rig,
+    agent: Agent,
+    client: At,
+}
+
+impl Site {
+    fn new(endpoints: &[&str]) -> Self {
+        Self::on(Rig::with(2, settings(0)).with_details(), endpoints)
+    }
+
+    fn on(mut rig: Rig, endpoints: &[&str]) -> Self {
+        let agent = Agent::online(&mut rig, 0, endpoints[0]);
+        let client = rig.accept(0, Port::Proxy);
+        let mut site = Self { rig, agent, client };
+        site.add(endpoints[1..].iter().map(ToString::to_string));
+        site
+    }
+
+    fn place(&self) -> Place {
+        Place::Tunnel { worker: WorkerId(0), conn: self.agent.at.1 }
+    }
+
+    fn add(&mut self, endpoints: impl Iterator<Item = String>) {
+        let upstream = Upstream { place: self.place(), weight: 1 };
+        for endpoint in endpoints {
+            self.tell(ToNode::Changed(Change::Put(endpoint.parse().unwrap(), upstream)));
+        }
+        self.pass(Duration::ZERO);
+    }
+
+    fn tell(&mut self, message: ToNode) {
+        self.rig.node.handle(self.rig.now, Input::Letter(Message::Node(message)));
+    }
+
+    /// Lets time pass while the agent answers heartbeats.
+    fn pass(&mut self, span: Duration) {
+        let until = self.rig.now + span;
+        loop {
+            self.rig.pass((until - self.rig.now).min(SECOND));
+            self.agent.pump(&mut self.rig);
+            if self.rig.now == until {
+                return;
+            }
+        }
+    }
+
+    /// Sends a request, whose ID is `id`, on the keep-alive connection.
+    fn send(&mut self, endpoint: &str, id: &str) {
+        self.rig.bytes(self.client);
+        self.rig.receive(self.client, request(endpoint, id).as_bytes());
+    }
+
+    fn called(&mut self) -> StreamId {
+        self.agent.called(&mut self.rig).0
+    }
+
+    fn say(&mut self, stream: StreamId, word: Word) {
+        self.agent.say(&mut self.rig, stream, word);
+    }
+
+    /// Sends `count` requests, which the service answers at once with `status`.
+    fn serve(&mut self, endpoint: &str, status: u16, count: usize) {
+        for _ in 0..count {
+            self.send(endpoint, "any");
+            let stream = self.called();
+            self.say(stream, head(status, true));
+        }
+    }
+
+    /// Sends a request that the agent cannot deliver.
+    fn fail(&mut self, endpoint: &str, id: &str) {
+        self.send(endpoint, id);
+        let stream = self.called();
+        self.say(stream, UNREACHABLE);
+    }
+
+    fn get(&mut self, path: &str) -> Value {
+        json(&mut self.rig, path)
+    }
+
+    fn endpoint(&mut self, endpoint: &str) -> Value {
+        self.get(&format!("/status/traffic/endpoints/{endpoint}"))
+    }
+
+    fn explain(&mut self, id: &str) -> Value {
+        self.get(&format!("/status/requests/{id}"))["requests"][0].clone()
+    }
+}
+
+const UNREACHABLE: Word = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+
+fn request(endpoint: &str, id: &str) -> String {
+    format!(
+        "GET /p?key=secret HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: {endpoint}\r\n\
+         Authorization: secret\r\nX-Request-Id: {id}\r\n\r\n"
+    )
+}
+
+fn head(status: u16, end: bool) -> Word {
+    let fields = fields(if status == 101 { &[("upgrade", "pico-tcp")] } else { &[] });
+    let head = ResponseHead::new(StatusCode::from_u16(status).unwrap(), b"", fields);
+    Word::Response { head, end }
+}
+
+fn json(rig: &mut Rig, path: &str) -> Value {
+    let (status, body) = get(rig, &format!("/{}", path.trim_start_matches('/')));
+    assert_eq!(status, 200, "{path}: {body}");
+    body
+}
+
+/// Returns one field of each element of a list.
+fn column(list: &Value, field: &str) -> Value {
+    list.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
+}
+
+/// Returns several fields of an object.
+fn pick(object: &Value, fields: &[&str]) -> Value {
+    fields.iter().map(|field| object[field].clone()).collect()
+}
+
+#[test]
+fn dead_slow_and_failing_services_are_told_apart() {
+    let mut site = Site::new(&["fine", "dead", "slow", "broken", "missing", "paused", "quiet"]);
+    site.serve("fine", 200, 3);
+    site.serve("missing", 404, 1);
+    site.serve("broken", 500, 2);
+    site.fail("dead", "any");
+    site.send("slow", "any");
+    let stream = site.called();
+    site.pass(2 * SECOND);
+    site.say(stream, head(200, true));
+    let (endpoint, place) = ("paused".parse().unwrap(), site.place());
+    site.tell(ToNode::AgentState { endpoint, place, state: AgentState::Paused });
+
+    let all = site.get("/status/traffic");
+    assert_eq!(column(&all["attention"], "endpoint"), json!(["broken", "dead", "paused", "slow"]));
+    let causes = json!(["service_5xx", "service_unreachable", "unavailable", "slow"]);
+    assert_eq!(column(&all["attention"], "cause"), causes);
+    let states = json!({"offline": 0, "failing": 2, "unhealthy": 1, "slow": 1, "ok": 2, "idle": 1});
+    assert_eq!(all["states"], states);
+    let totals = pick(&all["traffic"], &["requests", "errors", "slow", "service_4xx", "max_ms"]);
+    assert_eq!(totals, json!([8, 3, 1, 1, 2000.0]));
+    assert_eq!(all["busiest"][0]["endpoint"], "fine");
+    assert_eq!(all["slowest"][0]["endpoint"], "slow");
+    assert_eq!(column(&all["failing"], "endpoint"), json!(["broken", "dead"]));
+}
+
+#[test]
+fn a_service_that_never_responds_is_slow_while_its_clients_wait_and_after_they_leave() {
+    let mut site = Site::new(&["a"]);
+    site.send("a", "hung");
+    site.pass(3 * SECOND);
+    let found = site.endpoint("a");
+    assert_eq!((&found["state"], &found["traffic"]["open"]), (&json!("slow"), &json!(1)));
+    site.rig.lose(site.client);
+    let found = site.endpoint("a");
+    assert_eq!(found["state"], "slow");
+    assert_eq!(pick(&found["traffic"], &["open", "requests", "p50_ms"]), json!([0, 1, 3000.0]));
+    assert_eq!(site.explain("hung")["outcome"], "slow");
+}
+
+#[test]
+fn the_state_follows_the_latest_requests() {
+    let mut site = Site::new(&["a"]);
+    site.serve("a", 200, 300);
+    site.pass(60 * SECOND);
+    site.serve("a", 503, 1);
+    assert_eq!(site.endpoint("a")["state"], "failing");
+    site.pass(60 * SECOND);
+    assert_eq!(site.endpoint("a")["state"], "failing");
+    site.serve("a", 200, 1);
+    let found = site.endpoint("a");
+    assert_eq!((&found["state"], &found["traffic"]["errors"]), (&json!("ok"), &json!(1)));
+}
+
+#[test]
+fn rejected_clients_do_not_make_an_endpoint_fail() {
+    let quotas = Quotas { most: [(Quota::EndpointRequests, 1)].into(), workers: 1 };
+    let mut site =
+        Site::on(Rig::with(1, Settings { quotas, ..settings(0) }).with_details(), &["a"]);
+    for _ in 0..30 {
+        site.send("a", "limited");
+        site.agent.pump(&mut site.rig);
+        if let Some((stream, _)) = site.agent.called.pop_front() {
+            site.say(stream, head(200, true));
+        }
+    }
+    let found = site.endpoint("a");
+    assert_eq!((&found["state"], &found["traffic"]["errors"]), (&json!("ok"), &json!(0)));
+    assert_eq!(found["traffic"]["rejected"], found["traffic"]["causes"]["quota_exceeded"]);
+    let expected = json!(["rejected", "quota_exceeded", Quota::EndpointRequests.key()]);
+    assert_eq!(pick(&site.explain("limited"), &["outcome", "cause", "refused_by"]), expected);
+}
+
+#[test]
+fn a_slow_upload_and_a_long_download_are_not_a_slow_service() {
+    let mut site = Site::new(&["a"]);
+    let post = "POST / HTTP/1.1\r\nHost: a.x\r\nX-Request-Id: long\r\nContent-Length: 4\r\n\r\nab";
+    site.rig.receive(site.client, post.as_bytes());
+    let stream = site.called();
+    site.pass(5 * SECOND);
+    assert_eq!(site.endpoint("a")["state"], "ok");
+    site.rig.receive(site.client, b"cd");
+    site.pass(Duration::from_millis(20));
+    site.say(stream, head(200, false));
+    site.say(stream, data(b"123", false));
+    site.pass(30 * SECOND);
+    let names = ["requests", "open", "bytes_in", "bytes_out", "max_ms"];
+    assert_eq!(pick(&site.endpoint("a")["traffic"], &names), json!([1, 1, 4, 3, 20.0]));
+    // A client ends an event stream by leaving.
+    site.rig.lose(site.client);
+    let traffic = site.endpoint("a")["traffic"].take();
+    assert_eq!(
+        (pick(&traffic, &names), &traffic["causes"]),
+        (json!([1, 0, 4, 3, 20.0]), &json!({}))
+    );
+    assert_eq!(site.explain("long"), Value::Null);
+}
+
+#[test]
+fn the_bytes_of_an_open_tcp_connection_are_counted_when_they_flow() {
+    let mut site = Site::new(&["db/tcp"]);
+    site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
+    let stream = site.called();
+    site.say(stream, head(101, false));
+    for _ in 0..3 {
+        site.rig.receive(site.client, b"ping");
+        site.say(stream, data(b"pong!", false));
+        site.pass(10 * SECOND);
+    }
+    let found = site.endpoint("db");
+    assert_eq!(pick(&found, &["protocol", "state"]), json!(["tcp", "ok"]));
+    let last = Value::from(&found["series"].as_array().unwrap()[86..]);
+    assert_eq!(column(&last, "bytes_in"), json!([4, 4, 4, 0]));
+    assert_eq!(column(&last, "requests"), json!([1, 0, 0, 0]));
+    site.say(stream, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+    let traffic = site.endpoint("db")["traffic"].take();
+    let found = pick(&traffic, &["requests", "errors", "open", "bytes_out", "causes"]);
+    assert_eq!(found, json!([1, 0, 0, 15, {"stream_reset": 1}]));
+    assert_eq!(get(&mut site.rig, "/status/traffic/endpoints/db?protocol=http").0, 404);
+}
+
+#[test]
+fn only_the_entry_node_counts_a_request_whatever_its_route() {
+    let rig = |at| {
+        let settings = Settings { shortcut_requests: 3, agents_at_proxy: true, ..settings(at) };
+        Rig::with(2, settings).with_details()
+    };
+    let mut c = Cluster::of(vec![rig(0), rig(1)]);
+    let tunnel = c.agent(1, 1, "a");
+    c.ask(0, 1, &request("a", "link"));
+    let (stream, _) = c.called(tunnel);
+    c.say(tunnel, stream, head(500, true));
+    let direct = Agent::shortcut(&mut c.nodes[0], 1, "0000000000000001 0000000000000002");
+    c.agents.push((0, direct));
+    // The shortcut loses the request, which is retried over the link.
+    c.ask(0, 0, &request("a", "both"));
+    let (stream, _) = c.called(1);
+    c.say(1, stream, Word::Reset(Reset { reason: Reason::Draining, started: false }));
+    let (stream, _) = c.called(tunnel);
+    c.say(tunnel, stream, head(500, true));
+
+    let counted = [0, 1].map(|at| json(&mut c.nodes[at], "/status/traffic")["traffic"].take());
+    assert_eq!(column(&counted.into(), "requests"), json!([2, 0]));
+    let attempts = json(&mut c.nodes[0], "/status/requests/both")["requests"][0]["attempts"].take();
+    assert_eq!(column(&attempts, "via"), json!(["shortcut", "link"]));
+    assert_eq!(column(&attempts, "node"), json!(["n1", "n1"]));
+    assert_eq!(column(&attempts, "error"), json!(["draining", null]));
+}
+
+#[test]
+fn traffic_leaves_the_window_and_then_the_memory() {
+    let mut site = Site::new(&["a"]);
+    site.serve("a", 200, 2);
+    site.pass(25 * SECOND);
+    let requests = |site: &mut Site, window| {
+        site.get(&format!("/status/traffic?window={window}"))["traffic"]["requests"].take()
+    };
+    assert_eq!([requests(&mut site, 10), requests(&mut site, 20)], [0, 2]);
+    site.pass(300 * SECOND);
+    assert_eq!(site.endpoint("a")["state"], "idle");
+    assert_eq!(requests(&mut site, 900), 2);
+    site.pass(700 * SECOND);
+    assert_eq!(requests(&mut site, 900), 0);
+    assert_eq!(site.rig.node.deadline(), None);
+}
+
+#[test]
+fn invented_names_displace_neither_endpoints_nor_their_traces() {
+    let mut site = Site::new(&["a", "gone"]);
+    site.fail("a", "real");
+    let place = site.place();
+    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), place)));
+    site.pass(10 * SECOND);
+    site.send("gone", "offline");
+    for number in 0..10_500 {
+        site.send(&format!("x{number}"), &format!("r{number}"));
+    }
+    site.pass(SECOND);
+    let all = site.get("/status/traffic");
+    assert_eq!(
+        (&all["unknown_requests"], &all["traffic"]["requests"]),
+        (&json!(10_500), &json!(2))
+    );
+    assert_eq!(column(&all["attention"], "state"), json!(["offline", "failing"]));
+    let causes = ["real", "offline", "r0", "r10499"].map(|id| site.explain(id)["cause"].clone());
+    assert_eq!(json!(causes), json!(["service_unreachable", "no_upstream", null, "no_upstream"]));
+}
+
+#[test]
+fn a_trace_has_the_route_and_the_timings_but_no_credentials() {
+    let mut site = Site::new(&["a", "b"]);
+    site.send("a", "a/b+c");
+    let stream = site.called();
+    site.pass(Duration::from_millis(40));
+    site.say(stream, UNREACHABLE);
+    site.pass(SECOND);
+    site.serve("b", 502, 1);
+    let found = site.explain("a%2Fb%2Bc");
+    assert!(!found.to_string().contains("secret"), "{found}");
+    let names = ["node", "path", "client", "status", "outcome", "total_ms", "age_ms"];
+    assert_eq!(pick(&found, &names), json!(["n0", "/p", "192.0.2.7", 502, "failed", 40.0, 1000.0]));
+    let attempt = pick(&found["attempts"][0], &["via", "duration_ms", "error"]);
+    assert_eq!(attempt, json!(["tunnel", 40.0, "service_unreachable"]));
+    assert_eq!(column(&site.get("/status/failures")["requests"], "endpoint"), json!(["b", "a"]));
+    assert_eq!(
+        column(&site.get("/status/failures?endpoint=a")["requests"], "id"),
+        json!(["a/b+c"])
+    );
+    assert_eq!(site.get("/status/requests/other")["requests"], json!([]));
+}
+
+#[test]
+fn endpoints_are_searched_sorted_and_paged() {
+    let mut site = Site::new(&["shop-1", "shop-2", "shop-3", "blog", "~tcp~db"]);
+    site.serve("shop-2", 200, 3);
+    site.serve("shop-3", 500, 1);
+    for (query, names, next) in [
+        ("", json!(["blog", "db", "shop-1", "shop-2", "shop-3"]), json!(null)),
+        ("offset=1&limit=2", json!(["db", "shop-1"]), json!(3)),
+        ("offset=18446744073709551615", json!([]), json!(null)),
+        ("order=desc&limit=1", json!(["shop-3"]), json!(1)),
+        ("search=SHOP&sort=requests", json!(["shop-2", "shop-3", "shop-1"]), json!(null)),
+        ("sort=requests&order=asc&limit=3", json!(["shop-3", "shop-2", "blog"]), json!(3)),
+        ("search=tcp", json!([]), json!(null)),
+        ("state=attention", json!(["shop-3"]), json!(null)),
+        ("state=idle&search=b", json!(["blog", "db"]), json!(null)),
+    ] {
+        let found = site.get(&format!("/status/traffic/endpoints?{query}"));
+        assert_eq!((column(&found["endpoints"], "endpoint"), &found["next"]), (names, &next));
+    }
+    for query in ["sort=size", "state=", "window=9", "window=901", "offset=-1", "other=1"] {
+        assert_eq!(get(&mut site.rig, &format!("/status/traffic/endpoints?{query}")).0, 400);
+    }
+}
+
+#[test]
+fn metrics_by_endpoint_are_optional_and_limited() {
+    let scrape = |limit| {
+        let mut rig = Rig::with(1, settings(0)).with_details();
+        rig.node = Node::new(rig.now, 1, Arc::new(settings(0))).with_endpoint_metrics(limit);
+        let mut site = Site::on(rig, &["a", "b", "c"]);
+        site.send("invented", "any");
+        site.pass(SECOND);
+        ["a", "b", "c"].into_iter().for_each(|endpoint| site.serve(endpoint, 500, 2));
+        site.pass(2 * SECOND);
+        let at = send(&mut site.rig, "/metrics");
+        let mut samples = scrape::samples(site.rig.text(at).split_once("\r\n\r\n").unwrap().1);
+        samples.retain(|name, _| name.contains("endpoint_id"));
+        samples
+    };
+    assert_eq!(scrape(0).len(), 0);
+    let samples = scrape(1);
+    let requests = samples.iter().filter(|(name, _)| name.starts_with("pico_endpoint_requests"));
+    assert_eq!(requests.map(|(_, count)| *count).collect::<Vec<_>>(), [2, 4], "{samples:?}");
+    let labels = "endpoint_id=\"a\",protocol=\"http\"";
+    assert_eq!(
+        samples[&format!("pico_endpoint_failures_total{{{labels},code=\"service_5xx\"}}")],
+        2
+    );
+    assert_eq!(samples[&format!("pico_endpoint_latency_seconds_count{{{labels}}}")], 2);
+}
+
+/// Sends a query to the node of `net`, and lets `other` answer for each of its peers. Returns the
+/// response, and the longest time for which either node was busy at once.
+fn ask_cluster(net: &mut Net, other: &mut Rig, path: &str) -> (Value, Duration) {
+    let (clock, mut longest) = (Clock::start(), Duration::ZERO);
+    let operator = send(&mut net.rig, path);
+    longest = longest.max(clock.now() - pico_core::Instant::ZERO);
+    for conn in net.dials().into_values() {
+        let mut since = clock.now();
+        net.serve(conn, |request| {
+            let at = other.accept(0, Port::Gossip);
+            other.receive(at, request);
+            longest = longest.max(clock.now() - std::mem::replace(&mut since, clock.now()));
+            other.bytes(at)
+        });
+        longest = longest.max(clock.now() - since);
+    }
+    let (status, body) = response(&mut net.rig, operator);
+    assert_eq!((status, &body["missing"]), (200, &json!([])), "{path}");
+    (body, longest)
+}
+
+/// With `PICO_ENDPOINTS=100000` and `--nocapture`, this test prints the figures in `docs/sizing.md`.
+#[test]
+fn a_cluster_with_many_active_endpoints_finds_the_failing_one_and_pages_exactly() {
+    let count = std::env::var("PICO_ENDPOINTS").map_or(2_100, |text| text.parse().unwrap());
+    let name = |number: usize| format!("customer-{number:06}");
+    let failing = name(count / 2);
+    let load = |rig| {
+        let mut site = Site::on(rig, &[&name(0)]);
+        site.add((1..count).map(name));
+        let before = resident_bytes();
+        (0..count).for_each(|number| site.serve(&name(number), 200, 1));
+        site.serve(&failing, 500, 1);
+        site.serve(&name(count - 1), 200, 9);
+        println!("{} bytes per active endpoint", resident_bytes().saturating_sub(before) / count);
+        site.rig
+    };
+    let mut other = load(Rig::among(1, settings(1)).with_details());
+    let mut net = Net::new(2);
+    net.rig = load(net.rig);
+    let mut ask = |query: &str| {
+        let clock = Clock::start();
+        let (body, longest) = ask_cluster(&mut net, &mut other, &format!("/status/{query}"));
+        let all = clock.now() - pico_core::Instant::ZERO;
+        println!("{query}: {all:?} for all nodes, at most {longest:?} at once");
+        body
+    };
+    let first = |list: &Value| json!([list[0]["endpoint"], list[0]["traffic"]["requests"]]);
+
+    let all = ask("traffic");
+    assert_eq!(
+        (first(&all["attention"]), &all["approximate"]),
+        (json!([failing, 6]), &json!(true))
+    );
+    assert_eq!(first(&all["busiest"]), json!([name(count - 1), 30]));
+    assert_eq!(pick(&all["states"], &["failing", "ok", "idle"]), json!([1, count - 1, 0]));
+    assert_eq!(all["traffic"]["requests"], 3 * (count + 10));
+    let found = ask("traffic/endpoints?sort=errors");
+    assert_eq!(first(&found["endpoints"]), json!([failing, 6]));
+    let found = ask(&format!("traffic/endpoints?offset={}", count - 50));
+    assert_eq!(first(&found["endpoints"]), json!([name(count - 50), 3]));
+    assert_eq!(pick(&found, &["total", "approximate"]), json!([count, false]));
+    let found = ask("traffic/endpoints?search=r-00123");
+    assert_eq!((first(&found["endpoints"]), &found["total"]), (json!([name(1230), 3]), &json!(10)));
+    assert_eq!(ask(&format!("traffic/endpoints/{failing}"))["series"][89]["errors"], 3);
+    assert_eq!(column(&ask("failures")["requests"], "status"), json!([500, 500, 500]));
+}
+
+/// Returns the resident memory of this process on Linux, and 0 elsewhere.
+fn resident_bytes() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    line.and_then(|line| line.split_whitespace().next()?.parse::<usize>().ok()).unwrap_or(0) * 1024
+}
