@@ -134,6 +134,7 @@ fn sized(status: StatusCode, mut fields: Fields, body: &[u8]) -> Reply {
 }
 
 /// The Content Security Policy (level 3) of the admin pages. It allows scripts, styles and requests
-/// only from the same origin, and images only from `data:` URLs.
+/// only from the same origin, and images only from `data:` URLs. Scripts cannot turn text into HTML.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
-    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";

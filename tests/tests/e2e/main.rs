@@ -10,6 +10,7 @@ mod cluster;
 mod cluster_link;
 mod cluster_local;
 mod cluster_tls;
+mod dashboard;
 mod direct_tcp;
 mod duties;
 mod error_page;

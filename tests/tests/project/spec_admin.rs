@@ -284,6 +284,8 @@ fn the_page_for_people_loads_nothing_from_elsewhere() {
     let (_, script) = get(&mut rig, "/page.js", "*/*");
     let (_, style) = get(&mut rig, "/page.css", "*/*");
     for text in [&home, &script, &style] {
+        // The name of an XML namespace is never fetched.
+        let text = text.replace("http://www.w3.org/2000/svg", "");
         assert!(!text.contains("http://") && !text.contains("https://") && !text.contains("//cdn"));
     }
     // The content security policy would block inline styles and event handlers.

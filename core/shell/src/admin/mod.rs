@@ -1,7 +1,8 @@
-//! Renders the responses of the admin port: the status page, the JSON status API and the metrics.
+//! Renders the responses of the admin port: the dashboard, the JSON status API and the metrics.
 
 pub(crate) mod json;
 pub(crate) mod metrics;
+mod page;
 pub(crate) mod receipt;
 
 use bytes::Bytes;
@@ -18,9 +19,11 @@ pub fn write(page: Page<'_>) -> Written {
 #[doc(hidden)]
 pub fn render(page: Page<'_>, details: Option<&Details>) -> Written {
     match page {
-        Page::Home => Written { kind: "text/html; charset=utf-8", bytes: fixed(HOME) },
-        Page::Script => Written { kind: "text/javascript; charset=utf-8", bytes: fixed(SCRIPT) },
-        Page::Style => Written { kind: "text/css; charset=utf-8", bytes: fixed(STYLE) },
+        Page::Home => Written { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) },
+        Page::Script => {
+            Written { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
+        }
+        Page::Style => Written { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) },
         Page::Description => Written { kind: "application/json", bytes: fixed(DESCRIPTION) },
         Page::Report(_, Report::Metrics(metrics, format)) => {
             metrics::write(metrics, details, *format)
@@ -33,7 +36,4 @@ fn fixed(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-const HOME: &str = include_str!("page.html");
-const SCRIPT: &str = include_str!("page.js");
-const STYLE: &str = include_str!("page.css");
 const DESCRIPTION: &str = include_str!("openapi.json");

@@ -1,0 +1,43 @@
+//! The files of the dashboard, which are embedded in the binary.
+
+use std::sync::LazyLock;
+
+pub(super) const HOME: &str = include_str!("page/index.html");
+
+pub(super) const STYLE: &str =
+    concat!(include_str!("page/base.css"), include_str!("page/dashboard.css"));
+
+/// The JavaScript modules, each after the modules that it imports. They are served as one module,
+/// so their top-level names must be unique and imports cannot be renamed.
+const MODULES: [&str; 16] = [
+    include_str!("page/dom.js"),
+    include_str!("page/format.js"),
+    include_str!("page/router.js"),
+    include_str!("page/api.js"),
+    include_str!("page/components.js"),
+    include_str!("page/charts.js"),
+    include_str!("page/attention.js"),
+    include_str!("page/overview.js"),
+    include_str!("page/endpoints.js"),
+    include_str!("page/agents.js"),
+    include_str!("page/requests.js"),
+    include_str!("page/endpoint.js"),
+    include_str!("page/nodes.js"),
+    include_str!("page/login.js"),
+    include_str!("page/theme.js"),
+    include_str!("page/main.js"),
+];
+
+/// The modules without their `import` statements. The released `Page` type has only one script.
+pub(super) static SCRIPT: LazyLock<String> = LazyLock::new(|| {
+    let mut script = String::new();
+    let mut is_import = false;
+    for line in MODULES.iter().flat_map(|module| module.lines()) {
+        is_import |= line.starts_with("import ");
+        if !is_import {
+            script.extend([line, "\n"]);
+        }
+        is_import &= !line.ends_with(';');
+    }
+    script
+});

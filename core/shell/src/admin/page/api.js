@@ -1,0 +1,69 @@
+// Requests to the status API, and the admin token.
+
+import { queryString } from "./router.js";
+
+const TOKEN_KEY = "token";
+// A cluster-wide query ends after at most 12 seconds.
+const TIMEOUT_MS = 15_000;
+
+/** The maximum age of a result that is expensive to compute and changes slowly. */
+export const SLOW = { maxAge: 10_000 };
+
+const cache = new Map();
+let clockOffset = 0;
+
+/** The node requires a token, or has rejected the stored one. */
+export class Unauthorized extends Error {}
+
+export const storedToken = () => sessionStorage.getItem(TOKEN_KEY);
+
+export function storeToken(token) {
+  if (token) sessionStorage.setItem(TOKEN_KEY, token);
+  else sessionStorage.removeItem(TOKEN_KEY);
+  cache.clear();
+}
+
+/** Returns the time on the node's clock, in Unix milliseconds. The browser's clock may differ. */
+export const now = () => Date.now() + clockOffset;
+
+/** Fetches a path under `status/`. Throws if the node is unreachable or requires another token. */
+export async function request(target, token = storedToken()) {
+  const headers = token ? { authorization: `Bearer ${token}` } : {};
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const response = await fetch(`status/${target}`, { cache: "no-store", headers, signal });
+  if (response.status === 401 || response.status === 403) throw new Unauthorized();
+  const body = await response.json();
+  const time = body.now_ms ?? body.time * 1000;
+  // Ignore the jitter of the round trip, so that relative times do not jump back and forth.
+  if (Math.abs(time - now()) > TIMEOUT_MS) clockOffset = time - Date.now();
+  return { ok: response.ok, body };
+}
+
+/** Loads the data of one refresh, and collects what is missing from it. */
+export class Loader {
+  /** The name of the node that serves the page. */
+  node = null;
+  /** The reason for each node whose data is missing. */
+  missing = new Map();
+  errors = new Set();
+
+  /**
+   * Returns the response body, or null if the node responds with an error. The error is reported
+   * on the page unless its code is `expected`.
+   */
+  async get(path, parameters = {}, { maxAge = 0, expected = null } = {}) {
+    const target = path + queryString(parameters);
+    for (const [key, entry] of cache) if (entry.until <= performance.now()) cache.delete(key);
+    const { ok, body } = cache.get(target) ?? (await request(target));
+    if (ok && maxAge && !cache.has(target)) cache.set(target, { ok, body, until: performance.now() + maxAge });
+    if (!parameters.node) this.node = body.node ?? this.node;
+    for (const { node, reason, code } of body.missing ?? []) {
+      if (reason || !this.missing.has(node)) this.missing.set(node, reason ?? code);
+    }
+    // A feature that is turned off is not a failure.
+    if (!ok && body.code !== expected && body.code !== "not_implemented") {
+      this.errors.add(`Cannot load ${path}: ${body.error} (${body.code})`);
+    }
+    return ok ? body : null;
+  }
+}

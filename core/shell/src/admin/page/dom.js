@@ -1,0 +1,58 @@
+// Builds and updates elements. Strings only ever become text nodes or attribute values.
+
+// Control characters, line separators and bidirectional controls, which could disguise a name.
+const INVISIBLE = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
+
+const visible = (value) =>
+  String(value).replace(INVISIBLE, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+const isPresent = (value) => value !== null && value !== undefined && value !== false;
+
+function fill(element, attributes, children) {
+  for (const [name, value] of Object.entries(attributes)) {
+    if (isPresent(value)) element.setAttribute(name, value === true ? "" : value);
+  }
+  const nodes = children.flat(Infinity).filter(isPresent);
+  element.append(...nodes.map((child) => (child instanceof Node ? child : visible(child))));
+  return element;
+}
+
+/** Creates an HTML element. Attributes and children that are null or false are left out. */
+export const h = (tag, attributes, ...children) => fill(document.createElement(tag), attributes, children);
+
+/** Creates an SVG element. */
+export const svg = (tag, attributes, ...children) =>
+  fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
+
+export const byId = (id) => document.getElementById(id);
+
+/**
+ * Makes the content of `target` equal to that of `source`. Existing nodes are reused, so that a
+ * refresh keeps the focus, the selection and the scroll position.
+ */
+export function patch(target, source) {
+  const wanted = [...source.childNodes];
+  wanted.forEach((node, at) => {
+    const old = target.childNodes[at];
+    if (!old) target.append(node);
+    else if (old.nodeName !== node.nodeName) old.replaceWith(node);
+    else if (node instanceof Element) patchElement(old, node);
+    else if (old.data !== node.data) old.data = node.data;
+  });
+  while (target.childNodes.length > wanted.length) target.lastChild.remove();
+}
+
+function patchElement(old, element) {
+  // A field is overwritten only when the view changes its value, and never while it is being edited.
+  const isReset = old instanceof HTMLInputElement && old.defaultValue !== element.defaultValue;
+  const { value } = element;
+  for (const name of old.getAttributeNames()) {
+    if (!element.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const attribute of element.attributes) {
+    if (old.getAttribute(attribute.name) !== attribute.value) old.setAttribute(attribute.name, attribute.value);
+  }
+  old.redraw = element.redraw;
+  patch(old, element);
+  if ((isReset || old instanceof HTMLSelectElement) && old !== document.activeElement) old.value = value;
+}

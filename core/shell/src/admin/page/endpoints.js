@@ -1,0 +1,83 @@
+// The lists of online and offline endpoints. The node searches, sorts and pages them.
+
+import { SLOW } from "./api.js";
+import { offlineCause } from "./attention.js";
+import {
+  badge, card, commaList, cursorPager, detail, empty, endpointLink, filters, heading, pager, relativeTime,
+  searchField, selectField, soft, table,
+} from "./components.js";
+import { h } from "./dom.js";
+import { NONE, bytes, capitalized, count, millis, perSecond, percent, plural, sentence, words } from "./format.js";
+import { href, hrefWith } from "./router.js";
+
+const PAGE_ROWS = 50;
+
+const ifActive = (cell) => ({ traffic }) => (traffic.requests > 0 ? cell(traffic) : soft(NONE));
+
+const ENDPOINT_COLUMNS = [
+  { label: "Endpoint", sort: "name", cell: (row) => endpointLink(row.endpoint, row.protocol) },
+  { label: "State", sort: "state", kind: "prose", cell: (row) => [badge(row.state), detail(sentence(row.diagnosis))] },
+  { label: "Requests", sort: "requests", kind: "number", cell: ifActive((one) => perSecond(one.rate)) },
+  { label: "Errors", sort: "errors", kind: "number", cell: ifActive((one) =>
+    h("span", { class: one.errors > 0 ? "bad" : "soft" }, one.errors > 0 ? `${count(one.errors)} (${percent(one.error_ratio)})` : "0")) },
+  { label: "p95", sort: "latency", kind: "number", cell: ifActive((one) => millis(one.p95_ms)) },
+  { label: "Data", sort: "bytes", kind: "number", cell: ifActive((one) => bytes(one.bytes_in + one.bytes_out)) },
+  { label: "Tunnels", kind: "number", cell: (row) => [count(row.upstreams), detail(row.unavailable > 0 && `${row.unavailable} unavailable`)] },
+  { label: "Nodes", cell: (row) => commaList(row.nodes.slice(0, 3), row.nodes_total) },
+];
+
+const OFFLINE_COLUMNS = [
+  { label: "Endpoint", cell: (row) => [endpointLink(row.endpoint), detail(!row.was_online && "never online")] },
+  { label: "Why", kind: "prose", cell: (row) => [sentence(offlineCause(row).message), detail(sentence(offlineCause(row).hint))] },
+  { label: "Offline since", cell: (row) => relativeTime(row.since_ms) },
+  { label: "Last agent", cell: (row) => [row.agent ?? NONE, detail(row.address)] },
+  { label: "Subject", cell: (row) => row.subject },
+];
+
+const endpointTabs = (active, search) => h("nav", { class: "tabs", "aria-label": "Endpoint lists" },
+  [["endpoints", "Active"], ["offline", "Offline"]].map(([section, label]) =>
+    h("a", { href: href(section, "", { search }), "aria-current": section === active && "page" }, label)));
+
+export async function endpointsView(loader, { query }) {
+  const { state, sort = "state" } = query;
+  const search = query.search?.trim();
+  const order = query.order ?? (sort === "name" ? "asc" : "desc");
+  const offset = Number(query.offset) || 0;
+  const [list, offline] = await Promise.all([
+    loader.get("traffic/endpoints", { search, state, sort, order, offset, limit: PAGE_ROWS }),
+    // A search must also find the customer whose agent is gone.
+    search && loader.get("offline", { search, limit: 10 }, SLOW),
+  ]);
+  const states = ["failing", "unhealthy", "slow", "ok", "idle"].map((name) => [name, name === "ok" ? "OK" : capitalized(name)]);
+  const nothing = search || state || offset
+    ? "No active endpoint matches."
+    : ["No agent is connected yet. To expose a service on port 3000, run ", h("code", {}, "pico agent http my-endpoint 3000"), "."];
+  return [
+    heading("Endpoints", soft("Traffic of the last 5 minutes")),
+    endpointTabs("endpoints", search),
+    card(list ? plural(list.total, "endpoint") : "Endpoints",
+      filters(searchField("search", "Search endpoints"),
+        selectField("state", "State", [["", "All states"], ["attention", "Needs attention"], ...states])),
+      table(ENDPOINT_COLUMNS, list?.endpoints, nothing, { sort, order }),
+      list?.approximate && empty("So many endpoints are active that only the highest are ranked exactly."),
+      list && pager(`${count(offset + 1)} to ${count(offset + list.endpoints.length)} of ${count(list.total)}`, {
+        "Previous page": offset > 0 && { offset: Math.max(0, offset - PAGE_ROWS) },
+        "Next page": list.next !== null && { offset: list.next },
+      })),
+    offline?.total > 0 && card(plural(offline.total, "offline endpoint"),
+      h("a", { href: href("offline", "", { search }) }, "All"), table(OFFLINE_COLUMNS, offline.items)),
+  ];
+}
+
+export async function offlineView(loader, { query: { search, reason, after } }) {
+  const list = await loader.get("offline", { search: search?.trim(), reason, after, limit: PAGE_ROWS }, SLOW);
+  const only = reason && h("a", { href: hrefWith({ reason: null, after: null }), title: "Remove this filter" }, `${words(reason)} ×`);
+  return [
+    heading("Endpoints", soft("Offline, most recent first")),
+    endpointTabs("offline", search),
+    card(list ? plural(list.total, "offline endpoint") : "Offline endpoints",
+      filters(searchField("search", "Search endpoints"), only),
+      table(OFFLINE_COLUMNS, list?.items, search || reason ? "No offline endpoint matches." : "No endpoint is offline."),
+      cursorPager(list)),
+  ];
+}

@@ -1,0 +1,51 @@
+// Formats numbers and times for people. Missing values become a dash.
+
+export const NONE = "–";
+
+const orNone = (format) => (value, ...rest) => (value === null || value === undefined ? NONE : format(value, ...rest));
+
+const rounded = (value) =>
+  value >= 100 ? Math.round(value).toLocaleString("en") : String(Number(value.toPrecision(value >= 1 ? 3 : 2)));
+
+export const count = orNone((value) => value.toLocaleString("en"));
+
+export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+
+export const perSecond = orNone((value) => `${rounded(value)}/s`);
+
+export const percent = orNone((ratio) => {
+  if (ratio > 0 && ratio < 0.001) return "<0.1%";
+  // Rounding must not hide a small loss of availability.
+  if (ratio > 0.999 && ratio < 1) return ">99.9%";
+  return `${Number((ratio * 100).toFixed(1))}%`;
+});
+
+export const millis = orNone((ms) =>
+  ms >= 1000 ? `${rounded(ms / 1000)} s` : `${ms >= 10 ? Math.round(ms) : Number(ms.toFixed(ms >= 1 ? 1 : 2))} ms`);
+
+export const bytes = orNone((value) => {
+  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, value)) / 3));
+  return `${rounded(value / 1000 ** power)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+});
+
+export const duration = orNone((seconds) => {
+  for (const [size, unit] of [[86400, "d"], [3600, "h"], [60, "min"]]) {
+    if (seconds >= size * (unit === "d" ? 2 : 1)) return `${Math.floor(seconds / size)} ${unit}`;
+  }
+  return `${Math.max(0, Math.floor(seconds))} s`;
+});
+
+/** Formats the time of day in the browser's time zone. */
+export const timeOfDay = (ms, withSeconds = true) =>
+  new Date(ms).toLocaleTimeString("en-GB", { timeStyle: withSeconds ? "medium" : "short" });
+
+export const dateAndTime = orNone((ms, withSeconds = true) =>
+  `${new Date(ms).toLocaleDateString("en", { month: "short", day: "numeric" })}, ${timeOfDay(ms, withSeconds)}`);
+
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** Turns a message or hint from the API into a sentence. */
+export const sentence = (text) => text && capitalized(text).replace(/[^.]$/, "$&.");
+
+/** Turns a code such as `token_expired` into words. */
+export const words = (code) => code.replaceAll("_", " ");

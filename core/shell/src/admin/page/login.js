@@ -1,0 +1,52 @@
+// The form that asks for an admin token.
+
+import { Unauthorized, request, storeToken, storedToken } from "./api.js";
+import { byId } from "./dom.js";
+
+export const isSigningIn = () => !byId("login").hidden;
+
+function toggleLogin(isShown) {
+  byId("login").hidden = !isShown;
+  for (const id of ["view", "notices", "navigation", "live-label"]) byId(id).hidden = isShown;
+  byId("sign-out").hidden = !storedToken();
+}
+
+/** Forgets the token and all data, and shows the form. */
+export function showLogin(message = "") {
+  storeToken(null);
+  for (const id of ["view", "notices", "node"]) byId(id).replaceChildren();
+  toggleLogin(true);
+  document.title = "Sign in · Pico";
+  byId("login-error").textContent = message;
+  byId("token").focus();
+}
+
+/** Returns why `token` cannot be used, or null if the node accepts it. */
+async function checkToken(token) {
+  if (!/^[!-~]+$/.test(token)) return "This is not a token. Paste it without spaces or quotes.";
+  try {
+    await request("gossip", token);
+    return null;
+  } catch (error) {
+    return error instanceof Unauthorized
+      ? "The node rejected this token. It may have expired, or not be valid for the admin port."
+      : "Cannot reach the node. Try again.";
+  }
+}
+
+export function watchLogin(onSignIn) {
+  toggleLogin(false);
+  byId("login-insecure").hidden = isSecureContext;
+  byId("login-form").addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const token = byId("token").value.trim().replace(/^Bearer\s+/i, "");
+    byId("login-error").textContent = "";
+    const problem = await checkToken(token);
+    if (problem) return showLogin(problem);
+    byId("token").value = "";
+    storeToken(token);
+    toggleLogin(false);
+    onSignIn();
+  });
+  byId("sign-out").addEventListener("click", () => showLogin());
+}

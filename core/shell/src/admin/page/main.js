@@ -1,0 +1,141 @@
+// Shows the view that the URL selects, and keeps it up to date.
+
+import { agentsView, refusalsView } from "./agents.js";
+import { Loader, Unauthorized, storedToken } from "./api.js";
+import { watchCharts } from "./charts.js";
+import { empty, heading } from "./components.js";
+import { byId, h, patch } from "./dom.js";
+import { endpointView } from "./endpoint.js";
+import { endpointsView, offlineView } from "./endpoints.js";
+import { timeOfDay, words } from "./format.js";
+import { isSigningIn, showLogin, watchLogin } from "./login.js";
+import { nodeView, nodesView } from "./nodes.js";
+import { overviewView } from "./overview.js";
+import { requestView, requestsView } from "./requests.js";
+import { currentRoute, href, hrefWith } from "./router.js";
+import { watchTheme } from "./theme.js";
+
+const REFRESH_MS = 2000;
+const REFRESH_MAX_MS = 10_000;
+const TYPING_PAUSE_MS = 200;
+
+// For each section: the view of its list, the view of one item, and the tab that it belongs to.
+const SECTIONS = new Map([
+  ["", { list: overviewView }],
+  ["endpoints", { list: endpointsView, item: endpointView }],
+  ["offline", { list: offlineView, tab: "endpoints" }],
+  ["agents", { list: agentsView }],
+  ["refusals", { list: refusalsView, tab: "agents" }],
+  ["requests", { list: requestsView, item: requestView }],
+  ["nodes", { list: nodesView, item: nodeView }],
+]);
+
+const ABSENCES = {
+  timeout: "timed out",
+  unsupported: "version too old",
+  not_implemented: "version too old",
+  node_unreachable: "unreachable",
+  partial: "a worker did not reply",
+};
+
+const unknownView = () => [heading("Not found"), empty(h("a", { href: href("") }, "Go to the overview"))];
+
+// The view on the screen, and when it was loaded.
+let shown = null;
+let refreshes = 0;
+let refreshTimer;
+
+async function refresh() {
+  clearTimeout(refreshTimer);
+  if (isSigningIn()) return;
+  const [number, started, route, loader] = [++refreshes, performance.now(), currentRoute(), new Loader()];
+  const section = SECTIONS.get(route.section);
+  const view = (route.name ? section?.item : section?.list) ?? unknownView;
+  const path = href(route.section, route.name);
+  for (const tab of byId("navigation").children) {
+    if (tab.hash === href(section?.tab ?? route.section)) tab.setAttribute("aria-current", "page");
+    else tab.removeAttribute("aria-current");
+  }
+  if (shown?.hash !== location.hash) byId("view").setAttribute("aria-busy", "true");
+  const result = await (async () => ({ content: await view(loader, route) }))().catch((error) => ({ error }));
+  // A newer refresh has started, or the operator has signed out.
+  if (number !== refreshes || isSigningIn()) return;
+  byId("view").removeAttribute("aria-busy");
+  if (result.error instanceof Unauthorized) {
+    shown = null;
+    return showLogin(storedToken() ? "The token has expired or was revoked. Sign in again." : "");
+  }
+  if (result.error) showFailure(result.error, path);
+  else showView(result.content, loader, path);
+  // Poll a busy cluster less often.
+  schedule(Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, 4 * (performance.now() - started))));
+}
+
+function schedule(delay) {
+  refreshTimer = setTimeout(() => (byId("live").checked && !document.hidden ? refresh() : schedule(delay)), delay);
+}
+
+function showView(content, loader, path) {
+  const view = byId("view");
+  if (shown?.path !== path) view.replaceChildren();
+  patch(view, h("div", {}, content));
+  const title = view.querySelector("h1");
+  document.title = `${title.textContent} · Pico`;
+  if (shown && shown.path !== path) {
+    scrollTo(0, 0);
+    title.focus({ preventScroll: true });
+  }
+  shown = { path, hash: location.hash, time: Date.now() };
+  if (loader.node) byId("node").textContent = loader.node;
+  const missing = [...loader.missing].map(([node, reason]) => `${node} (${ABSENCES[reason] ?? words(reason)})`);
+  showNotices([...loader.errors], missing.length > 0 && `Data is missing from ${missing.sort().join(", ")}.`);
+}
+
+function showFailure(error, path) {
+  if (shown?.path !== path) {
+    byId("view").replaceChildren();
+    shown = null;
+  }
+  const stale = shown ? ` The data below is from ${timeOfDay(shown.time)}.` : "";
+  showNotices([`Cannot load the status from this node: ${error.message}.${stale}`]);
+}
+
+function showNotices(errors, warning) {
+  const notice = (color, text) => text && h("p", { class: `notice ${color}` }, text);
+  patch(byId("notices"), h("div", {}, errors.map((text) => notice("bad", text)), notice("warn", warning)));
+}
+
+function watchForms(root) {
+  let typingTimer;
+  const submit = (form) => {
+    clearTimeout(typingTimer);
+    const fields = Object.fromEntries(new FormData(form));
+    if (form.dataset.action === "lookup") location.assign(href("requests", fields.id.trim()));
+    else if (form.isConnected) location.replace(hrefWith({ ...fields, offset: null, after: null }));
+  };
+  root.addEventListener("submit", (event) => {
+    event.preventDefault();
+    submit(event.target);
+  });
+  root.addEventListener("input", ({ target: { form } }) => {
+    clearTimeout(typingTimer);
+    if (form.dataset.action === "filter") typingTimer = setTimeout(submit, TYPING_PAUSE_MS, form);
+  });
+}
+
+watchTheme();
+watchLogin(refresh);
+watchCharts(byId("view"));
+watchForms(byId("view"));
+addEventListener("hashchange", refresh);
+for (const [target, event] of [[byId("live"), "change"], [document, "visibilitychange"]]) {
+  target.addEventListener(event, () => byId("live").checked && !document.hidden && refresh());
+}
+byId("skip").addEventListener("click", () => byId(isSigningIn() ? "token" : "view").focus());
+addEventListener("keydown", (event) => {
+  const field = byId("view").querySelector("input[type=search]");
+  if (event.key !== "/" || !field || event.target.matches("input, select")) return;
+  event.preventDefault();
+  field.focus();
+});
+refresh();

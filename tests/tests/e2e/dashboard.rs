@@ -1,0 +1,213 @@
+//! The dashboard in Chromium, against a cluster of three nodes.
+
+use crate::tokens::{Folder, KEY, now, sign};
+use pico_sim::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
+use serde_json::{Value, json};
+
+pico_sim::once!(an_operator_signs_in_and_finds_each_fault);
+
+/// Markup that opens a dialog if it is parsed, and a control that reverses the text after it.
+const HOSTILE: &str = "<img src=x onerror=alert(1)>\u{202e}";
+/// How the page must show [`HOSTILE`].
+const SHOWN: &str = "<img src=x onerror=alert(1)>\\u202e";
+const HOSTILE_PATH: &str = "/<script>alert(1)</script>";
+/// A valid request ID that breaks a URL unless it is encoded.
+const HOSTILE_ID: &str = "../a+b={}|";
+
+fn token(audience: &str, subject: &str) -> String {
+    let (iat, exp) = (now(), now() + 3_600);
+    sign(&json!({"aud": audience, "sub": subject, "iat": iat, "exp": exp, "endpoints": ["*"]}))
+}
+
+/// Sends a request to the admin port, and returns the body of the response.
+fn admin(server: &Server, method: &str, target: &str) -> Value {
+    let mut client = Client::connect(server.admin);
+    let header = format!("authorization: Bearer {}\r\n", token("pico-admin", "test"));
+    client.head(method, target, "-", &header);
+    serde_json::from_str(&client.response(method).text()).expect("the response is JSON")
+}
+
+/// Opens a tunnel as an old agent whose name, version and subject are hostile.
+fn hostile_agent(server: &Server, endpoint: &str) -> Client {
+    let mut client = Client::connect(server.upstream);
+    let headers = format!(
+        "upgrade: websocket\r\nconnection: upgrade\r\nsec-websocket-version: 13\r\n\
+         sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-protocol: pico.rpc.v1\r\n\
+         authorization: Bearer {}\r\n",
+        token("pico-upstream", HOSTILE)
+    );
+    client.head("GET", &format!("/pico/v1/listener/{endpoint}"), "-", &headers);
+    assert_eq!(client.next_head().word(1), "101");
+    let sized = |bytes: &[u8]| [&[u8::try_from(bytes.len()).expect("it is short")], bytes].concat();
+    let version = sized(b"pico/0.0.1-<i>x</i>");
+    let parameters = [&[1, 2, 1, 1, 7][..], &sized(HOSTILE.as_bytes()), &[8], &version].concat();
+    let hello = [&[0, 0, 0][..], &sized(&parameters)].concat();
+    // A binary WebSocket frame with a mask of zeros.
+    let header = [0x82, 0x80 | sized(&hello)[0], 0, 0, 0, 0];
+    client.send([&header[..], &hello].concat()).expect("the tunnel is open");
+    client
+}
+
+/// Follows a link, and waits until the view has this title.
+fn visit(browser: &mut Browser, link: &str, title: &str) {
+    browser.click(&format!("a[href^='{link}']"));
+    browser.wait_for_text("#view h1", title);
+}
+
+/// Asserts that the view contains no injected element, and that it fits a phone.
+fn check_view(browser: &mut Browser) {
+    assert_eq!(browser.eval("document.querySelectorAll('img, main script').length"), 0);
+    assert_eq!(browser.text("#notices .bad"), "");
+    browser.resize(360, 740);
+    let overflow = "document.documentElement.scrollWidth - document.documentElement.clientWidth";
+    assert_eq!(browser.eval(overflow), 0, "{}", browser.text("h1"));
+    browser.resize(1280, 800);
+    assert_eq!(browser.problems(), [""; 0]);
+}
+
+fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let (folder, service) = (Folder::new(), Service::start("one"));
+    let keys = folder.write("keys", KEY);
+    let node = |name: &str, more: &[&str]| {
+        let auth = ["--upstream.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
+        // The hostile agent does not answer pings.
+        let own = ["--cluster.node-id", name, "--upstream.heartbeat=10m"];
+        Server::start(on, &[&auth[..], &own, more].concat())
+    };
+    let first = node("n1", &[]);
+    let join = ["--cluster.join", &first.gossip.to_string()];
+    let (second, mut third) = (node("n2", &join), node("n3", &join));
+    let agent = |endpoint: &str, target: &str| {
+        let more = ["--connect.token", &token("pico-upstream", endpoint), "--connect.tunnels=1"];
+        Agent::with(on, second.upstream, endpoint, target, &more)
+    };
+    let _healthy = agent("shop", &service.target());
+    let _dead = agent("dead-service", &dead_address().to_string());
+    let _revoked = agent("revoked", &service.target());
+    let mut killed = agent("killed", &service.target());
+    // An endpoint ID cannot contain markup, but it can be long and name a JavaScript property.
+    let _hostile = ["__proto__", &"w".repeat(128)].map(|name| hostile_agent(&second, name));
+    until("all endpoints", || admin(&first, "GET", "/status/cluster")["endpoints"] == 6);
+    admin(&first, "POST", "/revocations?subject=revoked");
+    killed.process.kill();
+    for _ in 0..5 {
+        assert_eq!(first.client().call("GET", "/", "shop", "").status, 200);
+        let mut client = second.client();
+        client.head(
+            "GET",
+            HOSTILE_PATH,
+            "dead-service",
+            &format!("x-request-id: {HOSTILE_ID}\r\n"),
+        );
+        assert_eq!(client.response("GET").status, 502);
+    }
+    until("the history", || admin(&first, "GET", "/status/offline")["total"] == 2);
+
+    browser.open(&format!("http://{}/", first.admin));
+    sign_in(&mut browser);
+    diagnose_from_the_overview(&mut browser);
+    search_and_sort(&mut browser);
+    explain_a_request(&mut browser);
+    show_hostile_text(&mut browser);
+
+    third.process.kill();
+    visit(&mut browser, "#/", "Overview");
+    browser.wait_for_text("#notices", "n3");
+    browser.wait_for_text(".problems li", "node dead");
+
+    admin(&first, "POST", "/revocations?subject=operator");
+    browser.wait_for_text("#login-error", "revoked");
+    assert_eq!(browser.eval("document.querySelector('#view').childNodes.length"), 0);
+    assert_eq!(browser.eval("sessionStorage.length"), 0);
+    assert_eq!(browser.problems(), [""; 0]);
+}
+
+fn sign_in(browser: &mut Browser) {
+    browser.fill("#token", &token("pico-upstream", "agent"));
+    check_view(browser);
+    browser.press("Enter");
+    browser.wait_for_text("#login-error", "rejected");
+    browser.fill("#token", &token("pico-admin", "operator"));
+    browser.press("Enter");
+    browser.wait_for_text("#view h1", "Overview");
+}
+
+fn diagnose_from_the_overview(browser: &mut Browser) {
+    let rows = "[...document.querySelectorAll('.problems li')].map((row) => row.innerText)";
+    for (endpoint, cause) in [
+        ("dead-service", "cannot reach"),
+        ("revoked", "token was revoked"),
+        ("killed", "offline"),
+        ("__proto__", "outdated"),
+    ] {
+        let test = format!("(row) => row.includes('{endpoint}') && row.includes('{cause}')");
+        browser.wait_until(&format!("{rows}.some({test})"));
+    }
+    assert!(!browser.text(".problems").contains("shop"));
+    assert!(browser.text(".tiles").contains("3 of 3"));
+    assert_eq!(browser.eval("document.querySelectorAll('.chart .line').length"), 5);
+    check_view(browser);
+
+    let background = "getComputedStyle(document.body).backgroundColor";
+    let before = browser.eval(background);
+    browser.click("#theme");
+    assert_ne!(browser.eval(background), before);
+
+    visit(browser, "#/endpoints/revoked", "revoked");
+    assert!(browser.text(".diagnosis").contains("revoked"));
+    assert!(browser.text("[aria-label=History]").contains("disconnected"));
+    browser.wait_until("document.querySelector('.timeline rect.bad')");
+    check_view(browser);
+}
+
+fn search_and_sort(browser: &mut Browser) {
+    let wait_for_first = |browser: &mut Browser, name: &str| {
+        browser.wait_until(&format!("document.querySelector('td')?.innerText === '{name}'"));
+    };
+    visit(browser, "#/endpoints", "Endpoints");
+    wait_for_first(browser, "dead-service");
+    check_view(browser);
+    browser.click("th a[href*='sort=name']");
+    wait_for_first(browser, "__proto__");
+    browser.press("/");
+    "SHO".chars().for_each(|key| browser.press(&key.to_string()));
+    wait_for_first(browser, "shop");
+    assert_eq!(browser.eval("document.activeElement.value"), "SHO", "the field keeps the focus");
+    browser.fill("[name=search]", "kill");
+    wait_for_first(browser, "killed");
+    browser.fill("[name=search]", HOSTILE);
+    browser.wait_until("!document.querySelector('td')");
+    check_view(browser);
+}
+
+fn explain_a_request(browser: &mut Browser) {
+    visit(browser, "#/requests", "Requests");
+    browser.wait_for_text("td", HOSTILE_PATH);
+    check_view(browser);
+    browser.fill("[name=id]", HOSTILE_ID);
+    browser.press("Enter");
+    browser.wait_for_text(".diagnosis", "cannot reach");
+    assert!(browser.text(".request-line").contains(HOSTILE_PATH));
+    check_view(browser);
+    visit(browser, "#/endpoints/dead-service", "dead-service");
+    assert!(browser.text("[aria-label='Recent failures']").contains(HOSTILE_PATH));
+    check_view(browser);
+}
+
+fn show_hostile_text(browser: &mut Browser) {
+    visit(browser, "#/agents", "Agents");
+    let text = browser.text("tbody");
+    assert!(text.matches(SHOWN).count() >= 2 && text.contains("<i>x</i>"), "{text}");
+    check_view(browser);
+    visit(browser, "#/endpoints/www", "www");
+    assert!(browser.text("[aria-label=History]").contains(SHOWN));
+    check_view(browser);
+    visit(browser, "#/nodes", "Nodes");
+    visit(browser, "#/nodes/n2", "Node n2");
+    assert!(browser.text("[aria-label=Tunnels]").contains(SHOWN));
+    check_view(browser);
+    browser.eval(&format!("location.hash = {}", json!(format!("#/endpoints/{HOSTILE}%"))));
+    browser.wait_for_text("#view h1", SHOWN);
+    assert_eq!(browser.problems(), [""; 0]);
+}
