@@ -217,7 +217,7 @@ fn answers_are_what_the_description_says() {
         ("/status/traffic/endpoints/a", "TrafficEndpoint"),
         ("/status/failures", "Traces"),
         ("/status/requests/failed", "Traces"),
-        ("/status/cluster", "Cluster"),
+        ("/status/cluster", "ClusterHealth"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),
         ("/status/endpoints/a", "Endpoint"),
