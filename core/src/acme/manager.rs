@@ -20,6 +20,9 @@ use core::time::Duration;
 /// The exponential backoff of a node that cannot work with the CA.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);
 const BACKOFF_MAX: Duration = Duration::from_mins(15);
+/// How long a new node waits for its cluster. The cluster probably has the certificates, and the
+/// CA's validations would reach nodes that do not know this node's challenges.
+const JOIN_WAIT: Duration = Duration::from_mins(5);
 
 /// Obtains and renews certificates together with the managers of the other nodes. It runs one
 /// order or check at a time.
@@ -27,6 +30,9 @@ pub struct Manager {
     local: Local,
     wanted: BTreeMap<String, Method>,
     has_members: bool,
+    has_records: bool,
+    /// The end of the wait for other nodes after a failed join.
+    postponed_until: Instant,
     task: Option<Task>,
     /// The most urgent due work, and since when no node has taken it.
     waiting: Option<(Work, Instant)>,
@@ -52,6 +58,8 @@ impl Manager {
             local: Local::new(options, crypto, seed.fork("acme").roll()),
             wanted: BTreeMap::new(),
             has_members: false,
+            has_records: false,
+            postponed_until: Instant::ZERO,
             task: None,
             waiting: None,
             failures: 0,
@@ -96,8 +104,12 @@ impl Manager {
     }
 
     fn next_attempt(&self, name: &str) -> Wall {
-        let earliest = self.local.wall_at(self.backoff_until.max(self.local.clock.now()));
+        let earliest = self.local.wall_at(self.earliest_start().max(self.local.clock.now()));
         Wall::from_unix(self.local.schedule().order_at(name).max(earliest))
+    }
+
+    fn earliest_start(&self) -> Instant {
+        self.backoff_until.max(self.postponed_until)
     }
 
     /// Does everything that the current state allows, and sets the deadline.
@@ -149,7 +161,7 @@ impl Manager {
         let work = self.due_work()?;
         let now = self.local.clock.now();
         let since = waiting.filter(|(old, _)| *old == work).map_or(now, |(_, since)| since);
-        let start = self.backoff_until.max(since + self.local.peers().delay());
+        let start = self.earliest_start().max(since + self.local.peers().delay());
         if now < start {
             self.waiting = Some((work, since));
             return Err(Some(start));
@@ -243,8 +255,20 @@ impl Machine for Manager {
                 self.local.others = members.into_iter().collect();
                 self.local.others.remove(&self.local.options.node);
                 self.has_members = true;
+                if !self.local.others.is_empty() {
+                    self.postponed_until = Instant::ZERO;
+                }
             }
-            Input::Record { key, value } => self.local.receive(key, value),
+            Input::JoinFailed if self.has_records => {}
+            Input::JoinFailed => {
+                self.postponed_until = self.local.clock.now() + JOIN_WAIT;
+                let until = Wall::from_unix(self.local.wall_at(self.postponed_until));
+                self.local.log(Event::Postponed { until });
+            }
+            Input::Record { key, value } => {
+                self.has_records = true;
+                self.local.receive(key, value);
+            }
             Input::Response { id, result } => {
                 self.with_task(|task, local| task.response(local, id, result));
             }

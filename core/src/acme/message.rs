@@ -18,6 +18,8 @@ pub enum Input {
     /// The IDs of the live nodes. Nothing is ordered before the first list, so the host sends it
     /// only after it has loaded its stored records and caught up with the cluster.
     Members(Vec<String>),
+    /// The node expects other nodes, but has found none. Precedes the first list of members.
+    JoinFailed,
     /// A stored or changed record of the ACME kind, including those that this manager wrote.
     Record {
         /// The record's key.
@@ -105,6 +107,11 @@ pub enum Challenge {
 /// An event for the log. Error texts come from the CA and must be escaped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
+    /// This node has no records and could not join its cluster, so it waits before it orders.
+    Postponed {
+        /// When this node orders if it is still alone.
+        until: Wall,
+    },
     /// This node started or resumed an order.
     Ordering {
         /// The certificate's name.

@@ -137,6 +137,11 @@ impl Cluster {
         self.schedule(DETECTION, Event::DetectMembers);
     }
 
+    /// Reports to a starting node that it has found none of its seeds.
+    pub fn fail_join(&mut self, index: usize) {
+        self.send(index, Input::JoinFailed);
+    }
+
     /// Cuts a node off from the CA, or connects it again.
     pub fn set_offline(&mut self, index: usize, is_offline: bool) {
         self.nodes[index].is_offline = is_offline;

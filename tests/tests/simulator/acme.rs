@@ -55,6 +55,31 @@ fn each_name_is_issued_once_and_restarts_and_new_nodes_order_nothing() {
 }
 
 #[test]
+fn a_new_node_that_cannot_join_waits_for_another_node_or_five_minutes() {
+    for has_company in [false, true] {
+        let mut cluster = Cluster::new(1, 2, Policy::default());
+        cluster.kill(1);
+        cluster.fail_join(0);
+        cluster.want(NAME, Method::Http01);
+        cluster.run(3 * MINUTE);
+        assert_eq!(cluster.ca.requests, 0, "{:#?}", cluster.log);
+        if has_company {
+            cluster.start(1);
+        }
+        cluster.run(if has_company { MINUTE } else { 3 * MINUTE });
+        assert!(cluster.serves(NAME), "{:#?}", cluster.log);
+
+        // A node that has records does not wait.
+        cluster.kill(1);
+        cluster.start(0);
+        cluster.fail_join(0);
+        cluster.want("www.example.com", Method::Http01);
+        cluster.run(MINUTE);
+        assert!(cluster.serves("www.example.com"), "{:#?}", cluster.log);
+    }
+}
+
+#[test]
 fn another_node_finishes_the_order_wherever_the_ordering_node_dies() {
     for step in 1..=11 {
         let mut cluster = cluster(Policy::default());

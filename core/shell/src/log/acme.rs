@@ -11,6 +11,13 @@ use tracing::{error, info, warn};
 pub(crate) fn event(event: &Event) {
     let utc = |time: &Wall| Clock::utc(time.as_unix());
     match event {
+        Event::Postponed { until } => {
+            let why = "this node has found no other node in cluster.join, and the cluster may \
+                already have the certificates";
+            let hint = "check the gossip port and the cluster keys; if this is the first node of a \
+                new cluster, start a second node or wait";
+            warn!(target: PROCESS, why, until = utc(until), hint, "postponing certificate orders");
+        }
         Event::Ordering { name } => info!(target: PROCESS, name, "ordering a certificate"),
         Event::Issued { name, not_after } => {
             info!(target: PROCESS, name, expires = utc(not_after), "certificate issued");

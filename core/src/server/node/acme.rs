@@ -1,6 +1,7 @@
 //! Connects the control plane to the ACME client, which the driver runs on a thread of its own.
 
 use super::Node;
+use super::cluster::Cluster;
 use crate::host::{Action, Address};
 use crate::records::{Kind, WriteError};
 use crate::routing::PeerHealth;
@@ -20,6 +21,8 @@ pub enum ToAcme {
     /// The IDs of the live nodes. The first such message follows the records of the initial sync,
     /// and the node becomes ready only after the response, [`CertificateUpdate::Installed`].
     Members(Vec<String>),
+    /// The initial sync has found none of the other nodes that the seeds name.
+    JoinFailed,
     /// A [`CertificateUpdate::Write`] has failed.
     WriteFailed(WriteError),
 }
@@ -96,6 +99,9 @@ impl Node {
     pub(super) fn await_certificates(&mut self) -> bool {
         if self.certificates.client == Client::Joining {
             self.certificates.client = Client::Installing;
+            if self.cluster.as_ref().is_some_and(Cluster::is_missing_peers) {
+                self.send_to_acme(ToAcme::JoinFailed);
+            }
             self.report_acme_members();
         }
         self.certificates.client == Client::Installing
@@ -137,6 +143,7 @@ impl core::fmt::Debug for ToAcme {
         match self {
             Self::Record(key, _) => f.debug_tuple("Record").field(key).finish_non_exhaustive(),
             Self::Members(members) => f.debug_tuple("Members").field(members).finish(),
+            Self::JoinFailed => f.write_str("JoinFailed"),
             Self::WriteFailed(error) => f.debug_tuple("WriteFailed").field(error).finish(),
         }
     }

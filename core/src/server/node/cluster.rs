@@ -391,6 +391,11 @@ impl Cluster {
         Some(self.ready(complete && records.is_synced()))
     }
 
+    /// Returns whether this node is alone although its seeds may name another node.
+    pub(super) fn is_missing_peers(&self) -> bool {
+        self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
+    }
+
     /// Handles the end of the initial sync, which has either completed or timed out.
     fn ready(&mut self, complete: bool) -> Event {
         if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {

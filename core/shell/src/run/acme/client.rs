@@ -140,6 +140,7 @@ impl Client {
                 self.has_joined = true;
                 self.handle(Input::Members(members));
             }
+            ToAcme::JoinFailed => self.handle(Input::JoinFailed),
             ToAcme::WriteFailed(why) => log::acme::write_failed(&why),
         }
     }
