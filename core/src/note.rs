@@ -426,6 +426,7 @@ const fn alert(code: u8) -> &'static str {
         44 => "our certificate has been revoked",
         45 => "our certificate has expired",
         48 => "the CA of our certificate is not trusted (unknown_ca)",
+        49 => "the server may not have a certificate yet (access_denied)",
         70 => "unsupported TLS version",
         116 => "a client certificate is required",
         120 => "no supported application protocol (ALPN)",

@@ -27,7 +27,7 @@ use messages::{Aborted, Messages};
 use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
-use pico_core::note::Distrust;
+use pico_core::note::{Distrust, Note};
 use pico_core::{Instant, Outbox, Turn, Wall};
 use scheduler::{BURST, Io, Scheduler, Slot};
 use std::net::SocketAddr;
@@ -202,7 +202,16 @@ impl<P: Platform, L> Sockets<P, L> {
             return;
         }
         let note = self.handshakes.distrust(self.now, channel, why);
-        let is_reported = note.map(&*self.notes).is_some();
+        let is_reported = note.is_some();
+        match (note, channel.tls_rejection()) {
+            // `TlsError` has no variant for this cause, so the note would blame the peer.
+            (Some(Note::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
+                if rejection.is_missing_certificate() =>
+            {
+                log::tls::inbound_failed(port, peer, &rejection.reason, suppressed);
+            }
+            (note, _) => note.into_iter().for_each(&*self.notes),
+        }
         let Some(rejection) = channel.tls_rejection() else { return };
         let (why, hint) = (&rejection.reason, rejection.remedy);
         match channel.origin() {

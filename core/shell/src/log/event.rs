@@ -4,8 +4,9 @@ use super::Part;
 use super::outage::{describe_outage, millis, mtu_hint, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
-use pico_core::note::{Gone, Note, Request, TlsError, Why};
+use pico_core::note::{Gone, Note, Request, Why};
 use pico_core::routing::Place;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use tracing::{error, field, info, warn};
 
@@ -101,7 +102,7 @@ pub(crate) fn event(note: &Note) {
             warn!(target: CLUSTER, %peer, %why, suppressed, "not trusted");
         }
         Note::TlsFailed { port, peer, why, suppressed } => {
-            tls_failed(*port, *peer, *why, Some(*suppressed).filter(|count| *count > 0));
+            tls_failed(*port, *peer, why, Some(*suppressed).filter(|count| *count > 0));
         }
         Note::Namesake { peer } => {
             let hint =
@@ -214,7 +215,7 @@ fn describe_refusal(port: Port, reason: Reason) -> String {
 }
 
 /// Logs a TLS failure. The level is `info` because scanners cause such failures on any public port.
-fn tls_failed(port: Port, peer: SocketAddr, why: TlsError, suppressed: Option<u64>) {
+pub(super) fn tls_failed(port: Port, peer: SocketAddr, why: &dyn Display, suppressed: Option<u64>) {
     macro_rules! failed {
         ($target:ident, $port:literal) => {
             info!(target: $target, port = $port, %peer, %why, suppressed, "TLS failed")

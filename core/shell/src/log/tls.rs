@@ -1,11 +1,16 @@
 //! Logs the exact reason and the remedy for failed TLS handshakes.
 
-use super::event::PROCESS;
+use super::event::{PROCESS, tls_failed};
 use crate::sys::clock::Clock;
 use pico_core::host::Port;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
+
+/// Logs a failed handshake whose cause a `TlsError` cannot express. The caller limits the rate.
+pub(crate) fn inbound_failed(port: Port, peer: SocketAddr, why: &str, suppressed: u64) {
+    tls_failed(port, peer, &why, Some(suppressed).filter(|count| *count > 0));
+}
 
 /// Logs why the handshake of an accepted connection failed. The caller limits the rate.
 pub(crate) fn inbound_rejected(port: Port, peer: SocketAddr, why: &str, hint: &str) {

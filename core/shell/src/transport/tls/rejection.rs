@@ -47,13 +47,17 @@ impl Rejection {
                 Self::new("the peer offers no supported protocol", ALPN)
             }
             // rustls has no other way to report that the resolver returned no certificate.
-            Error::General(why) if why == "no server certificate chain resolved" => Self::new(
-                "no automatic certificate has been issued for the requested name yet",
-                "see pico status certificates for the progress and any error",
-            ),
+            Error::General(why) if why == "no server certificate chain resolved" => {
+                Self::new(NOT_ISSUED, "see pico status certificates for the progress and any error")
+            }
             Error::AlertReceived(alert) => Self::of_alert(*alert)?,
             _ => return None,
         })
+    }
+
+    /// Returns whether this node had no certificate to present.
+    pub(crate) fn is_missing_certificate(&self) -> bool {
+        self.reason == NOT_ISSUED
     }
 
     /// Explains that `owner` has the unsupported `key`.
@@ -267,6 +271,7 @@ fn date(time: UnixTime) -> String {
 
 /// The number of certificates that are inspected, which is webpki's limit for a path.
 const CHAIN_MAX: usize = 7;
+const NOT_ISSUED: &str = "no automatic certificate has been issued for the requested name yet";
 const REISSUE: &str = "issue a new certificate";
 const KEYS: &str = "use an RSA key of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or \
     Ed25519";
@@ -274,7 +279,7 @@ const VERSIONS: &str = "enable TLS 1.2 or TLS 1.3 on the peer";
 const CIPHERS: &str = "enable TLS 1.3 on the peer, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20; \
     CBC ciphers, DHE and RSA key exchange are not supported";
 const ALPN: &str = "configure both sides for the same HTTP version in ALPN (http/1.1 or h2)";
-const TRUST_SERVER: &str = "add the CA or the self-signed certificate to tls.root-cas (keys-ca in \
-    a token rule), and make the peer send its intermediate CAs";
+const TRUST_SERVER: &str = "add the CA or the self-signed certificate to the trusted CAs, such as \
+    tls.root-cas, and make the peer send its intermediate CAs";
 const TRUST_CLIENT: &str = "add the CA to tls.client-ca, and make the client send its \
     intermediate CAs";
