@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 pico_sim::once!(
     each_mistake_of_a_server_s_tls_is_told_with_its_place_and_all_at_once,
     a_redirect_needs_a_certificate,
+    bypasses_of_the_client_ca_cause_warnings,
     tls_of_services_that_do_not_speak_it_is_a_mistake,
 );
 
@@ -66,6 +67,22 @@ log.level: loud
         ],
     );
     are(&wrong(on, &dir, "admin.tls.key: good.pem"), &[("1:16: admin.tls.cert is missing", "")]);
+}
+
+fn bypasses_of_the_client_ca_cause_warnings(on: &'static Runtime) {
+    let (dir, ca) = (folder(on, "bypass"), Authority::new("any"));
+    let pair = ca.issue(&["a"]);
+    fs::write(dir.join("a.pem"), pair.cert + &pair.key).unwrap();
+    fs::write(dir.join("ca.pem"), &ca.pem).unwrap();
+    fs::write(dir.join("rules.yaml"), "- { endpoint: a, passthrough: true }").unwrap();
+    let tls = "proxy.tls.cert: a.pem\n";
+    let mtls = "proxy.tls.client-ca: ca.pem\n";
+    let tcp = "proxy.tcp: [{ bind-addr: ':5432', endpoint: db }]\n";
+    let rules = "proxy.endpoints-file: rules.yaml\n";
+    are(&wrong(on, &dir, &[tls, mtls].concat()), &[]);
+    are(&wrong(on, &dir, &[tls, tcp, rules].concat()), &[]);
+    let warnings = [("", "not apply to the ports in proxy.tcp"), ("", "TLS passthrough")];
+    are(&wrong(on, &dir, &[tls, mtls, tcp, rules].concat()), &warnings);
 }
 
 fn a_redirect_needs_a_certificate(on: &'static Runtime) {
