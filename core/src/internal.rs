@@ -66,7 +66,9 @@ pub mod index {
 
 /// The endpoint rules that enable TLS passthrough.
 pub mod passthrough {
-    pub use crate::endpoints::passthrough::{enable, is_used, select, terminated_hosts};
+    pub use crate::endpoints::passthrough::{
+        enable, exact_hosts, is_used, select, terminated_hosts,
+    };
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.

@@ -23,6 +23,11 @@ pub fn select(rules: &EndpointRules, public: Option<&PublicUrl>, name: &str) -> 
     endpoint.filter(|endpoint| endpoint.is_public() && applies(rules, endpoint))
 }
 
+/// Iterates over the exact custom domains, with or without passthrough.
+pub fn exact_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
+    rules.hosts.exact().map(|(host, _)| host)
+}
+
 /// Iterates over the exact custom domains for which the node terminates TLS.
 pub fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
     rules.hosts.exact().filter(|(_, endpoint)| !applies(rules, endpoint)).map(|(host, _)| host)

@@ -42,11 +42,13 @@ impl LocalNode {
 
     /// Reads a file. Environment variables override it, as they do for `pico server`.
     fn read(path: &Path) -> Result<Self, Refusal> {
-        let flags = Command::new("server").args(SERVER_KEYS.arguments());
-        let matches = flags.try_get_matches_from(["", &format!("--config={}", path.display())]);
-        let matches = matches.map_err(|error| Refusal(error.to_string()))?;
-        let (server, settings) = SERVER_KEYS.parse(SERVER_KEYS.sources(&matches))?;
+        let (server, settings) = SERVER_KEYS.parse(SERVER_KEYS.sources(&file_flag(path)?))?;
         Ok(Self { path: path.to_owned(), server, settings })
+    }
+
+    /// Validates the configuration and opens the files that it names, as `pico config check` does.
+    pub(super) fn load(&self) -> Result<Server, Refusal> {
+        Ok(Server::load(SERVER_KEYS.sources(&file_flag(&self.path)?), true)?.0)
     }
 
     /// Returns the value of a key as the operator wrote it, or `None` if the key is not set.
@@ -128,6 +130,13 @@ impl LocalNode {
             || name == "proxy" && self.get("acme.domains").is_some();
         format!("{}://{}", if has_tls { "https" } else { "http" }, format_host_port(host, port))
     }
+}
+
+/// Returns the command line of `pico server` that names only the configuration file.
+fn file_flag(path: &Path) -> Result<ArgMatches, Refusal> {
+    let flags = Command::new("server").args(SERVER_KEYS.arguments());
+    let matches = flags.try_get_matches_from(["", &format!("--config={}", path.display())]);
+    matches.map_err(|error| Refusal(error.to_string()))
 }
 
 /// Returns the address at which this machine reaches a socket that listens on `bound`.

@@ -1,10 +1,11 @@
 //! The checks of `pico doctor`. Each relies on the ones before it.
 
 use super::dns::{self, Delegation, Resolver};
+use super::domains::Domains;
 use super::origin::Origin;
 use super::subject::Subject;
 use super::tunnel::TestTunnel;
-use super::{Outcome, Problem, cluster};
+use super::{Outcome, Problem, certificates, cluster};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
 use crate::cli::endpoint_name;
@@ -17,8 +18,9 @@ use crate::sys::platform::Platform;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
 use http::Method;
 use pico_core::host::Fault;
+use pico_core::internal::certificates::Row;
+use pico_core::internal::passthrough;
 use pico_core::note::TlsError;
-use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -37,21 +39,8 @@ pub(super) struct Checks<P> {
     origins: Vec<Origin>,
     /// Each delegated challenge zone, with the addresses of its servers if they are known.
     zones: Vec<(String, Vec<IpAddr>)>,
+    custom: Domains,
     platform: PhantomData<P>,
-}
-
-/// The fields of `/status/certificates` that the checks use.
-#[derive(Deserialize, Default)]
-struct Certificates {
-    certificates: Vec<Certificate>,
-}
-
-#[derive(Deserialize)]
-struct Certificate {
-    name: String,
-    state: String,
-    not_after: Option<u64>,
-    last_error: Option<String>,
 }
 
 impl<P: Platform> Checks<P> {
@@ -80,8 +69,24 @@ impl<P: Platform> Checks<P> {
             endpoint,
             origins,
             zones,
+            custom: Domains::default(),
             platform: PhantomData,
         })
+    }
+
+    /// Checks that the node would start with its configuration.
+    pub(super) fn config(&mut self) -> Result<Outcome, Problem> {
+        let Some(node) = self.subject.node() else {
+            return Ok(Outcome::Skipped("the configuration is on the server".into()));
+        };
+        let path = quoted(&node.path);
+        let server = node.load().map_err(|why| {
+            let fix = format!("correct the file until pico config check {path} succeeds");
+            Problem::new(why.0.replace('\n', "; "), fix)
+        })?;
+        self.custom.hosts =
+            passthrough::exact_hosts(&server.node.endpoints).map(String::from).collect();
+        Ok(Outcome::Passed(format!("{path} is valid")))
     }
 
     /// Checks that the server's names resolve, and that the challenge zones are delegated.
@@ -116,7 +121,14 @@ impl<P: Platform> Checks<P> {
     /// Describes the delegation of `zone`, and returns the addresses of its servers.
     fn delegation(&self, zone: &str, expected: &str) -> Result<(String, Vec<IpAddr>), Problem> {
         let record = format!("the DNS record: {zone}. NS {expected}.");
-        match self.resolver.delegation(zone).map_err(|why| resolver_failed(zone, &why))? {
+        let delegation = self.resolver.delegation(zone);
+        // A stopped node does not answer for its zone. The check of the ports reports that.
+        if matches!(delegation, Ok(Delegation::Unanswered) | Err(_))
+            && self.check_running().is_err()
+        {
+            return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
+        }
+        match delegation.map_err(|why| resolver_failed(zone, &why))? {
             Delegation::Servers(servers) => {
                 let addresses = servers.iter().map(|server| self.resolve(server, server));
                 let addresses = addresses.collect::<Result<Vec<_>, _>>()?.concat();
@@ -132,14 +144,10 @@ impl<P: Platform> Checks<P> {
             Delegation::Alias(target) => {
                 Ok((format!("{zone} is an alias for {target}"), self.resolve(expected, expected)?))
             }
-            Delegation::Unanswered => {
-                // The cause is more specific if the node is not running at all.
-                self.check_running()?;
-                Err(Problem::new(
-                    format!("the DNS server cannot resolve {zone} (SERVFAIL)"),
-                    format!("open port 53 (UDP and TCP) in the firewall, and check {record}"),
-                ))
-            }
+            Delegation::Unanswered => Err(Problem::new(
+                format!("the DNS server cannot resolve {zone} (SERVFAIL)"),
+                format!("open port 53 (UDP and TCP) in the firewall, and check {record}"),
+            )),
             Delegation::Missing => Err(Problem::new(
                 format!("{zone} is not delegated, so the CA cannot validate the wildcard"),
                 format!("create {record} If it exists, {PROPAGATION}"),
@@ -203,12 +211,18 @@ impl<P: Platform> Checks<P> {
     /// Checks that every address presents a valid certificate for every name, and that no renewal
     /// is failing.
     pub(super) fn certificate(&mut self) -> Result<Outcome, Problem> {
-        let known =
-            self.admin.as_mut().and_then(|it| it.get("/status/certificates?limit=1000").ok());
-        let known = known.and_then(|text| serde_json::from_str::<Certificates>(&text).ok());
-        let known = known.unwrap_or_default().certificates;
-        if let Some(problem) = known.iter().find_map(Certificate::problem) {
-            return Err(problem);
+        let all = self.admin.as_mut().map(certificates::fetch).unwrap_or_default();
+        let (known, custom): (Vec<_>, _) = all.into_iter().partition(|row| self.is_own(row));
+        self.custom.certificates = custom;
+        if let Some((row, problem)) =
+            known.iter().find_map(|row| Some((row, certificates::problem(row)?)))
+        {
+            return Err(match (&mut self.admin, self.subject.node()) {
+                (Some(admin), Some(node)) if row.file.is_none() => {
+                    cluster::blame_join(problem, admin, &node.server, &self.resolver)
+                }
+                _ => problem,
+            });
         }
         let mut names = BTreeSet::new();
         for origin in self.origins.clone().into_iter().filter(|origin| origin.secure) {
@@ -226,6 +240,14 @@ impl<P: Platform> Checks<P> {
         let expiry = known.iter().filter_map(|one| one.not_after).min().and_then(Clock::utc);
         let expiry = expiry.map(|at| format!(", until {at}")).unwrap_or_default();
         Ok(Outcome::Passed(format!("valid for {}{expiry}", list(&names))))
+    }
+
+    /// Returns `false` for the automatic certificate of a custom domain.
+    fn is_own(&self, row: &Row) -> bool {
+        let mut domains = self.subject.node().into_iter().flat_map(LocalNode::acme_domains);
+        row.file.is_some()
+            || self.origins.iter().any(|origin| origin.name == row.name)
+            || domains.any(|name| name.eq_ignore_ascii_case(&row.name))
     }
 
     fn handshake_problem(&self, origin: &Origin, error: &Error) -> Problem {
@@ -367,6 +389,19 @@ impl<P: Platform> Checks<P> {
         Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
     }
 
+    /// Checks the DNS records and the certificates of the custom domains.
+    pub(super) fn domains(&mut self) -> Result<Outcome, Problem> {
+        if self.behind_proxy().is_some() {
+            self.custom.hosts.clear();
+        }
+        // Without a public URL, the server's public addresses are unknown.
+        let is_needed = self.subject.profile.public_url.is_some() && !self.custom.hosts.is_empty();
+        let origins = self.origins.iter().filter(|_| is_needed);
+        let server: BTreeSet<_> =
+            origins.flat_map(|it| self.resolver.addresses(&it.host).unwrap_or_default()).collect();
+        self.custom.check(&Vec::from_iter(server), &self.resolver)
+    }
+
     /// Returns the addresses of `host`, whose DNS record is called `name`.
     fn resolve(&self, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem> {
         let addresses = self.resolver.addresses(host).map_err(|why| resolver_failed(host, &why))?;
@@ -442,37 +477,16 @@ impl<P: Platform> Checks<P> {
     }
 }
 
-impl Certificate {
-    fn problem(&self) -> Option<Problem> {
-        let Self { name, state, last_error, .. } = self;
-        let (what, fix) = match (state.as_str(), last_error) {
-            ("valid", _) => return None,
-            (_, Some(error)) => (
-                format!("ordering the certificate for {name} failed: {error}"),
-                "remove the cause; pico status certificates shows when the node retries",
-            ),
-            ("pending", None) => (
-                format!("the certificate for {name} has not been issued yet"),
-                "wait a minute, and then check pico status certificates",
-            ),
-            (_, None) => {
-                (format!("the certificate for {name} is {state}"), "renew the certificate")
-            }
-        };
-        Some(Problem::new(what, fix))
-    }
-}
-
 fn connect(address: SocketAddr) -> io::Result<()> {
     TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).map(drop)
 }
 
-fn resolver_failed(name: &str, why: &io::Error) -> Problem {
+pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
     let fix = "check the network and the domain's name servers, or pass another --dns-server";
     Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
 }
 
-fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 

@@ -4,6 +4,7 @@ use super::dns::Resolver;
 use super::{Outcome, Problem};
 use crate::admin::json::{Node, Nodes};
 use crate::cli::admin::Session;
+use crate::config::Server;
 use std::io;
 use std::net::SocketAddr;
 
@@ -13,9 +14,7 @@ pub(super) fn check(
     seeds: &[(String, u16)],
     resolver: &Resolver,
 ) -> Result<Outcome, Problem> {
-    let nodes = admin.get("/status/nodes?limit=1000");
-    let nodes = nodes.and_then(|text| serde_json::from_str(&text).map_err(io::Error::other));
-    let Nodes { nodes, .. } = nodes.map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
+    let nodes = members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
     let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
     let is_alive_at =
         |address: Option<&str>| alive.iter().any(|it| it.address.as_deref() == address);
@@ -30,17 +29,51 @@ pub(super) fn check(
     if alive.len() > 1 {
         return Ok(Outcome::Passed(format!("{} nodes are alive", alive.len())));
     }
-    let is_own = |(host, port): &(String, u16)| {
-        let addresses = resolver.addresses(host).unwrap_or_default();
-        let mut all = addresses.iter().map(|ip| SocketAddr::new(*ip, *port).to_string());
-        !addresses.is_empty() && all.all(|address| is_alive_at(Some(&address)))
-    };
-    if !seeds.iter().all(is_own) {
-        return Err(Problem::new("the node has found no other node in cluster.join", FIX_GOSSIP));
+    if is_alone(&nodes, seeds, resolver) {
+        return Err(Problem::new(NOT_JOINED, FIX_GOSSIP));
     }
     Ok(Outcome::Passed("a single node".into()))
 }
 
+/// Names a failed join as the likely cause of `problem`, if the node is alone.
+pub(super) fn blame_join(
+    problem: Problem,
+    admin: &mut Session,
+    server: &Server,
+    resolver: &Resolver,
+) -> Problem {
+    if !members(admin).is_ok_and(|nodes| is_alone(&nodes, &server.join, resolver)) {
+        return problem;
+    }
+    Problem::new(
+        format!("{}. The likely cause is that {NOT_JOINED}", problem.what),
+        format!(
+            "open the gossip port ({}, TCP and UDP) between the nodes, and check that the other \
+             nodes run with the same cluster keys. If this is the first node of a new cluster, {}",
+            server.gossip.port(),
+            problem.fix
+        ),
+    )
+}
+
+fn members(admin: &mut Session) -> io::Result<Vec<Node>> {
+    let text = admin.get("/status/nodes?limit=1000")?;
+    Ok(serde_json::from_str::<Nodes>(&text).map_err(io::Error::other)?.nodes)
+}
+
+/// Returns whether no other node is alive, although `seeds` name one.
+fn is_alone(nodes: &[Node], seeds: &[(String, u16)], resolver: &Resolver) -> bool {
+    let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
+    let is_own = |(host, port): &(String, u16)| {
+        let addresses = resolver.addresses(host).unwrap_or_default();
+        let mut all = addresses.iter().map(|ip| SocketAddr::new(*ip, *port).to_string());
+        !addresses.is_empty()
+            && all.all(|address| alive.iter().any(|it| it.address.as_ref() == Some(&address)))
+    };
+    alive.len() <= 1 && !seeds.iter().all(is_own)
+}
+
+const NOT_JOINED: &str = "the node has found no other node in cluster.join";
 const FIX_ADMIN: &str = "check that the admin port is reachable and accepts this key or token; a \
     node must be restarted after a change of its configuration";
 const FIX_GOSSIP: &str = "check that the other nodes run with the same cluster keys, that \

@@ -1,9 +1,11 @@
 //! `pico doctor`: checks a server from its own machine or from a user's, and names the first
 //! problem and its fix.
 
+mod certificates;
 mod checks;
 mod cluster;
 mod dns;
+mod domains;
 mod origin;
 mod subject;
 mod tunnel;
@@ -62,26 +64,29 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
     let mut checks = Checks::<P>::new(subject, resolver)?;
-    let all: [(&str, Check<P>); 6] = [
+    let all: [(&str, Check<P>); 8] = [
+        ("Config", Checks::config),
         ("DNS", Checks::dns),
         ("Ports", Checks::ports),
         ("Certificate", Checks::certificate),
         ("Clock", Checks::clock),
         ("Cluster", Checks::cluster),
         ("Tunnel", Checks::tunnel),
+        // Last, because a customer's domain must not hide a problem of the server.
+        ("Domains", Checks::domains),
     ];
     let print = |mark: &str, name: &str, text: &str| {
         log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
     };
-    for (name, check) in all {
+    for (index, (name, check)) in all.into_iter().enumerate() {
         match check(&mut checks) {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
             Err(Problem { what, fix }) => {
                 print("FAILED", name, &what)?;
                 print("", "Fix:", &fix)?;
-                let why = format!("the {name} check failed; later checks did not run");
-                return Err(io::Error::other(why).into());
+                let rest = if index + 1 < all.len() { "; later checks did not run" } else { "" };
+                return Err(io::Error::other(format!("the {name} check failed{rest}")).into());
             }
         };
     }

@@ -37,7 +37,9 @@ impl TestTunnel {
         address: Option<IpAddr>,
     ) -> Result<Self, Problem> {
         let tunnel = Self::start::<P>(subject, endpoint, address).map_err(|why| {
-            Problem::new(format!("cannot start an agent: {why}"), "remove that cause")
+            let fix = "check the URL and the CA file that the error names, and that this user can \
+                listen on loopback and start threads (ulimit -a)";
+            Problem::new(format!("cannot start an agent: {why}"), fix)
         })?;
         let other = subject.for_operator(
             "check that proxy.agents is true, and that any load balancer forwards WebSocket",

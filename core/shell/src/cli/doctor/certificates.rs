@@ -1,0 +1,61 @@
+//! Interprets a node's `/status/certificates`.
+
+use super::Problem;
+use crate::cli::admin::Session;
+use crate::sys::clock::Clock;
+use pico_core::internal::certificates::Row;
+use serde::Deserialize;
+
+#[derive(Deserialize)]
+struct Page {
+    certificates: Vec<Row>,
+}
+
+/// Returns the node's certificates, or none if the admin port does not list them.
+pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
+    let text = admin.get("/status/certificates?limit=1000").unwrap_or_default();
+    serde_json::from_str::<Page>(&text).map(|page| page.certificates).unwrap_or_default()
+}
+
+/// Describes a certificate that is not valid, or whose last order failed.
+pub(super) fn problem(row: &Row) -> Option<Problem> {
+    let Row { name, state, .. } = row;
+    let next = match (&row.ordering_node, row.next_attempt.and_then(Clock::utc)) {
+        (Some(node), _) => format!("; {node} is ordering it now"),
+        (None, Some(at)) => format!("; the next attempt is at {at}"),
+        (None, None) => String::new(),
+    };
+    Some(match (state.as_str(), &row.last_error) {
+        ("valid", _) => return None,
+        (_, Some(error)) => Problem::new(
+            format!("ordering the certificate for {name} failed: {error}{next}"),
+            format!(
+                "if validation failed, {}; if the CA is unreachable, check outbound HTTPS, \
+                 acme.directory and acme.root-cas. pico status certificates shows the progress",
+                validation_fix(row)
+            ),
+        ),
+        ("pending", None) => Problem::new(
+            format!("the certificate for {name} has not been issued yet{next}"),
+            "wait for the order, and then check pico status certificates",
+        ),
+        (_, None) => Problem::new(
+            format!("the certificate for {name} is {state}{next}"),
+            "renew the certificate",
+        ),
+    })
+}
+
+fn validation_fix(Row { name, challenge, .. }: &Row) -> String {
+    if challenge.as_deref() == Some("http-01") {
+        return format!(
+            "check that every A and AAAA record of {name} leads to a node whose port 80 is open to \
+             the internet"
+        );
+    }
+    format!(
+        "check that _acme-challenge.{} is delegated to nodes whose port 53 (UDP and TCP) is open \
+         to the internet, or that acme.dns.command creates its TXT record",
+        name.trim_start_matches("*.")
+    )
+}

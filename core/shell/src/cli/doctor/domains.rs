@@ -1,0 +1,70 @@
+//! The check of custom domains: the exact hosts of the endpoint rules.
+
+use super::checks::{list, resolver_failed};
+use super::dns::Resolver;
+use super::{Outcome, Problem, certificates};
+use pico_core::internal::certificates::Row;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The custom domains of a server.
+#[derive(Default)]
+pub(super) struct Domains {
+    /// The hosts whose DNS records are checked.
+    pub(super) hosts: Vec<String>,
+    /// The automatic certificates of custom domains.
+    pub(super) certificates: Vec<Row>,
+}
+
+impl Domains {
+    /// Checks that every host resolves to addresses in `server`, unless that is empty, and that no
+    /// certificate is failing. Reports all broken domains, with the fix for the first.
+    pub(super) fn check(&self, server: &[IpAddr], resolver: &Resolver) -> Result<Outcome, Problem> {
+        let hosts = self.hosts.iter().take(LOOKUPS_MAX);
+        let mut broken: Vec<_> = hosts
+            .clone()
+            .filter_map(|host| Some((host, dns_problem(host, server, resolver)?)))
+            .collect();
+        for row in &self.certificates {
+            if broken.iter().all(|(name, _)| **name != row.name) {
+                broken.extend(certificates::problem(row).map(|problem| (&row.name, problem)));
+            }
+        }
+        let mut broken = broken.into_iter();
+        if let Some((_, mut first)) = broken.next() {
+            if broken.len() > 0 {
+                first.what =
+                    format!("{}. Also broken: {}", first.what, list(broken.map(|it| it.0)));
+            }
+            return Err(first);
+        }
+        let names = hosts.chain(self.certificates.iter().map(|row| &row.name));
+        Ok(match names.collect::<BTreeSet<_>>() {
+            names if names.is_empty() => Outcome::Skipped("no custom domain is known".into()),
+            _ if self.hosts.len() > LOOKUPS_MAX => {
+                Outcome::Passed(format!("the first {LOOKUPS_MAX} of {}", self.hosts.len()))
+            }
+            names => Outcome::Passed(list(names)),
+        })
+    }
+}
+
+fn dns_problem(host: &str, server: &[IpAddr], resolver: &Resolver) -> Option<Problem> {
+    let addresses = match resolver.addresses(host) {
+        Ok(addresses) => addresses,
+        Err(why) => return Some(resolver_failed(host, &why)),
+    };
+    let target = if server.is_empty() { "the server".into() } else { list(server) };
+    let fix = format!("point the A and AAAA records of {host} to {target}");
+    if addresses.is_empty() {
+        return Some(Problem::new(format!("{host} does not resolve"), fix));
+    }
+    let foreign = addresses.iter().find(|ip| !server.is_empty() && !server.contains(ip))?;
+    Some(Problem::new(
+        format!("{host} resolves to {foreign}, which is not an address of the server"),
+        fix + ", unless a CDN at that address forwards to the server",
+    ))
+}
+
+/// Maximum number of hosts that are resolved, one after the other.
+const LOOKUPS_MAX: usize = 200;
