@@ -163,10 +163,9 @@ impl Session {
                 // Suggest a token only if one could help. A node without `admin.auth.*` keys
                 // returns the same error code but accepts no token. Detect that case by the key
                 // prefix alone, because the rest of the message differs between versions.
-                let lacks = matches!(self.credentials, Credentials::None)
-                    && code == Reason::Unauthenticated.told().code
-                    && !error.contains("admin.auth.");
-                let hint = if lacks { "; pass an admin token with --token-file" } else { "" };
+                let lacks =
+                    code == Reason::Unauthenticated.told().code && !error.contains("admin.auth.");
+                let hint = if lacks { self.credentials.hint() } else { String::new() };
                 io::Error::new(kind, format!("{} ({}){hint}", escape(&error), escape(&code)))
             }
             Err(_) => self.failure(&format!(

@@ -34,6 +34,11 @@ pub(super) enum Source {
 pub(super) enum Credentials {
     None,
     Token(String),
+    /// The admin token of the profile with this name.
+    Profile {
+        name: String,
+        token: String,
+    },
     /// The node's signing key. Each request gets a new short-lived token.
     Key(Key),
 }
@@ -108,8 +113,9 @@ impl AdminTarget {
     /// Returns the admin port of a profile, if it has one.
     pub(super) fn of_profile(name: &str, profile: &Profile) -> Option<Self> {
         let url = profile.admin_url.clone()?;
+        let credentials = |token| Credentials::Profile { name: name.into(), token };
         Some(Self {
-            credentials: profile.admin_token.clone().map_or(Credentials::None, Credentials::Token),
+            credentials: profile.admin_token.clone().map_or(Credentials::None, credentials),
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
             source: Source::Found(format!("profile {name} ({url})")),
             url,
@@ -125,11 +131,23 @@ impl Default for AdminTarget {
 }
 
 impl Credentials {
+    /// Returns what to do if the admin port requires another token, as a suffix for its error.
+    pub(super) fn hint(&self) -> String {
+        match self {
+            Self::None => "; pass an admin token with --token-file".into(),
+            Self::Profile { name, .. } => format!(
+                "; the admin token of profile {name} has expired or is no longer accepted; ask for \
+                 a new invite from pico invite --admin, and run pico login"
+            ),
+            Self::Token(_) | Self::Key(_) => String::new(),
+        }
+    }
+
     /// Returns the bearer token for the next request.
     pub(super) fn token(&self) -> io::Result<Option<String>> {
         match self {
             Self::None => Ok(None),
-            Self::Token(token) => Ok(Some(token.clone())),
+            Self::Token(token) | Self::Profile { token, .. } => Ok(Some(token.clone())),
             Self::Key(key) => {
                 issue_token(key, json!({ "aud": token::audience(ADMIN) }), LIFETIME).map(Some)
             }

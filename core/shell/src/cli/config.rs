@@ -1,6 +1,6 @@
 //! `pico config`: validates a configuration, prints its effective values, or prints the reference.
 
-use super::flag;
+use super::{flag, one_of};
 use crate::cli::table::Table;
 use crate::config::{Kind, Refusal, Setting, reference};
 use crate::log;
@@ -16,7 +16,8 @@ pub(super) fn command() -> Command {
         .value_name("FILE")
         .value_hint(ValueHint::FilePath)
         .help("YAML configuration file to check")
-        .required(true);
+        .required_unless_present(CONFIG);
+    let config = Arg::new(CONFIG).long(CONFIG).value_name("FILE").value_hint(ValueHint::FilePath);
     let kind = Arg::new(FOR)
         .long(FOR)
         .value_name("KIND")
@@ -43,13 +44,16 @@ pub(super) fn command() -> Command {
                         are any",
                 )
                 .after_help(EXAMPLES)
-                .args([file, kind]),
+                .args([file, kind])
+                .arg(config.clone().conflicts_with(FILE).help("The same as FILE")),
         )
         .subcommand(
             Command::new(SHOW)
                 .about("Print the effective value of each key and its source")
                 .after_help(EXAMPLES)
-                .subcommand_required(true)
+                .args_conflicts_with_subcommands(true)
+                .arg(config.help("YAML configuration file; its keys determine the command"))
+                .arg(json.clone())
                 .subcommands(show),
         )
         .subcommand(
@@ -71,21 +75,32 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 fn check(matches: &ArgMatches) -> Result<String, Refusal> {
-    let file = matches.get_one::<String>(FILE).map(String::as_str).unwrap_or_default();
+    let file = matches.get_one::<String>(FILE).or_else(|| matches.get_one(CONFIG));
+    let file = file.map(String::as_str).unwrap_or_default();
     let named = matches.get_one::<String>(FOR).and_then(|name| kind(name));
     let kind = named.unwrap_or_else(|| Kind::of(file));
-    let flags = Command::new(CHECK).args(kind.arguments());
-    let given = flags.try_get_matches_from([CHECK, &format!("--config={file}")]);
-    let given = given.map_err(|error| Refusal(error.to_string()))?;
-    kind.settings(&given, true)?;
+    kind.settings(&file_flag(kind, file)?, true)?;
     Ok(format!("{file}: valid configuration for pico {}", kind.name()))
 }
 
+/// Returns the command line of `kind` that names only the configuration file.
+fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
+    let flags = Command::new(CHECK).args(kind.arguments());
+    let given = flags.try_get_matches_from([CHECK, &format!("--config={file}")]);
+    given.map_err(|error| Refusal(error.to_string()))
+}
+
 fn show(matches: &ArgMatches) -> Result<String, Refusal> {
-    let found = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
-    let (kind, matches) =
-        found.ok_or_else(|| Refusal("expected a command; see pico config show --help".into()))?;
-    let settings = kind.settings(matches, false)?;
+    let named = matches.subcommand().and_then(|(name, rest)| Some((kind(name)?, rest)));
+    let (settings, matches) = if let Some((kind, matches)) = named {
+        (kind.settings(matches, false)?, matches)
+    } else if let Some(file) = matches.get_one::<String>(CONFIG) {
+        let kind = Kind::of(file);
+        (kind.settings(&file_flag(kind, file)?, false)?, matches)
+    } else {
+        let names: Vec<_> = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
+        return Err(Refusal(format!("expected {}; see pico config show --help", one_of(&names))));
+    };
     if matches.get_flag(JSON) {
         let all = settings.iter().map(|Setting { key, value, from }| {
             json!({ "key": key, "value": json_value(value), "from": from })
@@ -120,6 +135,7 @@ const CHECK: &str = "check";
 const SHOW: &str = "show";
 const REFERENCE: &str = "reference";
 const FILE: &str = "file";
+const CONFIG: &str = "config";
 const FOR: &str = "for";
 const JSON: &str = "json";
 

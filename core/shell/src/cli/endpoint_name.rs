@@ -73,10 +73,12 @@ pub(super) fn service_key(protocol: &str, addr: &str) -> String {
 pub(super) fn chosen(token: Option<&str>, name: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        (1..=LABEL_MAX).contains(&label.len()) && label.bytes().all(is_valid)
+        let has_outer_hyphen = label.starts_with('-') || label.ends_with('-');
+        (1..=LABEL_MAX).contains(&label.len()) && !has_outer_hyphen && label.bytes().all(is_valid)
     };
-    let invalid =
-        |name: &str| format!("expected 1 to {LABEL_MAX} letters, digits, '-' or '_', not {name:?}");
+    let invalid = |name: &str| {
+        format!("expected 1 to {LABEL_MAX} letters, digits, '_' or inner '-', not {name:?}")
+    };
     let check = |name: &str| {
         let id = name.parse::<EndpointId>().ok().filter(|_| name.split('.').all(is_label));
         id.ok_or_else(|| invalid(name))
@@ -191,7 +193,7 @@ mod tests {
             assert_eq!(chosen(Some(&alice), name).unwrap(), endpoint);
         }
         assert_eq!(chosen(None, "shop").unwrap(), "shop");
-        for wrong in ["", "a b", "a*", "a..b", "a.b", "~a", &"x".repeat(60)] {
+        for wrong in ["", "a b", "a*", "a..b", "a.b", "~a", "x-", "-x", &"x".repeat(60)] {
             assert!(chosen(Some(&alice), wrong).is_err(), "{wrong}");
         }
     }

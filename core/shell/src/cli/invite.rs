@@ -2,7 +2,7 @@
 
 use super::flag;
 use super::invite_format::{Invite, check_url, read_certificates};
-use super::local_node::{self, LocalNode};
+use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
 use super::token::{issue_token, lifetime, pattern};
 use crate::auth::token::{ADMIN, audience};
@@ -71,7 +71,9 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         profile.admin_token = Some(issue_token(&key(ADMIN)?, claims, lifetime)?);
         profile.admin_url = Some(text(ADMIN_URL).map_or_else(|| admin_url(&node), str::to_owned));
     }
-    let ca_file = ca_file(matches, &node);
+    let issuer_ca = matches.get_one::<PathBuf>(ROOT_CAS).cloned().or_else(|| node.private_ca());
+    let ca_file = issuer_ca.clone().or_else(|| directory_ca(&node));
+    let is_guessed = ca_file != issuer_ca;
     let root_cas = ca_file.as_deref().map(read_certificates).transpose().map_err(Refusal)?;
     let invite = Invite { profile, root_cas: root_cas.unwrap_or_default() };
     log::write_stdout(&invite.encode().map_err(Refusal)?)?;
@@ -84,6 +86,14 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     notes.extend(ca_file.map(|file| format!("includes the CA in {}", file.display())));
     notes.push(format!("to withdraw it, run: pico revoke subject {name}"));
     log::write_stderr(&notes.join("\n"));
+    if is_guessed {
+        log::write_stderr(&format!(
+            "warning: that CA is from acme.root-cas, and may not be the root of the issued \
+             certificates; if it is not, pass that root as --{ROOT_CAS}, or save it as {} (as pico \
+             init --issuer-ca does)",
+            node.path.with_file_name(CA_FILE_NAME).display()
+        ));
+    }
     warn_if_unencrypted(profile);
     Ok(())
 }
@@ -98,12 +108,11 @@ fn admin_url(node: &LocalNode) -> String {
     }
 }
 
-/// Returns the file of the CAs that the user needs to trust, if any.
-fn ca_file(matches: &ArgMatches, node: &LocalNode) -> Option<PathBuf> {
-    // A private ACME CA usually has one root for its own HTTPS and for what it issues.
+/// Returns `acme.root-cas` if that file has one certificate. A private ACME CA usually has one root
+/// for its own HTTPS and for what it issues.
+fn directory_ca(node: &LocalNode) -> Option<PathBuf> {
     let is_one_root = |file: &PathBuf| read_certificates(file).is_ok_and(|all| all.len() == 1);
-    let of_acme = || node.get("acme.root-cas").map(PathBuf::from).filter(is_one_root);
-    matches.get_one::<PathBuf>(ROOT_CAS).cloned().or_else(|| node.private_ca()).or_else(of_acme)
+    node.get("acme.root-cas").map(PathBuf::from).filter(is_one_root)
 }
 
 /// Parses a user's name. Without `-`, no user's pattern `NAME-*` matches a name of another user.
@@ -111,7 +120,11 @@ fn user_name(text: &str) -> Result<String, String> {
     let name: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
     let name = name.to_ascii_lowercase();
     match name.len() {
-        1..=NAME_MAX if name.len() == text.len() => Ok(name),
+        1..=NAME_MAX if name == text => Ok(name),
+        1..=NAME_MAX if name.len() == text.len() => Err(format!(
+            "expected lowercase, as in {name}, because endpoint names are lowercase and pico \
+             revoke needs the exact name"
+        )),
         1..=NAME_MAX => Err(format!(
             "expected only letters and digits, such as {name}, because '-' separates the user's \
              name from the rest of an endpoint name"

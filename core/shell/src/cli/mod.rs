@@ -220,6 +220,14 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
         }
         message.push_str(line);
     }
+    if let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && typed_command("--", pico).get_name() == "revoke"
+    {
+        // The word may instead be a misspelled subcommand.
+        let name = error.get(ContextKind::SuggestedSubcommand).map_or(name.as_str(), |_| "NAME");
+        message.push_str("; to revoke a user's tokens, run pico revoke subject ");
+        message.push_str(&log::escape(name));
+    }
     Refusal(message)
 }
 

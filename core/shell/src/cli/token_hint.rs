@@ -66,7 +66,7 @@ impl PresentedToken {
                 format!(": {why}; write a valid token to {} (no restart needed)", file.display())
             }
             None if self.is_logged_in && status == 401 => {
-                format!(": {why}; ask for a new invite, and run pico login")
+                format!(": {why}; ask for a new invite, run pico login, and restart the agent")
             }
             None => format!(": {why}"),
         }

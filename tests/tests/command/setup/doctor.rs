@@ -1,7 +1,7 @@
 //! `pico doctor`, with a mock DNS server.
 
-use super::{Machine, Run};
-use pico_sim::e2e::{Pebble, Runtime, Scripted, dead_address, reserved_address, until};
+use super::{Machine, Run, setting};
+use pico_sim::e2e::{Pebble, Process, Runtime, Scripted, dead_address, reserved_address, until};
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 use std::{fs, thread};
@@ -11,6 +11,8 @@ pico_sim::once!(
     the_first_missing_dns_record_is_named,
     each_later_failure_is_named,
     a_wrong_clock_is_named,
+    a_broken_custom_domain_fails_after_all_other_checks,
+    a_failed_join_postpones_orders_and_is_named,
     a_server_from_init_passes_unless_its_ca_cannot_validate,
 );
 
@@ -19,8 +21,10 @@ const NS: u8 = 2;
 const DOMAIN: (&str, u8, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
 const WILDCARD: (&str, u8, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
 const DELEGATION: (&str, u8, &[u8]) = ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
+const UNANSWERED: (&str, u8, &[u8]) = ("_acme-challenge.pico.test", NS, b"");
 
-/// Starts a DNS server with these records: each has a name, a type and data.
+/// Starts a DNS server with these records: each has a name, a type and data. A record without data
+/// causes SERVFAIL.
 fn dns(records: &[(&'static str, u8, &'static [u8])]) -> SocketAddr {
     let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), records.to_vec());
     let address = socket.local_addr().unwrap();
@@ -36,6 +40,10 @@ fn dns(records: &[(&'static str, u8, &'static [u8])]) -> SocketAddr {
             response[2] |= 0x80;
             for &(name, kind, data) in &records {
                 if kind == buffer[at + 2] && names.contains(&name.to_owned()) {
+                    if data.is_empty() {
+                        response[3] |= 2;
+                        continue;
+                    }
                     let length = u8::try_from(data.len()).unwrap();
                     response.extend([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, length]);
                     response.extend(data);
@@ -71,9 +79,12 @@ fn a_working_server_passes_from_both_sides(on: &'static Runtime) {
     let _server = host.serve("pico.test", "proxy.auth.keys-file: tokens.keys");
     laptop.log_in(&host, "alice");
     let dns = dns(&[DOMAIN, WILDCARD]);
-    for (machine, other) in [(&host, "Cluster"), (&laptop, "Clock")] {
+    for (machine, passed) in [
+        (&host, "Config DNS Ports Certificate Cluster Tunnel"),
+        (&laptop, "DNS Ports Certificate Clock Tunnel"),
+    ] {
         let run = doctor(machine, dns);
-        assert_eq!(checks(&run, "ok"), ["DNS", "Ports", "Certificate", other, "Tunnel"], "{run:?}");
+        assert_eq!(checks(&run, "ok").join(" "), passed, "{run:?}");
         run.ok();
     }
     host.run("revoke subject alice").ok();
@@ -89,6 +100,10 @@ fn the_first_missing_dns_record_is_named(on: &'static Runtime) {
     let record = "_acme-challenge.pico.test. NS pico.test.";
     fails(&doctor(&host, dns(&[DOMAIN, WILDCARD])), "DNS", record);
     fails(&doctor(&host, dns(&[DOMAIN, WILDCARD, DELEGATION])), "Ports", "pico server --config");
+    fails(&doctor(&host, dns(&[DOMAIN, WILDCARD, UNANSWERED])), "Ports", "pico server --config");
+    let text = fs::read_to_string(host.path("pico.yaml")).unwrap();
+    fs::write(host.path("pico.yaml"), text + "proxy.error-page: missing.html").unwrap();
+    fails(&doctor(&host, dns(&[])), "Config", "missing.html");
 }
 
 fn each_later_failure_is_named(on: &'static Runtime) {
@@ -104,6 +119,49 @@ fn each_later_failure_is_named(on: &'static Runtime) {
     let proxy = server.proxy.to_string();
     drop(server);
     fails(&doctor(&laptop, dns), "Ports", &proxy);
+}
+
+fn a_broken_custom_domain_fails_after_all_other_checks(on: &'static Runtime) {
+    let host = Machine::new(on, "custom-host");
+    let rules = "- { endpoint: shop, hosts: [a.shop.test, b.shop.test, '*.any.test'] }";
+    fs::write(host.path("rules.yaml"), rules).unwrap();
+    let _server = host.serve("pico.test", "proxy.endpoints-file: rules.yaml");
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD]));
+    assert!(checks(&run, "ok").contains(&"Tunnel"), "{run:?}");
+    fails(&run, "Domains", "a.shop.test does not resolve. Also broken: b.shop.test");
+    let elsewhere = dns(&[DOMAIN, WILDCARD, ("*.shop.test", A, &[127, 0, 0, 2])]);
+    fails(&doctor(&host, elsewhere), "Domains", "127.0.0.2");
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD, ("*.shop.test", A, &[127, 0, 0, 1])]));
+    assert!(checks(&run, "ok").contains(&"Domains") && run.code == Some(0), "{run:?}");
+}
+
+fn a_failed_join_postpones_orders_and_is_named(on: &'static Runtime) {
+    let [host, laptop] = ["join-host", "join-laptop"].map(|name| Machine::new(on, name));
+    host.init("pico.test").ok();
+    let shown = host.run("config show --config pico.yaml --json").ok();
+    let [[gossip, _], [proxy, _]] =
+        ["gossip.bind-addr", "proxy.bind-addr"].map(|key| setting(&shown, key));
+    let original = fs::read_to_string(host.path("pico.yaml")).unwrap();
+    let start = |seeds: &str| {
+        let join = format!("cluster.join: [{seeds}]\ncluster.join-timeout: 500ms\nworkers: 1");
+        fs::write(host.path("pico.yaml"), original.clone() + &join).unwrap();
+        host.start("server --config pico.yaml")
+    };
+    let logs = |process: &mut Process, words: &[&str]| {
+        process.wait_for(words[0], |line| words.iter().all(|it| line.contains(it)).then_some(()));
+    };
+    let mut server = start(&format!("'{gossip}', '{}'", dead_address()));
+    logs(&mut server, &["postponing certificate orders"]);
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD, DELEGATION]));
+    fails(&run, "Certificate", "no other node in cluster.join");
+    fails(&run, "Certificate", &format!("gossip port ({}", gossip.rsplit(':').next().unwrap()));
+
+    let mut agent = laptop.start(&format!("http 1 --connect.url https://{proxy}"));
+    logs(&mut agent, &["may not have a certificate yet"]);
+    logs(&mut server, &["TLS failed", "no automatic certificate"]);
+    drop((agent, server));
+
+    logs(&mut start(&format!("'{gossip}'")), &["ordering a certificate"]);
 }
 
 fn a_wrong_clock_is_named(on: &'static Runtime) {
@@ -147,9 +205,10 @@ fn a_server_from_init_passes_unless_its_ca_cannot_validate(on: &'static Runtime)
         });
         let run = doctor(&host, dns);
         if is_reachable {
-            assert_eq!((checks(&run, "ok").len(), run.code), (6, Some(0)), "{run:?}");
+            assert_eq!((checks(&run, "ok").len(), run.code), (7, Some(0)), "{run:?}");
         } else {
-            fails(&run, "Certificate", "pico status certificates");
+            fails(&run, "Certificate", "the next attempt is at 20");
+            fails(&run, "Certificate", "port 53");
         }
     }
 }

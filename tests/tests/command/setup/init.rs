@@ -10,6 +10,7 @@ pico_sim::once!(
     the_configuration_is_valid_and_secure_from_any_directory,
     nothing_is_written_without_agreement_or_with_bad_input,
     no_file_is_overwritten,
+    a_directory_ca_without_an_issuer_ca_causes_warnings,
     a_terminal_is_asked_and_only_yes_agrees,
 );
 
@@ -73,6 +74,23 @@ fn nothing_is_written_without_agreement_or_with_bad_input(on: &'static Runtime) 
         machine.run(&format!("{INIT} --accept-terms {flag} {value}")).refused(flag);
     }
     assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 0);
+}
+
+fn a_directory_ca_without_an_issuer_ca_causes_warnings(on: &'static Runtime) {
+    for (more, warns) in [("", true), ("--issuer-ca root.pem", false)] {
+        let machine = Machine::new(on, "init-ca");
+        machine.run("cert server ca.test").ok();
+        fs::rename(machine.path("ca.pem"), machine.path("root.pem")).unwrap();
+        let ca = "--acme.directory https://ca.test/dir --acme.root-cas root.pem";
+        for command in [&format!("{INIT} --accept-terms {ca} {more}"), "invite alice"] {
+            let run = machine.run(command);
+            assert_eq!((run.code, run.err.contains("--issuer-ca")), (Some(0), warns), "{run:?}");
+        }
+        assert_eq!(
+            machine.run("config check --config pico.yaml").ok(),
+            machine.run("config check pico.yaml").ok()
+        );
+    }
 }
 
 fn no_file_is_overwritten(on: &'static Runtime) {

@@ -34,7 +34,7 @@ fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
     let port = service.address.port();
     let mut names = Vec::new();
     for _ in 0..2 {
-        laptop.log_in(&host, "Alice");
+        laptop.log_in(&host, "alice");
         let mut agent = laptop.start(&format!("http {port}"));
         let name = online(&mut agent);
         let url = format!("https://{name}.localhost:{}", server.proxy.port());
@@ -66,6 +66,8 @@ fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime)
     for name in ["alice-b", "alice.b", "a*", "é"] {
         host.run(&format!("invite {name}")).refused("NAME");
     }
+    host.run("invite Carol").refused("as in carol");
+    host.run("revoke alice").refused("pico revoke subject alice");
     laptop.log_in(&host, "alice --endpoint docs");
     let refused = |name: &str, code: &str| {
         let run = laptop.run(&format!("agent http {name} 1"));
@@ -79,6 +81,7 @@ fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime)
     }
     host.run("revoke subject alice").ok();
     refused("alice", "unauthenticated");
+    refused("alice", "restart the agent");
     laptop.log_in(&host, "alice");
     online(&mut laptop.start("http 1"));
 }
@@ -113,6 +116,9 @@ fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
     for machine in [&laptop, &host] {
         assert!(machine.run(&explicit).err.contains("unauthenticated"));
     }
+    host.run("revoke subject ops").ok();
+    let run = laptop.run("status");
+    assert!(run.code == Some(1) && run.err.contains("token of profile ops@localhost"), "{run:?}");
 }
 
 fn invites_follow_the_configuration(on: &'static Runtime) {

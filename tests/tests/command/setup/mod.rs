@@ -61,7 +61,7 @@ impl Machine {
             "init {domain} --accept-terms --address 127.0.0.1 {ports} --gossip.bind-addr {} \
              --acme.dns.bind-addr {} --acme.directory https://{}/dir",
             dead_address(),
-            dead_address(),
+            reserved_address(),
             dead_address(),
         ))
     }

@@ -102,6 +102,15 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
             plan.domain
         ));
     }
+    let ca_file = plan.directory.join(CA_FILE_NAME);
+    if plan.keys.contains_key(ACME_ROOT_CAS) && !ca_file.exists() {
+        log::write_stderr(&format!(
+            "warning: --{ACME_ROOT_CAS} verifies the CA's directory, and may not be the root of \
+             the issued certificates, which users must trust; if it is not, save that root as {} \
+             (as --{ISSUER_CA} does)",
+            ca_file.display()
+        ));
+    }
     Ok(())
 }
 
