@@ -112,10 +112,10 @@ pub enum Event {
         /// Whether the token was revoked. Otherwise it expired.
         revoked: bool,
     },
-    /// The history has reached its size limit, and does not record a new endpoint.
+    /// The history has reached its size limit, and has evicted offline endpoints.
     #[non_exhaustive]
     HistoryFull {
-        /// The endpoint that gets no history.
+        /// One of the evicted endpoints.
         endpoint: EndpointId,
         /// The number of such events that were suppressed since the previous one.
         suppressed: u64,

@@ -3,7 +3,7 @@
 use super::entry::{Agent, Entry, Kind, TEXT_MAX, TokenTimes};
 use super::introduction::ERRORS_MAX;
 use super::log::Log;
-use super::webhook::Notice;
+use super::notice::{Notice, Progress};
 use super::{Cause, MILLIS_MAX, Millis};
 use crate::id::Boot;
 use crate::varint::{self, Cursor};
@@ -246,10 +246,25 @@ impl Entry {
     }
 }
 
+impl Progress {
+    const ALL: [Self; 4] = [Self::Unsent, Self::Canceled, Self::Attempted, Self::Done];
+
+    const fn code(self) -> u8 {
+        match self {
+            Self::Unsent => 0,
+            Self::Canceled => 1,
+            Self::Attempted => 2,
+            Self::Done => 3,
+        }
+    }
+}
+
 impl Notice {
     fn encode(&self, out: &mut Writer) {
+        out.number(self.version);
+        out.byte(self.progress.code());
+        out.id(self.author.0);
         out.number(self.created);
-        out.byte(u8::from(self.is_done));
         out.number(self.outages);
         out.id(self.id);
         out.number(self.since);
@@ -259,8 +274,10 @@ impl Notice {
 
     fn decode(from: &mut Reader<'_>) -> Option<Self> {
         Some(Self {
+            version: from.number()?,
+            progress: *Progress::ALL.get(usize::from(from.byte()?))?,
+            author: Boot(from.id()?),
             created: from.number()?,
-            is_done: from.byte()? != 0,
             outages: from.number()?,
             id: from.id()?,
             since: from.number()?,

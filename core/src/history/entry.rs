@@ -37,8 +37,18 @@ impl Agent {
         self.instance & 1 == 1
     }
 
-    /// Returns what stays the same when an agent restarts. The agents of an endpoint share the
-    /// space in its history by this key.
+    /// Returns a hash of the subject or, without one, of the address. An agent can choose its name,
+    /// so space in the history is divided by this key first.
+    pub(super) fn owner(&self) -> u64 {
+        match self.address {
+            _ if !self.subject.is_empty() => fnv1a(self.subject.as_bytes()),
+            IpAddr::V4(address) => fnv1a(&address.octets()),
+            // One host usually has a whole /64 network.
+            IpAddr::V6(address) => fnv1a(&(address.to_bits() >> 64).to_be_bytes()),
+        }
+    }
+
+    /// Returns what stays the same when an agent restarts.
     pub(super) fn source(&self) -> (&str, &str) {
         (&self.subject, &self.name)
     }

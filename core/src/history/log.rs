@@ -2,7 +2,7 @@
 
 use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::nodes::Nodes;
-use super::webhook::Notice;
+use super::notice::Notice;
 use super::{Cause, Millis, Outage, millis};
 use crate::id::Boot;
 use alloc::collections::BTreeMap;

@@ -5,7 +5,7 @@ use super::log::{Author, Log};
 use super::nodes::{Instance, Nodes, PeerState};
 use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
 use super::strangers::{self, Stranger, Strangers};
-use super::webhook::{Context, Delivery, Webhook};
+use super::webhook::{Context, Delivery, Outcome, Webhook};
 use super::{Cause, Millis, Observation, TunnelChange, Validity, millis};
 use crate::event::Event;
 use crate::id::Boot;
@@ -30,8 +30,8 @@ use core::time::Duration;
 pub struct Options {
     /// How long entries are kept.
     pub retention: Duration,
-    /// The total cost of the endpoints' records above which the longest histories are shortened. At
-    /// a quarter more, new endpoints get no history.
+    /// The total cost of the endpoints' records above which the subjects that hold the most have
+    /// their histories shortened, and then those of their offline endpoints evicted.
     pub budget: usize,
     /// If the node has a webhook, how long a change must last before it is reported.
     pub webhook_delay: Option<Duration>,
@@ -56,8 +56,8 @@ pub enum Input {
     Peer(Boot, PeerState),
     /// Whether any node has a tunnel for this endpoint.
     Online(EndpointId, bool),
-    /// Whether the receiver accepted the [`Action::Deliver`] for this endpoint.
-    Delivered(EndpointId, bool),
+    /// The result of the [`Action::Deliver`] for this endpoint.
+    Delivered(EndpointId, Outcome),
     /// The node has joined the cluster, and knows its routes and records.
     Ready,
     /// The node has started to shut down.
@@ -261,12 +261,7 @@ impl History {
 
     fn put(&mut self, endpoint: &EndpointId, log: Log, is_repeat: bool) {
         let (now, urgency) = (self.now(), if is_repeat { Urgency::Low } else { Urgency::High });
-        if !self.store.put(now, &self.nodes, endpoint, log, urgency)
-            && let Some(suppressed) = self.full.tell(now.instant, SWEEP_INTERVAL)
-        {
-            let event = Event::HistoryFull { endpoint: endpoint.clone(), suppressed };
-            self.actions.push_back(Action::Event(event));
-        }
+        self.store.put(now, &self.nodes, endpoint, log, urgency);
         if !self.tunnels.is_empty() {
             self.set_timer(Timer::Instance, self.heartbeat());
         }
@@ -279,7 +274,8 @@ impl History {
             webhook.watch(now, endpoint);
         }
         if self.store.is_over_budget() {
-            self.set_timer(Timer::Sweep, (self.swept + SWEEP_INTERVAL_MIN).since(now));
+            let pause = if self.store.is_overflowing() { SWEEP_PAUSE } else { SWEEP_INTERVAL_MIN };
+            self.set_timer(Timer::Sweep, (self.swept + pause).since(now));
         }
     }
 
@@ -291,12 +287,17 @@ impl History {
 
     fn receive(&mut self, record: Record) -> Option<()> {
         let (now, expires) = (self.now(), record.expires.as_unix() * 1_000);
-        let value = record.value.filter(|_| expires > now.unix)?;
+        // An empty value is an eviction.
+        let value = record.value.filter(|value| value.is_empty() || expires > now.unix)?;
         if record.kind != Kind::NODE_HISTORY {
             let endpoint = EndpointId::parse(&record.key).ok();
             let endpoint = endpoint.filter(|endpoint| kind_of(endpoint) == record.kind)?;
-            self.store.receive(now, &self.nodes, &endpoint, value, expires);
-            self.after_change(&endpoint);
+            if value.is_empty() {
+                self.store.receive_eviction(now, &self.nodes, &endpoint);
+            } else {
+                self.store.receive(now, &self.nodes, &endpoint, value, expires);
+                self.after_change(&endpoint);
+            }
             return Some(());
         }
         let (prefix, id) = core::str::from_utf8(&record.key).ok()?.split_once('/')?;
@@ -340,7 +341,16 @@ impl History {
                 for endpoint in self.tunnels.keys() {
                     self.store.refresh(now, endpoint);
                 }
-                self.store.sweep(now);
+                // A node that is not ready does not know which endpoints are online.
+                let is_ready = self.nodes.own.started > 0;
+                let is_offline =
+                    |id: &EndpointId| !self.online.contains(id) && !self.tunnels.contains_key(id);
+                if let Some(endpoint) = self.store.sweep(now, |id| is_ready && is_offline(id)).pop()
+                    && let Some(suppressed) = self.full.tell(now.instant, SWEEP_INTERVAL)
+                {
+                    let event = Event::HistoryFull { endpoint, suppressed };
+                    self.actions.push_back(Action::Event(event));
+                }
                 self.nodes.expire(self.store.oldest(now));
                 let is_recent = |last: Millis| now.unix < last + strangers::RETENTION;
                 self.strangers.retain(|_, all| all.0.iter().any(|series| is_recent(series.last)));
@@ -411,11 +421,11 @@ impl Machine for History {
                     online.remove(&endpoint)
                 };
                 if let Some(webhook) = self.webhook.as_mut().filter(|_| changed) {
-                    webhook.restart_delay(now, &endpoint);
+                    webhook.change(now, &endpoint, is_online);
                 }
             }
-            Input::Delivered(endpoint, success) => {
-                self.with_webhook(|webhook, cx| webhook.finish(cx, &endpoint, success));
+            Input::Delivered(endpoint, outcome) => {
+                self.with_webhook(|webhook, cx| webhook.finish(cx, &endpoint, outcome));
             }
             Input::Ready => {
                 self.nodes.own.started = self.now().unix.max(1);
@@ -468,5 +478,7 @@ const STRANGER_DELAY: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 /// The interval between sweeps while the history exceeds its budget.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(30);
+/// The minimum time between sweeps while the history grows rapidly beyond its budget.
+const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// The longest outage that an agent can claim.
 const OUTAGE_MAX: Duration = Duration::from_hours(365 * 24);

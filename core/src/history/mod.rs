@@ -9,6 +9,7 @@
 //! readers treat its open entries as closed. The death of a node therefore changes one record,
 //! however many tunnels the node had.
 
+mod budget;
 mod cause;
 mod codec;
 mod entry;
@@ -16,10 +17,12 @@ mod introduction;
 mod log;
 mod machine;
 mod nodes;
+mod notice;
 mod observation;
 mod schedule;
 mod store;
 mod strangers;
+mod summary;
 mod trim;
 pub(crate) mod view;
 mod webhook;
@@ -31,7 +34,7 @@ pub use machine::{Action, History, Input, Options};
 pub use nodes::PeerState;
 pub use observation::{Observation, TunnelChange, Validity};
 pub use strangers::Stranger;
-pub use webhook::Delivery;
+pub use webhook::{Delivery, Outcome};
 
 use crate::records::Kind;
 use core::time::Duration;

@@ -123,15 +123,21 @@ impl Nodes {
 
     /// Returns when and why an entry ended, or `None` if it is open and its node is live.
     pub(super) fn end_of(&self, entry: &Entry) -> Option<(Millis, Option<Cause>)> {
-        if let Some(end) = entry.end {
-            return Some((end, entry.cause));
-        }
-        if entry.node == self.me || self.live.contains_key(&entry.node) {
+        let closed = entry.end.map(|end| (end, entry.cause));
+        closed.or_else(|| self.end_of_open(entry.node, entry.last))
+    }
+
+    /// Returns when and why an entry that `node` opened at `start` ended, unless the node is live.
+    pub(super) fn end_of_open(&self, node: Boot, start: Millis) -> Option<(Millis, Option<Cause>)> {
+        if self.is_live(node) {
             return None;
         }
-        let (seen, cause) =
-            self.others.get(&entry.node).map_or((0, None), |it| (it.seen, it.stopped));
-        Some((seen.max(entry.last), cause.or(Some(Cause::NodeDied))))
+        let (seen, cause) = self.others.get(&node).map_or((0, None), |it| (it.seen, it.stopped));
+        Some((seen.max(start), cause.or(Some(Cause::NodeDied))))
+    }
+
+    pub(super) fn is_live(&self, node: Boot) -> bool {
+        node == self.me || self.live.contains_key(&node)
     }
 
     /// Iterates over the instances that are no longer live, with the reason.

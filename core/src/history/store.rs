@@ -1,9 +1,11 @@
 //! The histories of all endpoints, and the pacing and size limits of their records.
 
+use super::budget::{CAPACITY_MAX, Plan, Usage};
 use super::log::{Log, Missing};
 use super::machine::Action;
 use super::nodes::Nodes;
 use super::schedule::Schedule;
+use super::summary::Summary;
 use super::{Millis, millis};
 use crate::records::Kind;
 use crate::routing::EndpointId;
@@ -12,6 +14,7 @@ use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The current time on both clocks.
@@ -25,26 +28,33 @@ pub(super) struct Now {
 #[derive(Debug)]
 pub(super) struct Store {
     slots: BTreeMap<EndpointId, Slot>,
-    /// The endpoints whose record must be written.
+    /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
     next_batch: Instant,
     /// The total cost of the slots as records.
     cost: usize,
-    /// The total cost above which histories are shortened.
+    /// The total cost after the latest sweep.
+    swept_cost: usize,
+    /// The total cost above which histories are shortened or evicted.
     budget: usize,
-    /// The space for the closed entries of one endpoint, in bytes.
-    capacity: usize,
+    /// The space for the closed entries of one endpoint, for the owners that get less than usual.
+    capacities: BTreeMap<u64, usize>,
     retention: Millis,
     dice: Dice,
 }
 
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct Slot {
     /// The encoded log. Unless the slot is dirty, it shares its memory with the record.
     value: Arc<[u8]>,
+    summary: Summary,
     expires: Millis,
+    /// How far the value exceeded its capacity after it was trimmed, in bytes.
+    excess: usize,
+    /// Whether the record must be written even if trimming removes nothing.
+    is_changed: bool,
     /// The earliest time at which this node writes the record again.
-    next_write: Instant,
+    next_write: Option<Instant>,
 }
 
 /// How soon a change must reach the other nodes.
@@ -62,14 +72,15 @@ impl Store {
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
             cost: 0,
+            swept_cost: 0,
             budget,
-            capacity: CAPACITY_MAX,
+            capacities: BTreeMap::new(),
             retention: millis(retention),
             dice,
         }
     }
 
-    /// Stores a changed log. Returns `false` if the endpoint is new and there is no room for it.
+    /// Stores a changed log.
     pub(super) fn put(
         &mut self,
         now: Now,
@@ -77,18 +88,14 @@ impl Store {
         endpoint: &EndpointId,
         mut log: Log,
         urgency: Urgency,
-    ) -> bool {
-        if self.cost > self.budget + self.budget / 4 && !self.slots.contains_key(endpoint) {
-            return false;
-        }
-        log.trim(nodes, self.oldest(now), self.capacity);
-        self.set(endpoint, log.encode().into(), now.unix + self.retention);
+    ) {
+        log.trim(nodes, self.oldest(now), self.capacity(endpoint));
+        self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
         let delay = match urgency {
             Urgency::High => Duration::ZERO,
             Urgency::Low => REPEAT_DELAY,
         };
         self.schedule(endpoint, now.instant + delay);
-        true
     }
 
     /// Merges a new version of an endpoint's record, and schedules a write if the version lacks
@@ -102,26 +109,39 @@ impl Store {
         expires: Millis,
     ) {
         let known = self.slots.get(endpoint).filter(|slot| slot.value != value);
+        let theirs = Log::decode(&value);
         if let Some(mut log) = known.and_then(|slot| Log::decode(&slot.value)) {
             // Do not answer a value in an unknown format, or two nodes could overwrite each other
             // forever.
-            let Some(theirs) = Log::decode(&value) else { return };
-            log.merge(&theirs, nodes);
-            log.trim(nodes, self.oldest(now), self.capacity);
-            let delay = match log.missing_from(&theirs, nodes.me()) {
+            let Some(theirs) = &theirs else { return };
+            log.merge(theirs, nodes);
+            log.trim(nodes, self.oldest(now), self.capacity(endpoint));
+            let delay = match log.missing_from(theirs, nodes.me()) {
                 Missing::Nothing => None,
                 Missing::Own => Some(Duration::ZERO),
                 // The node whose entries are missing normally writes first.
                 Missing::Others => Some(REPAIR_DELAY + self.jitter(REPAIR_DELAY)),
             };
             if let Some(delay) = delay {
-                self.set(endpoint, log.encode().into(), now.unix + self.retention);
+                self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
                 let at = now.instant + delay + self.jitter(BATCH_INTERVAL);
                 return self.schedule(endpoint, at);
             }
         }
         self.dirty.remove(endpoint);
-        self.set(endpoint, value, expires);
+        self.set(endpoint, value, &theirs.unwrap_or_default(), expires).is_changed = false;
+    }
+
+    /// Handles the eviction of an endpoint by any node. A history that is in use is written again.
+    pub(super) fn receive_eviction(&mut self, now: Now, nodes: &Nodes, endpoint: &EndpointId) {
+        let is_used = |slot: &Slot| slot.is_changed || slot.summary.open(nodes).next().is_some();
+        if self.slots.get(endpoint).is_some_and(is_used) {
+            let at = now.instant + self.jitter(REPAIR_DELAY);
+            self.schedule(endpoint, at);
+        } else {
+            self.remove(endpoint);
+            self.dirty.remove(endpoint);
+        }
     }
 
     /// Writes the next batch of the records that are due, or all dirty records if `is_final`.
@@ -141,21 +161,43 @@ impl Store {
         while (is_final || written < BATCH_COST_MAX)
             && let Some(endpoint) = self.dirty.pop(until)
         {
-            let mut log = self.get(&endpoint).unwrap_or_default();
-            log.trim(nodes, self.oldest(now), self.capacity);
-            let ends = log.entries.iter().map(|it| nodes.end_of(it).map_or(now.unix, |end| end.0));
-            let expires = ends.max().unwrap_or(now.unix) + self.retention;
-            let value: Arc<[u8]> = log.encode().into();
+            let (value, expires, is_changed) = self.prepare_write(now, nodes, &endpoint);
             written += cost(&endpoint, value.len());
-            self.set(&endpoint, Arc::clone(&value), expires).next_write =
-                now.instant + WRITE_INTERVAL;
-            actions.push_back(Action::Write {
-                kind: kind_of(&endpoint),
-                key: endpoint.as_str().into(),
-                value,
-                expires: Wall::from_unix(expires.div_ceil(1_000)),
-            });
+            if is_changed {
+                actions.push_back(Action::Write {
+                    kind: kind_of(&endpoint),
+                    key: endpoint.as_str().into(),
+                    value,
+                    expires: Wall::from_unix(expires.div_ceil(1_000)),
+                });
+            }
         }
+    }
+
+    /// Trims a history. Returns its record's value and expiry, and whether they must be written.
+    fn prepare_write(
+        &mut self,
+        now: Now,
+        nodes: &Nodes,
+        endpoint: &EndpointId,
+    ) -> (Arc<[u8]>, Millis, bool) {
+        // The record of an evicted endpoint is empty and has expired, which frees its space.
+        let Some(slot) = self.slots.get(endpoint) else { return (Arc::default(), now.unix, true) };
+        let (mut log, capacity) =
+            (Log::decode(&slot.value).unwrap_or_default(), self.capacity(endpoint));
+        let count = log.entries.len();
+        log.trim(nodes, self.oldest(now), capacity);
+        let is_changed = slot.is_changed || log.entries.len() < count;
+        let ends = log.entries.iter().map(|it| nodes.end_of(it).map_or(now.unix, |end| end.0));
+        let (value, expires): (Arc<[u8]>, _) = if is_changed {
+            (log.encode().into(), ends.max().unwrap_or(now.unix) + self.retention)
+        } else {
+            (Arc::clone(&slot.value), slot.expires)
+        };
+        let slot = self.set(endpoint, Arc::clone(&value), &log, expires);
+        (slot.excess, slot.is_changed) = (value.len().saturating_sub(capacity), false);
+        slot.next_write = Some(now.instant + WRITE_INTERVAL);
+        (value, expires, is_changed)
     }
 
     /// Keeps the record of an endpoint from expiring while the endpoint has a tunnel.
@@ -168,26 +210,40 @@ impl Store {
         }
     }
 
-    /// Forgets expired histories, and shortens the longest ones if the total exceeds the budget
-    /// (max-min fairness).
-    pub(super) fn sweep(&mut self, now: Now) {
+    /// Forgets expired histories, and enforces the budget. Returns the evicted endpoints.
+    pub(super) fn sweep(
+        &mut self,
+        now: Now,
+        is_evictable: impl Fn(&EndpointId) -> bool,
+    ) -> Vec<EndpointId> {
         self.slots
             .retain(|endpoint, slot| slot.expires > now.unix || self.dirty.contains(endpoint));
-        let total = |limit: usize| -> usize {
-            self.slots.iter().map(|(id, slot)| cost(id, slot.value.len().min(limit))).sum()
-        };
-        let mut capacity = CAPACITY_MAX;
-        while capacity > CAPACITY_MIN && total(capacity + OPEN_SIZE) > self.budget {
-            capacity /= 2;
-        }
-        (self.cost, self.capacity) = (total(usize::MAX), capacity);
+        self.cost = self.slots.iter().map(|(id, slot)| cost(id, slot.value.len())).sum();
+        let mut plan = Plan::default();
         if self.is_over_budget() {
-            let long =
-                self.slots.iter().filter(|(_, slot)| slot.value.len() > capacity + OPEN_SIZE);
-            for (endpoint, _) in long {
-                self.dirty.add(endpoint, now.instant);
-            }
+            let usages = self.slots.iter().map(|(endpoint, slot)| Usage {
+                endpoint,
+                owner: slot.summary.owner,
+                expires: slot.expires,
+                cost: cost(endpoint, slot.value.len()),
+                fixed_cost: cost(endpoint, slot.excess.max(OPEN_SIZE)),
+                is_evictable: is_evictable(endpoint),
+            });
+            plan = Plan::new(usages.collect(), self.budget);
         }
+        for endpoint in &plan.evicted {
+            self.remove(endpoint);
+        }
+        for endpoint in plan.evicted.iter().chain(&plan.shortened) {
+            self.dirty.add(endpoint, now.instant);
+        }
+        (self.capacities, self.swept_cost) = (plan.capacities, self.cost);
+        plan.evicted
+    }
+
+    /// Returns whether the history grows so fast that the budget must be enforced without delay.
+    pub(super) fn is_overflowing(&self) -> bool {
+        self.cost > self.swept_cost.max(self.budget) + self.budget / 8
     }
 
     pub(super) const fn is_over_budget(&self) -> bool {
@@ -198,14 +254,18 @@ impl Store {
         Log::decode(&self.slots.get(endpoint)?.value)
     }
 
-    /// Iterates over all endpoints and their encoded logs, sorted by endpoint.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&EndpointId, &[u8])> {
-        self.slots.iter().map(|(endpoint, slot)| (endpoint, &*slot.value))
+    pub(super) fn summary(&self, endpoint: &EndpointId) -> Option<(&EndpointId, &Summary)> {
+        self.slots.get_key_value(endpoint).map(|(endpoint, slot)| (endpoint, &slot.summary))
+    }
+
+    /// Iterates over all endpoints in order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&EndpointId, &Summary)> {
+        self.slots.iter().map(|(endpoint, slot)| (endpoint, &slot.summary))
     }
 
     /// Returns whether the changes that were made to an endpoint up to `time` have been written.
     pub(super) fn is_written(&self, endpoint: &EndpointId, time: Instant) -> bool {
-        let is_recent = |slot: &Slot| slot.next_write >= time + WRITE_INTERVAL;
+        let is_recent = |slot: &Slot| slot.next_write >= Some(time + WRITE_INTERVAL);
         !self.dirty.contains(endpoint) || self.slots.get(endpoint).is_some_and(is_recent)
     }
 
@@ -218,19 +278,39 @@ impl Store {
         self.dirty.deadline().map(|due| due.max(self.next_batch))
     }
 
-    fn set(&mut self, endpoint: &EndpointId, value: Arc<[u8]>, expires: Millis) -> &mut Slot {
+    fn capacity(&self, endpoint: &EndpointId) -> usize {
+        let owner = self.slots.get(endpoint).map(|slot| slot.summary.owner);
+        owner.and_then(|owner| self.capacities.get(&owner)).copied().unwrap_or(CAPACITY_MAX)
+    }
+
+    /// Stores `value`, which is the encoding of `log`.
+    fn set(
+        &mut self,
+        endpoint: &EndpointId,
+        value: Arc<[u8]>,
+        log: &Log,
+        expires: Millis,
+    ) -> &mut Slot {
         self.cost += cost(endpoint, value.len());
-        let new = Slot { value: Arc::clone(&value), expires, next_write: Instant::ZERO };
-        let slot = self.slots.entry(endpoint.clone()).and_modify(|slot| {
-            self.cost -= cost(endpoint, slot.value.len());
-            (slot.value, slot.expires) = (value, expires);
-        });
-        slot.or_insert(new)
+        let entry = self.slots.entry(endpoint.clone());
+        let slot =
+            entry.and_modify(|slot| self.cost -= cost(endpoint, slot.value.len())).or_default();
+        if slot.value != value {
+            (slot.summary, slot.excess) = (Summary::of(log), 0);
+        }
+        (slot.value, slot.expires) = (value, expires);
+        slot
+    }
+
+    fn remove(&mut self, endpoint: &EndpointId) {
+        self.cost -= self.slots.remove(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
     }
 
     fn schedule(&mut self, endpoint: &EndpointId, at: Instant) {
-        let earliest = self.slots.get(endpoint).map_or(at, |slot| slot.next_write);
-        self.dirty.add(endpoint, at.max(earliest));
+        if let Some(slot) = self.slots.get_mut(endpoint) {
+            slot.is_changed = true;
+            self.dirty.add(endpoint, slot.next_write.map_or(at, |earliest| at.max(earliest)));
+        }
     }
 
     fn jitter(&mut self, most: Duration) -> Duration {
@@ -249,10 +329,6 @@ fn cost(endpoint: &EndpointId, length: usize) -> usize {
     256 + endpoint.as_str().len() + length
 }
 
-/// The space for an endpoint's closed entries while the total is within the budget, in bytes.
-const CAPACITY_MAX: usize = 8 << 10;
-/// The least space for an endpoint's closed entries, in bytes.
-const CAPACITY_MIN: usize = 256;
 /// The typical size of an endpoint's open entries, in bytes.
 const OPEN_SIZE: usize = 256;
 /// The minimum time between two batches, each of which causes a disk sync on all nodes.

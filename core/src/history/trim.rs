@@ -4,7 +4,7 @@
 //! other's versions therefore converge.
 
 use super::Millis;
-use super::entry::{Entry, Kind};
+use super::entry::{Agent, Entry, Kind};
 use super::log::Log;
 use super::nodes::Nodes;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -50,23 +50,35 @@ impl Log {
     }
 }
 
-/// Orders entries by alternating between the newest one overall and the next in a round-robin of
-/// the agents. A flapping agent thus cannot displace another, and many former agents cannot
+/// Orders entries by taking turns between the newest one overall, the next in a round-robin of the
+/// owners, and the next in a round-robin of each owner's agents. A flapping agent thus cannot
+/// displace another owner's entries, even if its name changes, and many former agents cannot
 /// displace the current one.
 fn by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
     entries.sort_by_key(|(end, entry)| Reverse((*end, entry.key())));
-    let mut counts = BTreeMap::new();
-    let mut fair: Vec<(usize, usize)> = Vec::with_capacity(entries.len());
-    for (age, (_, entry)) in entries.iter().enumerate() {
-        // Refusals must not displace the entry that explains why the agent left.
-        let count = counts.entry((entry.agent.source(), entry.kind == Kind::Tunnel)).or_insert(0);
-        fair.push((*count, age));
-        *count += 1;
-    }
-    fair.sort_unstable();
-    let order = fair.into_iter().enumerate().flat_map(|(newest, (_, next))| [newest, next]);
+    let owners = round_robin(&entries, Agent::owner);
+    let agents = round_robin(&entries, |agent| (agent.owner(), agent.name.as_str()));
+    let turns = owners.into_iter().zip(agents).enumerate();
+    let order = turns.flat_map(|(newest, (owner, agent))| [newest, owner, agent]);
     let mut entries: Vec<_> = entries.into_iter().map(Some).collect();
     order.filter_map(|age| entries.get_mut(age)?.take()).collect()
+}
+
+/// Returns the indexes of the first entry of each group, then of the second ones, and so on.
+fn round_robin<'a, K: Ord>(
+    entries: &'a [(Millis, Entry)],
+    group: impl Fn(&'a Agent) -> K,
+) -> Vec<usize> {
+    let (mut counts, mut order) = (BTreeMap::new(), Vec::with_capacity(entries.len()));
+    for (age, (_, entry)) in entries.iter().enumerate() {
+        // Refusals must not displace the entry that explains why the agent left.
+        let key = (group(&entry.agent), entry.kind == Kind::Tunnel);
+        let count = counts.entry(key).or_insert(0_usize);
+        order.push((*count, age));
+        *count += 1;
+    }
+    order.sort_unstable();
+    order.into_iter().map(|(_, age)| age).collect()
 }
 
 /// The maximum size of an endpoint's open entries, in bytes.

@@ -3,42 +3,20 @@
 //! The sender compares each endpoint's state with the latest event in the endpoint's record. All
 //! progress is in the records, so another node can take over at any time.
 
+use super::log::Log;
 use super::nodes::Nodes;
+use super::notice::{Notice, Progress};
 use super::schedule::Schedule;
 use super::store::{Now, Store, Urgency};
 use super::view::{self, Lifetime};
-use super::{Action, Cause, Millis, millis};
+use super::{Action, Cause, millis};
 use crate::event::Event;
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
-use alloc::format;
 use alloc::string::String;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
-
-/// The latest event for an endpoint. Of two notices, the greater one is current.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Notice {
-    pub(super) created: Millis,
-    /// Whether the event was delivered or abandoned.
-    pub(super) is_done: bool,
-    /// The number of outages that have been reported, including this one.
-    pub(super) outages: u64,
-    /// Identifies the outage. All nodes derive the same ID from the same history.
-    pub(super) id: u64,
-    pub(super) since: Millis,
-    pub(super) cause: Cause,
-    /// When the endpoint came back, or `None` if the event reports the start of the outage.
-    pub(super) back: Option<Millis>,
-}
-
-impl Notice {
-    /// Returns the ID by which a receiver recognizes duplicates of the event.
-    fn event_id(&self) -> String {
-        format!("evt_{:016x}_{}", self.id, if self.back.is_some() { "online" } else { "offline" })
-    }
-}
 
 /// One attempt to deliver an event. The driver reports its result with
 /// [`Input::Delivered`](super::Input::Delivered), even if the attempt times out.
@@ -50,6 +28,19 @@ pub struct Delivery {
     pub id: String,
     /// The JSON request body.
     pub body: String,
+    /// Whether the driver must only check that it can reach the receiver, without sending the event.
+    pub is_probe: bool,
+}
+
+/// The result of a [`Delivery`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// The receiver accepted the event, or responded to the probe.
+    Accepted,
+    /// The attempt failed, but the request may have reached the receiver.
+    Failed,
+    /// The attempt failed before the request was sent.
+    NotSent,
 }
 
 impl Delivery {
@@ -77,16 +68,24 @@ pub(super) struct Webhook {
     reviews: Schedule,
     /// The endpoints whose event waits for a free slot.
     ready: Schedule,
-    /// The ID of the event in each attempt in flight.
-    in_flight: BTreeMap<EndpointId, String>,
-    /// After a failure, no attempt starts before this time.
+    /// The event of each attempt in flight, or `None` for a probe.
+    in_flight: BTreeMap<EndpointId, Option<Notice>>,
+    /// No attempt starts before this time.
     paused_until: Instant,
+    /// Whether this node has lost both another node and the receiver. Its own network may be down,
+    /// so its events may be false.
+    is_cut_off: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Watch {
+    /// When the endpoint last went offline or came online, or when the watch began.
+    changed: Instant,
     /// When the endpoint's current state has lasted long enough.
     settled: Instant,
+    /// For how long the endpoint was offline before `changed`, since it was last online for the
+    /// whole delay. `None` until this node sees it go offline.
+    downtime: Option<Duration>,
     /// The earliest time for the next attempt.
     retry: Instant,
     failures: u32,
@@ -104,6 +103,7 @@ impl Webhook {
             ready: Schedule::default(),
             in_flight: BTreeMap::new(),
             paused_until: Instant::ZERO,
+            is_cut_off: false,
         }
     }
 
@@ -123,43 +123,72 @@ impl Webhook {
     pub(super) fn watch(&mut self, now: Instant, endpoint: &EndpointId) {
         if self.is_sender && !self.watched.contains_key(endpoint) {
             let settled = now + self.delay;
-            let watch = Watch { settled, retry: now, failures: 0, created: None };
+            let watch = Watch {
+                changed: now,
+                settled,
+                downtime: None,
+                retry: now,
+                failures: 0,
+                created: None,
+            };
             self.watched.insert(endpoint.clone(), watch);
             self.reviews.add(endpoint, settled);
         }
     }
 
-    /// Handles an endpoint that has just gone offline or come online.
-    pub(super) fn restart_delay(&mut self, now: Instant, endpoint: &EndpointId) {
+    /// Handles an endpoint that has just gone offline or come online. Offline time accumulates
+    /// across short connections, so that a crash loop is reported.
+    pub(super) fn change(&mut self, now: Instant, endpoint: &EndpointId, is_online: bool) {
         self.watch(now, endpoint);
-        if let Some(watch) = self.watched.get_mut(endpoint) {
+        let Some(watch) = self.watched.get_mut(endpoint) else { return };
+        let lasted = now.since(watch.changed);
+        if is_online {
+            watch.downtime = watch.downtime.map(|earlier| earlier + lasted);
             watch.settled = now + self.delay;
+        } else {
+            let earlier = watch.downtime.filter(|_| lasted < self.delay).unwrap_or_default();
+            watch.downtime = Some(earlier);
+            watch.settled = now + self.delay.saturating_sub(earlier);
         }
+        watch.changed = now;
+        self.reviews.add(endpoint, watch.settled);
     }
 
     /// Handles the result of an attempt.
-    pub(super) fn finish(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, success: bool) {
-        let Some(id) = self.in_flight.remove(endpoint) else { return };
+    pub(super) fn finish(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, outcome: Outcome) {
+        let Some(sent) = self.in_flight.remove(endpoint) else { return };
         let now = cx.now.instant;
-        let mut is_done = success;
+        self.reviews.add(endpoint, now);
+        if sent.is_none() && outcome != Outcome::NotSent {
+            // The receiver becomes reachable before the other nodes' routes and records arrive.
+            (self.is_cut_off, self.paused_until) = (false, now + HEALING_TIME);
+            return;
+        }
+        let mut progress = match outcome {
+            Outcome::Accepted => Some(Progress::Done),
+            Outcome::Failed => Some(Progress::Attempted),
+            Outcome::NotSent => {
+                self.is_cut_off |= cx.nodes.stopped().any(|(_, cause)| cause == Cause::NodeDied);
+                None
+            }
+        };
+        let Some(mut log) = cx.store.get(endpoint) else { return };
+        let Some(notice) = sent.or(log.notice) else { return };
         if let Some(watch) = self.watched.get_mut(endpoint) {
-            watch.failures = if success { 0 } else { watch.failures + 1 };
+            watch.failures = if outcome == Outcome::Accepted { 0 } else { watch.failures + 1 };
             if watch.failures >= ATTEMPTS_MAX {
-                let event = Event::WebhookAbandoned { endpoint: endpoint.clone(), id: id.clone() };
-                cx.actions.push_back(Action::Event(event));
-                (is_done, watch.failures) = (true, 0);
-            } else if !success {
+                let (endpoint, id) = (endpoint.clone(), notice.event_id());
+                cx.actions.push_back(Action::Event(Event::WebhookAbandoned { endpoint, id }));
+                (progress, watch.failures) = (Some(Progress::Done), 0);
+            } else if watch.failures > 0 {
                 watch.retry =
                     now + (BACKOFF_MIN * (1 << (watch.failures - 1).min(16))).min(BACKOFF_MAX);
-                self.paused_until = now + BACKOFF_MIN;
+                self.paused_until = self.paused_until.max(now + BACKOFF_MIN);
             }
-            self.reviews.add(endpoint, now);
         }
-        if is_done
-            && let Some(mut log) = cx.store.get(endpoint)
-            && let Some(notice) = log.notice.as_mut().filter(|notice| notice.event_id() == id)
-        {
-            notice.is_done = true;
+        let notice = progress.map(|progress| notice.sent(progress, cx.now.unix));
+        if notice > log.notice {
+            log.notice = notice;
             cx.store.put(cx.now, cx.nodes, endpoint, log, Urgency::High);
         }
     }
@@ -168,21 +197,19 @@ impl Webhook {
     pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.instant;
         while let Some(endpoint) = self.reviews.pop(now) {
-            self.review(cx, &endpoint);
+            if self.review(cx, &endpoint).is_some() {
+                self.ready.add(&endpoint, now);
+            }
         }
         while self.in_flight.len() < Delivery::CONCURRENCY
             && self.paused_until <= now
             && let Some(endpoint) = self.ready.pop(now)
         {
-            let log = cx.store.get(&endpoint).unwrap_or_default();
-            let Some(notice) = log.notice.filter(|notice| !notice.is_done) else {
-                self.review(cx, &endpoint);
-                continue;
-            };
-            let id = notice.event_id();
+            let Some((notice, log)) = self.review(cx, &endpoint) else { continue };
+            let (id, is_probe) = (notice.event_id(), self.is_cut_off);
             let body = view::webhook_body(&id, &endpoint, &notice, &log, cx.nodes);
-            self.in_flight.insert(endpoint.clone(), id.clone());
-            cx.actions.push_back(Action::Deliver(Delivery { endpoint, id, body }));
+            self.in_flight.insert(endpoint.clone(), (!is_probe).then_some(notice));
+            cx.actions.push_back(Action::Deliver(Delivery { endpoint, id, body, is_probe }));
         }
     }
 
@@ -191,43 +218,76 @@ impl Webhook {
         ready.map(|at| at.max(self.paused_until)).into_iter().chain(self.reviews.deadline()).min()
     }
 
-    /// Takes the next step for an endpoint: sends its event, creates one, waits, or stops watching.
-    fn review(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId) {
+    /// Takes the next step for an endpoint. Returns its event if that can be sent now.
+    fn review(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId) -> Option<(Notice, Log)> {
         let is_busy = self.in_flight.contains_key(endpoint);
-        let Some(watch) = self.watched.get_mut(endpoint).filter(|_| !is_busy) else { return };
+        let watch = self.watched.get_mut(endpoint).filter(|_| !is_busy)?;
         let (now, mut log) = (cx.now.instant, cx.store.get(endpoint).unwrap_or_default());
-        if log.notice.is_some_and(|notice| !notice.is_done) {
-            // A successor must know of an event that the receiver has, so let it replicate first.
-            if watch.created.is_some_and(|created| !cx.store.is_written(endpoint, created)) {
-                watch.retry = now + REPLICATION;
+        let Some(notice) = log.notice.filter(Notice::is_pending) else {
+            self.compare(cx, endpoint, log);
+            return None;
+        };
+        if notice.back.is_none() && cx.online.contains(endpoint) {
+            if Lifetime::of(&log, cx.nodes).was_connected_at(notice.created) {
+                // The event is false. A node that has stopped may have sent it without a trace.
+                let is_unsent =
+                    notice.progress == Progress::Unsent && cx.nodes.is_live(notice.author);
+                log.notice = Some(if is_unsent {
+                    Notice { progress: Progress::Canceled, ..notice }
+                } else {
+                    notice.sent(Progress::Done, cx.now.unix)
+                });
+                watch.failures = 0;
+                cx.store.put(cx.now, cx.nodes, endpoint, log.clone(), Urgency::High);
+                self.compare(cx, endpoint, log);
+                return None;
             }
-            let queue = if watch.retry > now { &mut self.reviews } else { &mut self.ready };
-            return queue.add(endpoint, watch.retry);
+            // The version from the other side of a partition lacks this side's tunnels at first.
+            if notice.author != cx.nodes.me() {
+                watch.retry = watch.retry.max(watch.changed + MERGE_TIME);
+            }
         }
-        let open = log.notice.filter(|notice| notice.back.is_none());
+        // A successor must know of an event that the receiver has, so let it replicate first.
+        if watch.created.is_some_and(|created| !cx.store.is_written(endpoint, created)) {
+            watch.retry = now + REPLICATION;
+        }
+        if watch.retry > now {
+            self.reviews.add(endpoint, watch.retry);
+            return None;
+        }
+        Some((notice, log))
+    }
+
+    /// Compares an endpoint's state with its latest event, which is not pending. Creates the next
+    /// event, waits, or stops watching.
+    fn compare(&mut self, cx: &mut Context<'_>, endpoint: &EndpointId, mut log: Log) {
+        let Some(watch) = self.watched.get_mut(endpoint) else { return };
+        let (now, open) = (cx.now.instant, log.notice.filter(Notice::is_outage));
+        // Even if there is nothing to report, the downtime is kept until then.
+        if watch.settled > now {
+            return self.reviews.add(endpoint, watch.settled);
+        }
         if cx.online.contains(endpoint) == open.is_none() {
             self.watched.remove(endpoint);
             return;
-        }
-        if watch.settled > now {
-            return self.reviews.add(endpoint, watch.settled);
         }
         // The node that held the tunnel may not have written the reason yet.
         let lifetime = Lifetime::of(&log, cx.nodes);
         if open.is_none() && lifetime.is_connected() && now < watch.settled + REASON_TIMEOUT {
             return self.reviews.add(endpoint, now + REPLICATION);
         }
-        let created = cx.now.unix.max(log.notice.map_or(0, |notice| notice.created + 1));
-        let changed = cx.now.unix.saturating_sub(millis(now.since(watch.settled) + self.delay));
+        let version = log.notice.map_or(0, |notice| notice.version + 1);
+        let (progress, author, created) = (Progress::Unsent, cx.nodes.me(), cx.now.unix);
+        let changed = created.saturating_sub(millis(now.since(watch.changed)));
         let notice = if let Some(open) = open {
             let back = Some(lifetime.connected_after(open.since).unwrap_or(changed));
-            Some(Notice { created, is_done: false, back, ..open })
+            Some(Notice { version: version.max(created), progress, author, created, back, ..open })
         } else {
             let outages = log.notice.map_or(0, |notice| notice.outages) + 1;
             let notice = lifetime.last_tunnel().map(|last| {
                 let (since, cause) = last.end.unwrap_or((changed, Cause::Unknown));
                 let id = outage_id(endpoint, [last.entry.node.0, last.entry.serial, outages]);
-                Notice { created, is_done: false, outages, id, since, cause, back: None }
+                Notice { version, progress, author, created, outages, id, since, cause, back: None }
             });
             notice.filter(|notice| notice.since >= cx.nodes.webhook_since())
         };
@@ -252,6 +312,10 @@ fn outage_id(endpoint: &EndpointId, numbers: [u64; 3]) -> u64 {
 
 /// The time that a record is given to reach the other nodes.
 const REPLICATION: Duration = Duration::from_secs(1);
+/// The time that the nodes are given to restore their entries in a record after a partition.
+const MERGE_TIME: Duration = Duration::from_secs(10);
+/// The time that a partition is given to heal. Gossip contacts a dead node at least every 15 s.
+const HEALING_TIME: Duration = Duration::from_secs(30);
 /// How long an event waits for the reason of an outage.
 const REASON_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time between the reviews of 1,000 endpoints by a new sender.

@@ -59,13 +59,15 @@ pub(crate) struct Path {
     len: usize,
 }
 
-/// A node's traces. When they are too many, the longest queue loses its oldest trace, so a failing
-/// endpoint cannot displace the traces of others.
+/// A node's traces. When they are too many, an old trace is evicted if there is one. Otherwise the
+/// longest queue loses its oldest trace, so a failing endpoint cannot displace those of others.
 #[derive(Debug, Default)]
 pub(super) struct Traces {
     queues: BTreeMap<Key, VecDeque<Trace>>,
     /// The queues in the order of eviction, from last to first.
     order: BTreeSet<(usize, Reverse<Instant>, Key)>,
+    /// The queues by the time of their oldest trace.
+    by_age: BTreeSet<(Instant, Key)>,
     len: usize,
 }
 
@@ -135,11 +137,14 @@ impl fmt::Debug for Path {
 impl Traces {
     /// Adds a trace of `endpoint`, which is `None` if the request named no known endpoint.
     pub(super) fn add(&mut self, endpoint: Option<EndpointId>, trace: Trace) {
+        let now = trace.ended;
         self.change((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
-        if self.len > TRACES_MAX
-            && let Some((.., key)) = self.order.last().cloned()
-        {
-            self.change(key, |queue| drop(queue.pop_front()));
+        if self.len > TRACES_MAX {
+            let old = self.by_age.first().filter(|(ended, _)| now.since(*ended) >= RECENT);
+            let longest = || self.order.last().map(|(.., key)| key);
+            if let Some(key) = old.map(|(_, key)| key).or_else(longest).cloned() {
+                self.change(key, |queue| drop(queue.pop_front()));
+            }
         }
     }
 
@@ -154,6 +159,7 @@ impl Traces {
         let mut queue = self.queues.remove(&key).unwrap_or_default();
         if let Some(rank) = rank(&queue) {
             self.order.remove(&rank);
+            self.by_age.remove(&(rank.1.0, rank.2));
         }
         self.len -= queue.len();
         change(&mut queue);
@@ -162,6 +168,7 @@ impl Traces {
             queue.shrink_to_fit();
         }
         if let Some(rank) = rank(&queue) {
+            self.by_age.insert((rank.1.0, key.clone()));
             self.order.insert(rank);
             self.queues.insert(key, queue);
         }
@@ -172,6 +179,8 @@ impl Traces {
 const PATH_MAX_BYTES: usize = 96;
 /// The maximum number of traces on a node.
 const TRACES_MAX: usize = 10_000;
+/// The age from which a trace is evicted before all newer ones.
+const RECENT: Duration = Duration::from_mins(15);
 
 #[cfg(test)]
 mod tests {

@@ -62,10 +62,10 @@ fn check_webhook(run: &Run) -> Result<(), String> {
             continue;
         }
         if id
-            .strip_suffix("online")
-            .is_some_and(|outage| !seen.contains(&format!("{outage}offline")))
+            .strip_suffix("offline")
+            .is_some_and(|outage| seen.contains(&format!("{outage}online")))
         {
-            return Err(format!("{id} ends an outage of {endpoint} that was not reported"));
+            return Err(format!("{id} reports an outage of {endpoint} after its end"));
         }
         last.insert(endpoint, id);
     }

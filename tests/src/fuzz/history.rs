@@ -5,7 +5,7 @@ use pico_core::head::{Fields, valid_value};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
 use pico_core::internal::history::{
     Action, Agent, AgentFilter, Cause, History, Input, Introduction, Observation, OfflineFilter,
-    Options, TunnelChange, Window,
+    Options, Outcome, TunnelChange, Window,
 };
 use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
 use pico_core::routing::{EndpointId, Place};
@@ -46,7 +46,7 @@ pub(super) fn values(data: &[u8]) {
         tunnel(TunnelChange::Closed(Cause::AgentKilled)),
         Input::Online(id.clone(), false),
     ]);
-    inputs.extend([Input::Delivered(id.clone(), true), Input::Stop]);
+    inputs.extend([Input::Delivered(id.clone(), Outcome::Accepted), Input::Stop]);
     for input in inputs {
         history.handle(now, input);
         now = now + Duration::from_secs(2);

@@ -5,7 +5,7 @@ use crate::case::Role;
 use crate::kernel::SeatId;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::internal::history::{Delivery, Input, Options};
+use pico_core::internal::history::{Delivery, Input, Options, Outcome};
 use pico_core::internal::server::{Message, Node, ToNode};
 use pico_core::seed::fnv1a;
 
@@ -54,7 +54,8 @@ impl Run {
                     delivery,
                     is_accepted: outcome > 0,
                 });
-                let result = Box::new(Input::Delivered(endpoint, outcome == 2));
+                let outcome = if outcome == 2 { Outcome::Accepted } else { Outcome::Failed };
+                let result = Box::new(Input::Delivered(endpoint, outcome));
                 self.world.tell(seat, Message::Node(ToNode::History(result)));
             }
         }

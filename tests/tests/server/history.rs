@@ -7,8 +7,8 @@ use pico_core::Instant;
 use pico_core::event::{AgentState, Event};
 use pico_core::head::Fields;
 use pico_core::internal::history::{
-    Agent, AgentFilter, Cause, Input, Introduction, Observation, Options, Outage, PeerState,
-    Stranger, TunnelChange, Validity, Window,
+    Agent, AgentFilter, Cause, Input, Introduction, Observation, OfflineFilter, Options, Outage,
+    PeerState, Stranger, TunnelChange, Validity, Window,
 };
 use pico_core::internal::records::{Kind, NEVER, Record};
 use pico_core::rpc::Identity;
@@ -236,11 +236,21 @@ fn entries_expire_but_open_tunnels_do_not() {
     assert_eq!(net.agents(1, &AgentFilter::default())["total"], 1);
 }
 
-#[test]
-fn over_the_budget_long_histories_shrink_before_new_endpoints_are_left_out() {
+fn with_budget(nodes: usize, budget: usize) -> Net {
     let mut options = Options::default();
-    options.budget = 8_000;
-    let mut net = Net::new(1, options);
+    options.budget = budget;
+    Net::new(nodes, options)
+}
+
+/// Returns an agent whose name and subject differ.
+fn tenant(subject: &str, name: &str, instance: u8) -> Agent {
+    let identity = Identity { id: name.into(), agent: "pico/9.9.9".into() };
+    Agent::new(Some(u64::from(instance) * 2), [192, 0, 2, 1].into(), &identity, subject)
+}
+
+#[test]
+fn over_the_budget_long_histories_shrink_and_online_endpoints_are_kept() {
+    let mut net = with_budget(1, 8_000);
     for instance in 1..80 {
         let tunnel = net.open(0, "long", agent("a", instance));
         net.pass(61);
@@ -251,9 +261,121 @@ fn over_the_budget_long_histories_shrink_before_new_endpoints_are_left_out() {
         net.open(0, &format!("e{index}"), agent("b", 200));
         net.pass(31);
     }
-    assert!(net.story(0, "long").len() < before / 4);
-    assert_eq!([net.story(0, "e20").len(), net.story(0, "e39").len()], [1, 0]);
-    assert!(matches!(net.events[..], [Event::HistoryFull { .. }]), "{:?}", net.events);
+    assert!((4..before).contains(&net.story(0, "long").len()));
+    assert!((0..40).all(|index| net.story(0, &format!("e{index}")) == ["connected"]));
+    assert!(net.events.is_empty(), "{:?}", net.events);
+}
+
+#[test]
+fn a_subject_that_fills_the_history_loses_only_its_own_oldest_offline_endpoints() {
+    let mut net = with_budget(2, 20_000);
+    for instance in 1..30 {
+        let tunnel = net.open(0, "victim", agent("a", instance));
+        net.pass(61);
+        net.close(&tunnel, Cause::Shutdown);
+    }
+    net.open(1, "online", agent("greedy", 200));
+    net.pass(5);
+    let before = net.story(1, "victim");
+    for index in 0..150 {
+        let tunnel = net.open(1, &format!("e{index}"), agent("greedy", 200));
+        net.close(&tunnel, Cause::Shutdown);
+        net.pass(1);
+    }
+    net.open(0, "new", agent("c", 201));
+    net.pass(100);
+    for node in 0..2 {
+        assert_eq!(net.story(node, "victim"), before);
+        let lengths = ["online", "new", "e0", "e149"].map(|it| net.story(node, it).len());
+        assert_eq!(lengths, [1, 1, 0, 2]);
+        let is_held = |record: &&Record| record.value.as_ref().is_some_and(|it| !it.is_empty());
+        assert!(net.nodes[node].records.values().filter(is_held).count() < 70);
+    }
+    assert_eq!(net.offline(0), net.offline(1));
+    assert!(matches!(net.events[..], [Event::HistoryFull { .. }, ..]), "{:?}", net.events);
+}
+
+#[test]
+fn histories_that_cannot_shrink_are_not_rewritten() {
+    let mut net = with_budget(2, 2_000);
+    for instance in 1..=40 {
+        net.open(0, &format!("e{}", instance % 10), agent(&"a".repeat(100), instance));
+    }
+    net.pass(5);
+    let before = net.writes;
+    for _ in 0..10 {
+        net.open(1, "busy", agent("b", 99));
+        net.pass(31);
+    }
+    assert!(net.writes - before < 20, "{} writes", net.writes - before);
+}
+
+#[test]
+fn an_agent_that_keeps_changing_its_name_does_not_displace_another_subject() {
+    let mut net = Net::new(1, Options::default());
+    let quiet = net.open(0, "web", tenant("quiet", "host", 1));
+    net.close(&quiet, Cause::TokenRevoked);
+    for instance in 2..=255 {
+        net.pass(1);
+        let tunnel = net.open(0, "web", tenant("pods", &format!("pod-{instance:020}"), instance));
+        net.close(&tunnel, Cause::AgentKilled);
+    }
+    let story = net.story(0, "web");
+    assert!(story.len() < 300, "{} events", story.len());
+    assert_eq!(story[..2], ["connected", "disconnected token_revoked"]);
+}
+
+#[test]
+fn unverified_failures_with_one_reason_are_one_event() {
+    let mut net = three();
+    let tunnel = net.open(0, "shop", agent("a", 1));
+    net.close(&tunnel, Cause::AgentKilled);
+    net.pass(100);
+    for host in 1..=120 {
+        let stranger = Stranger::new([203, 0, 113, host].into(), Cause::TokenMissing, false);
+        net.input(1, Input::Observed(Observation::Stranger(stranger.with_claim(id("shop"), ""))));
+    }
+    net.pass(5);
+    let expected = ["connected", "disconnected agent_killed", "refused token_missing x120"];
+    assert_eq!(net.story(0, "shop"), expected);
+}
+
+#[test]
+fn offline_endpoints_are_filtered_by_their_latest_activity_and_by_reason() {
+    let mut net = Net::new(1, Options::default());
+    for (instance, endpoint) in (1..).zip(["old", "refused", "suspected"]) {
+        let tunnel = net.open(0, endpoint, agent("a", instance));
+        net.close(&tunnel, Cause::Shutdown);
+    }
+    net.pass(100);
+    net.refuse(0, "refused", agent("a", 2), true);
+    let stranger = Stranger::new([192, 0, 2, 3].into(), Cause::CertificateRejected, false);
+    net.input(0, Input::Observed(Observation::Stranger(stranger)));
+    let tunnel = net.open(0, "recent", agent("a", 4));
+    net.close(&tunnel, Cause::NetworkLost);
+    let window = Window { since: Some(Duration::from_secs(50)), ..Window::default() };
+    for (reason, names) in [
+        (None, json!(["recent", "refused", "suspected"])),
+        (Some(Cause::Shutdown), json!(["refused", "suspected"])),
+        (Some(Cause::TokenExpired), json!(["refused"])),
+    ] {
+        let filter = OfflineFilter { search: None, reason };
+        let found = json!(net.nodes[0].history.offline(net.now, &filter, window));
+        assert_eq!(column(&found["items"], "endpoint"), names, "{reason:?}");
+    }
+}
+
+#[test]
+fn the_agents_of_an_endpoint_have_their_state_at_that_endpoint() {
+    let mut net = Net::new(1, Options::default());
+    let [_, bad] = ["good", "bad"].map(|endpoint| net.open(0, endpoint, agent("a", 1)));
+    net.change(&bad, TunnelChange::State(AgentState::Unhealthy));
+    for (endpoint, state) in
+        [(None, "unhealthy"), (Some("bad"), "unhealthy"), (Some("good"), "available")]
+    {
+        let filter = AgentFilter { endpoint: endpoint.map(id), ..AgentFilter::default() };
+        assert_eq!(column(&net.agents(0, &filter)["items"], "state"), json!([state]));
+    }
 }
 
 #[test]

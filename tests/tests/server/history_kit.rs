@@ -4,7 +4,7 @@
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
 use pico_core::internal::history::{
     Action, Agent, AgentFilter, Cause, Delivery, History, Input, Observation, OfflineFilter,
-    Options, PeerState, TunnelChange, Window,
+    Options, Outcome, PeerState, TunnelChange, Window,
 };
 use pico_core::internal::records::{Kind, Record};
 use pico_core::routing::{EndpointId, Place};
@@ -24,8 +24,8 @@ pub(crate) struct Net {
     pub(crate) isolated: BTreeSet<usize>,
     /// The attempts of the webhook: the time in seconds, the node and the request.
     pub(crate) attempts: Vec<(u64, usize, Delivery)>,
-    /// Whether the webhook's receiver accepts events.
-    pub(crate) accepts: bool,
+    /// The result of each attempt of the webhook.
+    pub(crate) outcome: Outcome,
     pub(crate) writes: usize,
     pub(crate) events: Vec<pico_core::event::Event>,
     tunnels: BTreeMap<(String, Place), usize>,
@@ -51,7 +51,7 @@ pub(crate) fn id(endpoint: &str) -> EndpointId {
     endpoint.parse().unwrap()
 }
 
-fn boot(node: usize) -> Boot {
+pub(crate) fn boot(node: usize) -> Boot {
     Boot(node as u64 + 1)
 }
 
@@ -71,7 +71,7 @@ impl Net {
             nodes: (0..count).map(member).collect(),
             isolated: BTreeSet::new(),
             attempts: Vec::new(),
-            accepts: true,
+            outcome: Outcome::Accepted,
             writes: 0,
             events: Vec::new(),
             tunnels: BTreeMap::new(),
@@ -171,7 +171,7 @@ impl Net {
                     self.writes += 1;
                 }
                 Action::Deliver(delivery) => {
-                    let result = Input::Delivered(delivery.endpoint.clone(), self.accepts);
+                    let result = Input::Delivered(delivery.endpoint.clone(), self.outcome);
                     member.history.handle(now, result);
                     self.attempts.push((second, node, delivery));
                 }

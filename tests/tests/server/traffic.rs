@@ -336,6 +336,23 @@ fn invented_names_displace_neither_endpoints_nor_their_traces() {
 }
 
 #[test]
+fn old_traces_are_evicted_before_those_of_the_longest_queue() {
+    let mut site = Site::new(&["a"]);
+    site.fail("a", "old");
+    site.pass(900 * SECOND);
+    site.client = site.rig.accept(0, Port::Proxy);
+    for number in 0..10_000 {
+        site.send(&format!("x{number}"), &format!("r{number}"));
+        if number % 500 == 0 {
+            site.pass(3 * SECOND);
+        }
+    }
+    site.pass(3 * SECOND);
+    let causes = ["old", "r0"].map(|id| site.explain(id)["cause"].clone());
+    assert_eq!(json!(causes), json!([null, "no_upstream"]));
+}
+
+#[test]
 fn a_trace_has_the_route_and_the_timings_but_no_credentials() {
     let mut site = Site::new(&["a", "b"]);
     site.send("a", "a/b+c");
@@ -390,7 +407,9 @@ fn metrics_by_endpoint_are_optional_and_limited() {
         let mut site = Site::on(rig, &["a", "b", "c"]);
         site.send("invented", "any");
         site.pass(SECOND);
-        ["a", "b", "c"].into_iter().for_each(|endpoint| site.serve(endpoint, 500, 2));
+        for endpoint in ["a", "b", "c"] {
+            site.serve(endpoint, 500, 2);
+        }
         site.pass(2 * SECOND);
         let at = send(&mut site.rig, "/metrics");
         let mut samples = scrape::samples(site.rig.text(at).split_once("\r\n\r\n").unwrap().1);

@@ -1,9 +1,9 @@
 //! The rules of the webhook (`spec/webhook.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::history_kit::{Net, START_MS, agent};
+use crate::history_kit::{Net, START_MS, agent, boot, id};
 use pico_core::event::Event;
-use pico_core::internal::history::{Cause, Input, Options};
+use pico_core::internal::history::{Cause, Input, Options, Outcome, PeerState};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -17,9 +17,10 @@ fn bodies(net: &Net) -> Vec<Value> {
     net.attempts.iter().map(|(.., it)| serde_json::from_str(&it.body).unwrap()).collect()
 }
 
-/// Returns the sending node and the type of each attempt.
+/// Returns the sending node and the type of each attempt, except probes.
 fn sent(net: &Net) -> Vec<(usize, &str)> {
-    net.attempts.iter().map(|(_, node, it)| (*node, it.id.rsplit('_').next().unwrap())).collect()
+    let events = net.attempts.iter().filter(|(.., it)| !it.is_probe);
+    events.map(|(_, node, it)| (*node, it.id.rsplit('_').next().unwrap())).collect()
 }
 
 #[test]
@@ -56,7 +57,7 @@ fn short_outages_and_endpoints_that_were_never_online_are_not_reported() {
     net.refuse(0, "never", agent("b", 2), true);
     for _ in 0..5 {
         let tunnel = net.open(1, "web", agent("a", 1));
-        net.pass(1);
+        net.pass(30);
         net.close(&tunnel, Cause::NetworkLost);
         net.pass(29);
     }
@@ -80,7 +81,7 @@ fn constant_refusals_do_not_delay_the_event() {
 #[test]
 fn an_event_is_retried_with_backoff_before_the_next_one_and_is_abandoned_after_a_day() {
     let mut net = cluster(1);
-    net.accepts = false;
+    net.outcome = Outcome::Failed;
     let tunnel = net.open(0, "web", agent("a", 1));
     net.close(&tunnel, Cause::Shutdown);
     net.pass(40);
@@ -91,7 +92,7 @@ fn an_event_is_retried_with_backoff_before_the_next_one_and_is_abandoned_after_a
     assert!(net.attempts.iter().all(|(.., delivery)| *delivery == net.attempts[0].2));
     net.pass(2_000);
     assert!(matches!(net.events[..], [Event::WebhookAbandoned { .. }]), "{:?}", net.events);
-    net.accepts = true;
+    net.outcome = Outcome::Accepted;
     net.attempts.clear();
     net.pass(1_000);
     assert_eq!(sent(&net), [(0, "online")]);
@@ -103,11 +104,11 @@ fn another_node_continues_with_the_same_id_and_does_not_repeat_what_was_delivere
     let [done, pending] = ["done", "pending"].map(|name| net.open(2, name, agent("a", 1)));
     net.close(&done, Cause::Shutdown);
     net.pass(40);
-    net.accepts = false;
+    net.outcome = Outcome::Failed;
     net.close(&pending, Cause::Shutdown);
     net.pass(31);
     net.kill(0);
-    net.accepts = true;
+    net.outcome = Outcome::Accepted;
     net.pass(100);
     assert_eq!(sent(&net), [(0, "offline"), (0, "offline"), (1, "offline")]);
     assert_eq!(net.attempts[1].2, net.attempts[2].2);
@@ -116,4 +117,95 @@ fn another_node_continues_with_the_same_id_and_does_not_repeat_what_was_delivere
     net.open(2, "done", agent("a", 2));
     net.pass(100);
     assert_eq!(sent(&net)[3..], [(2, "online")]);
+}
+
+#[test]
+fn a_crash_loop_is_one_outage() {
+    let mut net = cluster(1);
+    for instance in 1..=20 {
+        let tunnel = net.open(0, "web", agent("a", instance));
+        net.pass(1);
+        net.close(&tunnel, Cause::AgentKilled);
+        net.pass(9);
+    }
+    assert_eq!((sent(&net), net.attempts[0].0), (vec![(0, "offline")], 36));
+    net.open(0, "web", agent("a", 21));
+    net.pass(100);
+    assert_eq!(sent(&net), [(0, "offline"), (0, "online")]);
+}
+
+/// Cuts `node` off from the two others, which serve `web`, or connects it again.
+fn link(net: &mut Net, node: usize, is_linked: bool) {
+    let state = if is_linked { PeerState::Alive } else { PeerState::Dead };
+    net.isolated = (!is_linked).then_some(node).into_iter().collect();
+    net.announce(node, state);
+    for other in (0..3).filter(|other| *other != node) {
+        net.input(node, Input::Peer(boot(other), state));
+    }
+    net.input(node, Input::Online(id("web"), is_linked));
+}
+
+#[test]
+fn a_node_that_was_cut_off_does_not_report_outages_that_never_happened() {
+    // Node 0 remains the sender afterwards, and node 1 does not.
+    for node in [0, 1] {
+        for (outcome, expected) in
+            [(Outcome::NotSent, &[][..]), (Outcome::Failed, &[(0, "online")])]
+        {
+            let mut net = cluster(3);
+            let tunnel = net.open(2, "web", agent("a", 1));
+            net.pass(100);
+            link(&mut net, node, false);
+            net.outcome = outcome;
+            net.pass(35);
+            assert_eq!(sent(&net)[0], (node, "offline"));
+            net.attempts.clear();
+            net.outcome = Outcome::Accepted;
+            // The receiver is reachable before the nodes find each other.
+            net.pass(if outcome == Outcome::NotSent { 15 } else { 0 });
+            link(&mut net, node, true);
+            net.pass(200);
+            assert_eq!(sent(&net), expected, "{node} {outcome:?}");
+            net.close(&tunnel, Cause::Shutdown);
+            net.pass(40);
+            assert_eq!(sent(&net)[expected.len()..], [(0, "offline")]);
+        }
+    }
+}
+
+#[test]
+fn a_real_outage_is_reported_when_the_receiver_becomes_reachable() {
+    let mut net = cluster(2);
+    net.open(1, "web", agent("a", 1));
+    net.pass(5);
+    net.kill(1);
+    net.outcome = Outcome::NotSent;
+    net.pass(60);
+    net.open(0, "web", agent("a", 1));
+    net.attempts.clear();
+    net.outcome = Outcome::Accepted;
+    net.pass(100);
+    assert_eq!(sent(&net), [(0, "offline"), (0, "online")]);
+}
+
+#[test]
+fn an_unsent_event_does_not_hide_one_that_the_other_side_delivered() {
+    let mut net = cluster(3);
+    let tunnel = net.open(2, "web", agent("a", 1));
+    net.pass(100);
+    net.close(&tunnel, Cause::Shutdown);
+    net.pass(10);
+    // Node 1 measures the outage from here, so its event is the later one.
+    net.input(1, Input::Online(id("web"), true));
+    link(&mut net, 1, false);
+    net.pass(25);
+    net.open(2, "web", agent("a", 2));
+    net.input(1, Input::Online(id("web"), false));
+    net.outcome = Outcome::NotSent;
+    net.pass(15);
+    assert_eq!(sent(&net), [(0, "offline"), (1, "offline")]);
+    net.outcome = Outcome::Accepted;
+    link(&mut net, 1, true);
+    net.pass(100);
+    assert_eq!(sent(&net)[2..], [(0, "online")]);
 }

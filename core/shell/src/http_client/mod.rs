@@ -34,6 +34,8 @@ pub struct Client {
     pub tls: ClientTls,
     /// Maximum time for a request, including DNS lookups, redirects and the response body.
     pub timeout: Duration,
+    /// The part of [`Self::timeout`] that is available for connecting.
+    pub(crate) connect_timeout: Duration,
     /// Maximum size of a response body in bytes.
     pub body_max: usize,
     /// Maximum number of redirects to follow. With 0, a redirect is an ordinary response.
@@ -93,6 +95,7 @@ impl Client {
         Self {
             tls: ClientTls::default(),
             timeout: Duration::from_secs(10),
+            connect_timeout: Duration::MAX,
             body_max: 1 << 20,
             redirects_max: 5,
             use_proxy: true,
@@ -133,7 +136,8 @@ impl Client {
         let (host, port, profile) = self.route(&request.url, tls)?;
         let addresses = self.look_up(host, port, left())?;
         // Divide the time among the addresses, because the first may be unreachable.
-        let share = left() / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+        let count = u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+        let share = left().min(self.connect_timeout) / count;
         let mut handle = (self.start)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
         let body = Some(&*request.body).filter(|body| !body.is_empty());
         let mut fault = Fault::Unreachable;
@@ -164,7 +168,8 @@ impl Client {
         Builder::new()
             .name("pico-lookup".into())
             .spawn(move || sender.send(resolve(&host, port)))?;
-        Ok(resolved.recv_timeout(timeout).map_err(|_| Error::TimedOut)??)
+        let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
+        Ok(resolved.recv_timeout(timeout).map_err(timed_out)??)
     }
 
     /// Waits for the complete response.

@@ -56,7 +56,7 @@ pub fn node_event(event: &Event) {
         }
     } else if let Event::HistoryFull { endpoint, suppressed, .. } = event {
         let suppressed = Some(*suppressed).filter(|count| *count > 0);
-        let hint = "new endpoints get no history and no webhook; lower history.retention";
+        let hint = "the subject with the most history loses its oldest offline endpoints";
         warn!(target: PROCESS, %endpoint, suppressed, hint, "the history is full");
     } else if let Event::WebhookAbandoned { endpoint, id, .. } = event {
         let hint = "the event is not retried any more; check webhook.url and its server";

@@ -290,8 +290,8 @@ impl Plan {
     /// Starts the threads that send the webhook's requests, if there is a webhook.
     fn webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
         let post = self.post.clone();
-        let report = move |endpoint, success| {
-            post.to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, success))));
+        let report = move |endpoint, outcome| {
+            post.to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, outcome))));
         };
         self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }

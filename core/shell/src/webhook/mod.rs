@@ -1,7 +1,7 @@
 //! Signs and sends the webhook's requests (`spec/webhook.md`). The control plane decides what to
 //! send and when to retry.
 
-use crate::http_client::{Client, Request, Url};
+use crate::http_client::{Client, Error, Request, Url};
 use crate::log;
 use crate::parse::secret::read_secret_line;
 use crate::sys::clock::Clock;
@@ -10,13 +10,14 @@ use crate::transport::tls::{ClientTls, ReloadedConfig};
 use aws_lc_rs::hmac;
 use data_encoding::{BASE64, BASE64_NOPAD};
 use http::Method;
-use pico_core::internal::history::Delivery;
+use pico_core::internal::history::{Delivery, Outcome};
 use pico_core::routing::EndpointId;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Builder;
+use std::time::Duration;
 
 /// The server that receives the webhook.
 #[derive(Clone, Debug)]
@@ -53,12 +54,12 @@ impl Receiver {
     }
 
     /// Starts the threads that send requests, which end when the returned channel is dropped. They
-    /// call `report` with the success of each delivery.
+    /// call `report` with the outcome of each delivery.
     ///
     /// The channel needs no limit, because the control plane limits the deliveries in flight.
     pub(crate) fn start<P: Platform>(
         &self,
-        report: impl Fn(EndpointId, bool) + Clone + Send + 'static,
+        report: impl Fn(EndpointId, Outcome) + Clone + Send + 'static,
     ) -> io::Result<Sender<Delivery>> {
         let (sender, deliveries) = mpsc::channel::<Delivery>();
         let deliveries = Arc::new(Mutex::new(deliveries));
@@ -70,28 +71,43 @@ impl Receiver {
             Builder::new().name("pico-webhook".into()).spawn(move || {
                 let mut client = Client::new::<P>();
                 (client.tls, client.redirects_max) = (receiver.tls.clone(), 0);
+                client.connect_timeout = CONNECT_TIMEOUT;
                 while let Some(delivery) = next() {
                     let result = receiver.send(&mut client, &delivery);
-                    log::webhook::attempted(&delivery, &result);
-                    report(delivery.endpoint, result.is_ok());
+                    let outcome = result.as_ref().err().map_or(Outcome::Accepted, |error| error.0);
+                    log::webhook::attempted(&delivery, &result.map_err(|(_, why)| why));
+                    report(delivery.endpoint, outcome);
                 }
             })?;
         }
         Ok(sender)
     }
 
-    fn send(&self, client: &mut Client, delivery: &Delivery) -> Result<(), String> {
+    fn send(&self, client: &mut Client, delivery: &Delivery) -> Result<(), (Outcome, String)> {
+        let request = self.request(delivery).map_err(|why| (Outcome::NotSent, why))?;
+        let response = client.send(request).map_err(|why| {
+            let is_unsent = matches!(why, Error::Tls(_) | Error::Io(_) | Error::Connect(_));
+            (if is_unsent { Outcome::NotSent } else { Outcome::Failed }, why.to_string())
+        })?;
+        let status = response.head.status;
+        if delivery.is_probe || status.is_success() {
+            return Ok(());
+        }
+        Err((Outcome::Failed, format!("expected a 2xx status, received {}", status.as_u16())))
+    }
+
+    fn request(&self, delivery: &Delivery) -> Result<Request, String> {
         // The file is read each time, so that the secret can be rotated without a restart.
         let (secret, timestamp) = (read_secret(&self.secret_file)?, Clock::wall().as_unix());
+        if delivery.is_probe {
+            return Ok(Request::new(Method::OPTIONS, self.url.clone()));
+        }
         let request = Request::new(Method::POST, self.url.clone())
             .header("Content-Type", "application/json")?
             .header("webhook-id", &delivery.id)?
             .header("webhook-timestamp", &timestamp.to_string())?
             .header("webhook-signature", &sign(&secret, &delivery.id, timestamp, &delivery.body))?;
-        let response = client.send(request.body(&*delivery.body)).map_err(|why| why.to_string())?;
-        let status = response.head.status;
-        let failure = || format!("expected a 2xx status, received {}", status.as_u16());
-        status.is_success().then_some(()).ok_or_else(failure)
+        Ok(request.body(&*delivery.body))
     }
 }
 
@@ -115,6 +131,8 @@ fn sign(secret: &[u8], id: &str, timestamp: u64, body: &str) -> String {
     format!("v1,{}", BASE64.encode(tag.as_ref()))
 }
 
+/// Less than the timeout of a request, so that a failure to connect is recognized as such.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The minimum length of a secret, in bytes.
 const SECRET_MIN: usize = 24;
 

@@ -1,16 +1,14 @@
 //! The connected agents of the whole cluster.
 
 use super::{Page, contains, non_empty};
-use crate::history::entry::{Agent, Entry, Kind, TokenTimes};
-use crate::history::log::Log;
+use crate::history::entry::{Agent, Kind, TokenTimes};
+use crate::history::summary::OpenEntry;
 use crate::history::{History, Millis, millis};
-use crate::id::Boot;
 use crate::routing::{AgentState, EndpointId};
 use crate::time::Instant;
-use alloc::collections::BTreeMap;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -21,7 +19,7 @@ use serde::Serialize;
 /// Selects agents. An agent must satisfy all conditions that are set.
 #[derive(Clone, Default, Debug)]
 pub struct AgentFilter {
-    /// An endpoint that the agent serves.
+    /// An endpoint that the agent serves. The result then ignores the agent's other endpoints.
     pub endpoint: Option<EndpointId>,
     /// The subject of the agent's token.
     pub subject: Option<String>,
@@ -52,17 +50,16 @@ impl AgentFilter {
     }
 
     fn matches(&self, process: &Process<'_>, now: Millis) -> bool {
-        let Agent { address, name, version, subject, .. } = &*process.agent;
+        let Agent { address, name, version, subject, .. } = process.agent;
         let is_version =
             |it: &String| it == version || version.split_once('/').is_some_and(|v| v.1 == it);
         let expires_within =
             |within| process.token.is_some_and(|it| it.expires <= now + millis(within));
         let is_found = |part: &String| {
-            let endpoints = process.endpoints.iter().map(|id| id.as_str());
+            let endpoints = process.endpoints().map(EndpointId::as_str);
             endpoints.chain([name.as_str(), subject]).any(|text| contains(text, part))
         };
-        self.endpoint.as_ref().is_none_or(|id| process.endpoints.contains(&id))
-            && self.subject.as_ref().is_none_or(|wanted| wanted == subject)
+        self.subject.as_ref().is_none_or(|wanted| wanted == subject)
             && self.version.as_ref().is_none_or(is_version)
             && self.network.is_none_or(|network| network.contains(address))
             && self.search.as_ref().is_none_or(is_found)
@@ -73,41 +70,40 @@ impl AgentFilter {
     }
 }
 
-/// The open entries of one agent, for all its endpoints.
+/// An open entry, with its agent's instance ID and its endpoint.
+type Link<'a> = (u64, &'a EndpointId, &'a OpenEntry);
+
+/// The open entries of one agent.
 struct Process<'a> {
-    agent: Arc<Agent>,
-    connected: Millis,
+    agent: &'a Agent,
     /// The token that expires last. A tunnel with an older one is about to be replaced.
     token: Option<TokenTimes>,
     state: AgentState,
-    nodes: Vec<Boot>,
-    endpoints: Vec<&'a EndpointId>,
+    /// Sorted by endpoint.
+    links: &'a [Link<'a>],
 }
 
 impl<'a> Process<'a> {
-    fn add(&mut self, id: &'a EndpointId, entry: &Entry) {
-        if entry.kind == Kind::Unhealthy {
-            self.state = AgentState::Unhealthy;
-        } else if entry.kind == Kind::Paused && self.state == AgentState::Available {
-            self.state = AgentState::Paused;
-        }
-        if entry.token > self.token {
-            (self.token, self.agent) = (entry.token, Arc::clone(&entry.agent));
-        }
-        self.connected = self.connected.min(entry.last);
-        if !self.nodes.contains(&entry.node) {
-            self.nodes.push(entry.node);
-        }
-        if self.endpoints.last() != Some(&id) {
-            self.endpoints.push(id);
-        }
+    fn of(links: &'a [Link<'a>]) -> Option<Self> {
+        let (.., newest) = links.iter().rev().max_by_key(|(.., entry)| entry.token)?;
+        let has = |kind| links.iter().any(|(.., entry)| entry.kind == kind);
+        let state = match (has(Kind::Unhealthy), has(Kind::Paused)) {
+            (true, _) => AgentState::Unhealthy,
+            (false, true) => AgentState::Paused,
+            (false, false) => AgentState::Available,
+        };
+        Some(Self { agent: &newest.agent, token: newest.token, state, links })
+    }
+
+    fn endpoints(&self) -> impl Iterator<Item = &'a EndpointId> + use<'a> {
+        self.links.chunk_by(|a, b| a.1 == b.1).filter_map(|same| Some(same.first()?.1))
     }
 
     fn is_expiring(&self, now: Millis) -> bool {
         self.token.is_some_and(|token| token.expires <= now + token.notice)
     }
 
-    fn key(&self) -> (&str, u64) {
+    fn key(&self) -> (&'a str, u64) {
         (&self.agent.name, self.agent.instance)
     }
 }
@@ -147,20 +143,25 @@ impl History {
         filter: &AgentFilter,
         limit: usize,
     ) -> impl Serialize + use<> {
-        let (now_ms, all) = (self.at(now).unix, self.processes());
+        let (now_ms, links) = (self.at(now).unix, self.links(filter.endpoint.as_ref()));
+        let all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Process::of).collect();
         let count =
-            |counts: &dyn Fn(&Process<'_>) -> bool| all.values().filter(|it| counts(it)).count();
-        let mut found: Vec<_> = all.values().filter(|it| filter.matches(it, now_ms)).collect();
+            |counts: &dyn Fn(&Process<'_>) -> bool| all.iter().filter(|it| counts(it)).count();
+        let mut found: Vec<_> = all.iter().filter(|it| filter.matches(it, now_ms)).collect();
         let total = found.len();
         if let Some((name, instance)) = &filter.after {
             found.retain(|process| process.key() > (name.as_str(), *instance));
         }
+        let has_more = found.len() > limit;
+        if has_more {
+            found.select_nth_unstable_by_key(limit, |process| process.key());
+            found.truncate(limit);
+        }
         found.sort_unstable_by_key(|process| process.key());
-        let last = found.get(limit.wrapping_sub(1)).filter(|_| found.len() > limit);
-        let next = last.map(|last| {
+        let next = found.last().filter(|_| has_more).map(|last| {
             format!("{}-{:x}", HEXLOWER.encode(last.agent.name.as_bytes()), last.agent.instance)
         });
-        let items = found.iter().take(limit).map(|it| self.agent_row(it, now_ms)).collect();
+        let items = found.iter().map(|it| self.agent_row(it, now_ms)).collect();
         Report {
             outdated: count(&|process| is_outdated(&process.agent.version)),
             expiring: count(&|process| process.is_expiring(now_ms)),
@@ -170,32 +171,23 @@ impl History {
         }
     }
 
-    /// Groups the open entries of all online endpoints by the agent's instance ID.
-    fn processes(&self) -> BTreeMap<u64, Process<'_>> {
-        let mut all = BTreeMap::new();
-        for (id, value) in self.store.iter().filter(|(id, _)| self.online.contains(*id)) {
-            let entries = Log::decode(value).unwrap_or_default().entries;
-            for entry in entries.iter().filter(|entry| self.nodes.end_of(entry).is_none()) {
-                let new = || Process {
-                    agent: Arc::clone(&entry.agent),
-                    connected: entry.last,
-                    token: None,
-                    state: AgentState::Available,
-                    nodes: Vec::new(),
-                    endpoints: Vec::new(),
-                };
-                all.entry(entry.agent.instance).or_insert_with(new).add(id, entry);
-            }
+    /// Returns the open entries of one online endpoint or of all, sorted by the agent's instance ID.
+    fn links(&self, only: Option<&EndpointId>) -> Vec<Link<'_>> {
+        let one = only.and_then(|id| self.store.summary(id));
+        let one = one.map(|(id, summary)| (id, summary, self.online.contains(id)));
+        let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
+        let mut links = Vec::new();
+        for (id, summary, _) in all.chain(one).filter(|(.., is_online)| *is_online) {
+            links.extend(summary.open(&self.nodes).map(|entry| (entry.agent.instance, id, entry)));
         }
-        all
+        links.sort_by_key(|(instance, ..)| *instance);
+        links
     }
 
     fn agent_row(&self, process: &Process<'_>, now: Millis) -> Row {
-        let Agent { instance, address, name, version, subject } = &*process.agent;
-        let nodes = process.nodes.iter().filter_map(|node| self.nodes.name(*node));
-        let mut nodes: Vec<String> = nodes.map(String::from).collect();
-        nodes.sort_unstable();
-        let endpoints = process.endpoints.iter().take(ENDPOINTS_SHOWN);
+        let Agent { instance, address, name, version, subject } = process.agent;
+        let entries = || process.links.iter().map(|(.., entry)| entry);
+        let nodes: BTreeSet<_> = entries().filter_map(|it| self.nodes.name(it.node)).collect();
         Row {
             id: format!("{instance:016x}"),
             name: name.clone(),
@@ -206,10 +198,14 @@ impl History {
             token_expires_ms: process.token.map(|token| token.expires),
             token_expiring: process.is_expiring(now),
             state: process.state.name(),
-            connected_ms: process.connected,
-            nodes,
-            endpoints: endpoints.map(|id| id.as_str().into()).collect(),
-            endpoints_total: process.endpoints.len(),
+            connected_ms: entries().map(|entry| entry.last).min().unwrap_or(now),
+            nodes: nodes.into_iter().map(String::from).collect(),
+            endpoints: process
+                .endpoints()
+                .take(ENDPOINTS_SHOWN)
+                .map(|id| id.as_str().into())
+                .collect(),
+            endpoints_total: process.endpoints().count(),
         }
     }
 }
@@ -220,8 +216,9 @@ fn is_outdated(software: &str) -> bool {
         let mut parts = version.split(['.', '-', '+']).map(|part| part.parse::<u32>().ok());
         Some([parts.next()??, parts.next()??, parts.next()??])
     };
-    let theirs = software.strip_prefix("pico/").and_then(parse);
-    theirs.is_some_and(|theirs| Some(theirs) < parse(env!("CARGO_PKG_VERSION")))
+    let own = env!("CARGO_PKG_VERSION");
+    let theirs = software.strip_prefix("pico/").filter(|theirs| *theirs != own).and_then(parse);
+    theirs.is_some_and(|theirs| Some(theirs) < parse(own))
 }
 
 /// The maximum number of endpoints that are named for one agent.

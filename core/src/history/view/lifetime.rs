@@ -92,6 +92,11 @@ impl<'a> Lifetime<'a> {
         self.last_tunnel().is_some_and(|span| span.end.is_none())
     }
 
+    /// Returns whether any tunnel was open at `time`.
+    pub(in crate::history) fn was_connected_at(&self, time: Millis) -> bool {
+        self.tunnels().any(|period| period.first.start() < time && time < period.last.until())
+    }
+
     /// Returns the tunnel that closed last, or one that is open.
     pub(in crate::history) fn last_tunnel(&self) -> Option<Span<'a>> {
         self.tunnels().map(|period| period.last).max_by_key(|it| (it.until(), it.entry.key()))

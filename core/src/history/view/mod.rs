@@ -15,7 +15,9 @@ pub(super) use payload::webhook_body;
 
 use super::entry::{Agent, Entry};
 use super::nodes::Nodes;
+use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
+use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
@@ -112,7 +114,7 @@ impl Item {
         Self { reason: Some(cause), hint: cause.hint(), ..item }
     }
 
-    /// Adds the same event as another node saw it.
+    /// Adds other occurrences of the same event. The latest one provides the details.
     fn absorb(&mut self, other: Self) {
         let (at_ms, count) = (self.at_ms.min(other.at_ms), self.count.saturating_add(other.count));
         if other.last_ms > self.last_ms {
@@ -146,6 +148,15 @@ impl Who {
 }
 
 impl History {
+    /// Iterates over all endpoints in order, with whether each is online.
+    fn summaries(&self) -> impl Iterator<Item = (&EndpointId, &Summary, bool)> {
+        let mut online = self.online.iter().peekable();
+        self.store.iter().map(move |(id, summary)| {
+            while online.next_if(|other| *other < id).is_some() {}
+            (id, summary, online.next_if_eq(&id).is_some())
+        })
+    }
+
     /// Returns the start and the end of the period that a query at `now` covers.
     fn period(&self, now: Instant, window: Window) -> (Millis, Millis) {
         let now = self.at(now);

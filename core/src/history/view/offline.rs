@@ -4,7 +4,6 @@ use super::endpoint::refusals;
 use super::lifetime::Lifetime;
 use super::unattributed::Suspects;
 use super::{Item, Page, Who, Window, contains};
-use crate::history::log::Log;
 use crate::history::{Cause, History, Millis};
 use crate::routing::EndpointId;
 use crate::time::Instant;
@@ -48,25 +47,29 @@ impl History {
             filter.reason.is_none_or(has_reason)
                 && refusal.map_or(row.since_ms, |refusal| refusal.last_ms) >= from
         };
-        let found = self.store.iter().filter_map(|(id, value)| {
-            let matches = filter.search.as_ref().is_none_or(|part| contains(id.as_str(), part));
-            let value = Some(value).filter(|_| matches && !self.online.contains(id))?;
-            let row = self.offline_row(now, id, value, &suspects).filter(is_wanted)?;
-            Some((row.since_ms, id, value))
+        let found = self.summaries().filter_map(|(id, summary, is_online)| {
+            if is_online || !filter.search.as_ref().is_none_or(|it| contains(id.as_str(), it)) {
+                return None;
+            }
+            // Decode the history only if the summary is not enough to decide.
+            let since = summary.offline_since(&self.nodes, now)?;
+            let may_be_recent = || {
+                since >= from
+                    || summary.refused.is_some_and(|(_, latest)| latest >= from)
+                    || suspects.may_concern(id, summary)
+            };
+            let is_found = (since >= from && filter.reason.is_none())
+                || (may_be_recent()
+                    && self.offline_row(now, id, &suspects).as_ref().is_some_and(is_wanted));
+            is_found.then_some((since, id))
         });
         // Only the rows of one page are kept in memory.
-        let page = Page::of(now, found.collect(), window, |(since, ..)| *since);
-        page.map(|(_, id, value)| self.offline_row(now, id, value, &suspects))
+        let page = Page::of(now, found.collect(), window, |(since, _)| *since);
+        page.map(|(_, id)| self.offline_row(now, id, &suspects))
     }
 
-    fn offline_row(
-        &self,
-        now: Millis,
-        id: &EndpointId,
-        value: &[u8],
-        suspects: &Suspects,
-    ) -> Option<Row> {
-        let log = Log::decode(value)?;
+    fn offline_row(&self, now: Millis, id: &EndpointId, suspects: &Suspects) -> Option<Row> {
+        let log = self.store.get(id)?;
         let (lifetime, refusals) = (Lifetime::of(&log, &self.nodes), refusals(&log, &self.nodes));
         let (since_ms, reason, who) = if let Some(last) = lifetime.last_tunnel() {
             // The routes change before the record does.
@@ -74,7 +77,7 @@ impl History {
             (since, cause, Who::of(last.entry, &self.nodes))
         } else {
             let first = refusals.iter().min_by_key(|item| item.at_ms)?;
-            (first.at_ms, first.reason?, first.who.clone())
+            (first.at_ms, first.reason.unwrap_or(Cause::Unknown), first.who.clone())
         };
         let later = refusals.into_iter().chain(suspects.concerning(id, &lifetime));
         let later = later.filter(|item| item.last_ms >= since_ms);

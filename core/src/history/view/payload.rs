@@ -4,7 +4,7 @@ use super::Who;
 use crate::history::entry::Kind;
 use crate::history::log::Log;
 use crate::history::nodes::Nodes;
-use crate::history::webhook::Notice;
+use crate::history::notice::Notice;
 use crate::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use crate::wall::Wall;

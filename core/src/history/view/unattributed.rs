@@ -3,9 +3,8 @@
 use super::lifetime::{Lifetime, Period};
 use super::{Item, Page, Who, Window, non_empty};
 use crate::history::cause::alert_name;
-use crate::history::entry::Kind;
-use crate::history::log::Log;
 use crate::history::strangers::{RETENTION, Stranger};
+use crate::history::summary::Summary;
 use crate::history::{Cause, History};
 use crate::routing::EndpointId;
 use crate::time::Instant;
@@ -49,8 +48,14 @@ pub(super) struct Suspects {
 }
 
 impl Suspects {
+    /// Returns whether [`Self::concerning`] can return anything for the endpoint.
+    pub(super) fn may_concern(&self, id: &EndpointId, summary: &Summary) -> bool {
+        self.by_endpoint.contains_key(id)
+            || summary.addresses.iter().any(|address| self.by_address.contains_key(address))
+    }
+
     /// Returns the failures that name the endpoint, and the failed handshakes from an address that
-    /// one of its agents had left.
+    /// one of its agents had left. Anybody can cause these, so all with one reason are one item.
     pub(super) fn concerning(&self, id: &EndpointId, lifetime: &Lifetime<'_>) -> Vec<Item> {
         let mut items = self.by_endpoint.get(id).cloned().unwrap_or_default();
         let address = |period: &Period<'_>| period.last.entry.agent.address;
@@ -63,6 +68,14 @@ impl Suspects {
             };
             items.extend(failures.iter().filter(had_left).cloned());
         }
+        items.sort_by_key(|item| item.reason);
+        items.dedup_by(|item, kept| {
+            let is_same = item.reason == kept.reason;
+            if is_same {
+                kept.absorb(item.clone());
+            }
+            is_same
+        });
         items
     }
 }
@@ -125,20 +138,23 @@ impl History {
         items
     }
 
-    /// Returns the endpoints that had a tunnel from each address, and whether each is online.
+    /// Returns the endpoints that had a tunnel from each address, and whether each is online. The
+    /// offline ones come first.
     fn endpoints_at(
         &self,
         addresses: impl Iterator<Item = IpAddr>,
-    ) -> BTreeMap<IpAddr, BTreeSet<(bool, &EndpointId)>> {
-        let mut seen: BTreeMap<_, _> = addresses.map(|at| (at, BTreeSet::new())).collect();
+    ) -> BTreeMap<IpAddr, Vec<(bool, &EndpointId)>> {
+        let mut seen: BTreeMap<_, _> = addresses.map(|at| (at, Vec::new())).collect();
         let count = if seen.is_empty() { 0 } else { usize::MAX };
-        for (id, value) in self.store.iter().take(count) {
-            let entries = Log::decode(value).unwrap_or_default().entries;
-            for entry in entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
-                if let Some(endpoints) = seen.get_mut(&entry.agent.address) {
-                    endpoints.insert((self.online.contains(id), id));
+        for (id, summary, is_online) in self.summaries().take(count) {
+            for address in &summary.addresses {
+                if let Some(endpoints) = seen.get_mut(address) {
+                    endpoints.push((is_online, id));
                 }
             }
+        }
+        for endpoints in seen.values_mut() {
+            endpoints.sort_by_key(|(is_online, _)| *is_online);
         }
         seen
     }

@@ -182,7 +182,10 @@ fn endpoint_table(page: &Value, items: &[Value]) -> (Table, Vec<String>) {
     let start = time(&page["timeline"][0]["from_ms"]);
     let share = share.map(|share| format!(", and was online {share}% of the time since {start}"));
     let mut notes = vec![format!("{endpoint} is {state}{}", share.unwrap_or_default())];
-    notes.extend(hints(items.iter().take(usize::from(state == "offline"))));
+    // Anybody can cause an unverified item, so it must not replace the hint of a verified one.
+    let verified = items.iter().find(|item| !is_unverified(item));
+    let latest = verified.filter(|item| item["hint"].is_string()).or_else(|| items.first());
+    notes.extend(hints(latest.into_iter().filter(|_| state == "offline")));
     notes.extend(items.iter().any(is_unverified).then(|| UNVERIFIED.into()));
     (table, notes)
 }
