@@ -5,6 +5,9 @@ use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::internal::agent::InProcess;
 
+/// The preface of an HTTP/2 server: an empty SETTINGS frame.
+const SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
+
 fn online() -> (Rig, Node) {
     let mut options = settings(&["a"]);
     options.listeners[0].service.host = "localhost".into();
@@ -25,6 +28,10 @@ fn accept(rig: &mut Rig, client: &str) -> ConnId {
 
 fn from(client: &str) -> [(&str, &str); 1] {
     [("X-Forwarded-For", client)]
+}
+
+fn grpc(client: &str) -> [(&str, &str); 2] {
+    [("content-type", "application/grpc"), ("X-Forwarded-For", client)]
 }
 
 #[test]
@@ -60,11 +67,12 @@ fn an_http1_connection_is_reused_only_for_the_same_client() {
 #[test]
 fn an_http2_connection_is_shared_only_by_the_same_client() {
     let (mut rig, mut node) = online();
-    let grpc = |client| [("content-type", "application/grpc"), ("X-Forwarded-For", client)];
     node.call(&mut rig, "POST", &grpc("192.0.2.1"), false);
     let first = accept(&mut rig, "192.0.2.1:0");
     node.call(&mut rig, "POST", &grpc("192.0.2.2"), false);
     let second = accept(&mut rig, "192.0.2.2:0");
+    rig.receive(first, SETTINGS);
+    rig.receive(second, SETTINGS);
     assert!(rig.text(first).starts_with("PRI * HTTP/2.0") && !rig.text(second).is_empty());
     node.call(&mut rig, "POST", &grpc("192.0.2.1"), false);
     assert!(rig.dials.is_empty());
@@ -93,4 +101,37 @@ fn a_withdrawn_request_has_not_started() {
         node.pump(&mut rig);
         assert_eq!(node.heard(call), [result]);
     }
+}
+
+#[test]
+fn an_http2_request_waits_for_the_preface_and_has_not_started_without_it() {
+    let (mut rig, mut node) = online();
+    let [(lost, first), (served, second)] = ["192.0.2.1", "192.0.2.2"].map(|client| {
+        let call = node.call(&mut rig, "POST", &grpc(client), true);
+        (call, accept(&mut rig, &format!("{client}:0")))
+    });
+    rig.input(Input::Lost { conn: first, fault: Fault::Reset });
+    node.pump(&mut rig);
+    assert_eq!(node.heard(lost), ["ServiceUnreachable false"]);
+
+    rig.receive(second, SETTINGS);
+    // A HEADERS frame with status 200 that ends stream 1.
+    rig.receive(second, b"\0\0\x01\x01\x05\0\0\0\x01\x88");
+    node.pump(&mut rig);
+    assert!(node.heard(served).concat().starts_with("200"));
+}
+
+#[test]
+fn a_connection_without_a_preface_is_replaced() {
+    let (mut rig, mut node) = online();
+    node.call(&mut rig, "POST", &grpc("192.0.2.1"), true);
+    accept(&mut rig, "192.0.2.1:0");
+    rig.pass([&mut node], 5);
+    assert!(rig.dials.is_empty(), "a busy service has time to respond");
+    for _ in 0..pico_core::Limits::default().idle_timeout.as_secs() {
+        if rig.dials.is_empty() {
+            rig.pass([&mut node], 1);
+        }
+    }
+    accept(&mut rig, "192.0.2.1:0");
 }

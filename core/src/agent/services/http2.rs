@@ -150,28 +150,30 @@ impl Http2 {
         self.sharing.at(listener).conns.get(&peer).into_iter().flatten().filter_map(machine)
     }
 
-    /// Returns whether the service has stopped responding on a connection. A new connection is then
-    /// used only after its HTTP/2 preface arrives, because the kernel accepts connections even if
-    /// the service is too busy to read them.
-    fn is_silent(&self, listener: ListenerKey, peer: Peer) -> bool {
-        self.established(listener, peer).any(|(_, http)| http.is_silent())
+    /// Returns whether a new connection is used only after the service's HTTP/2 preface arrives.
+    ///
+    /// An in-process service that shuts down closes new connections unread, without a `GOAWAY` that
+    /// would allow a retry. Another service may have stopped responding, while the kernel still
+    /// accepts its connections.
+    fn needs_preface(&self, listener: ListenerKey, peer: Peer) -> bool {
+        peer.is_some() || self.established(listener, peer).any(|(_, http)| http.is_silent())
     }
 
     /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
     fn awaits_preface(&self, listener: ListenerKey, peer: Peer) -> bool {
         let is_new = |http: &Machine| !http.is_silent() && !http.is_greeted() && !http.is_leaving();
-        self.is_silent(listener, peer)
+        self.needs_preface(listener, peer)
             && self.established(listener, peer).any(|(_, http)| is_new(http))
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
     fn room(&self, listener: ListenerKey, request: &Request) -> Option<(ConnId, StreamId)> {
-        let silent = self.is_silent(listener, request.peer());
+        let needs_preface = self.needs_preface(listener, request.peer());
         let upload = request.head().filter(|_| request.has_body());
         let upload = upload.filter(|_| !self.sharing.at(listener).dial_failed);
         self.established(listener, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
-            let responds = !http.is_silent() && (!silent || http.is_greeted());
+            let responds = !http.is_silent() && (!needs_preface || http.is_greeted());
             (responds && upload.is_none_or(|head| http.has_window_for(head)))
                 .then_some((conn, stream))
         })
@@ -180,6 +182,8 @@ impl Http2 {
     /// Assigns waiting calls to connections with available streams, and dials a new connection if
     /// there are none.
     fn serve_waiting(&mut self, cx: &mut Callers<'_>, listener: ListenerKey) {
+        // A call that waits for the preface on its client's connection must not delay other clients.
+        let mut skipped = Vec::new();
         while let Some(id) = self.sharing.at(listener).waiting.front().copied() {
             let Some(call) = cx.calls.get_mut(id) else {
                 self.sharing.at_mut(listener).waiting.pop_front();
@@ -202,6 +206,8 @@ impl Http2 {
                     && call.request.is_unseen_within(self.limits.replay_bytes);
                 call.request.start(keep, |word| shared.send(cx.io.now(), stream, word));
                 cx.io.mark(conn);
+            } else if greeting && call.request.peer().is_some() {
+                skipped.extend(sharing.waiting.pop_front());
             } else if sharing.dialer.is_none() && !greeting {
                 sharing.waiting.pop_front();
                 sharing.dialer = Some(id);
@@ -216,8 +222,32 @@ impl Http2 {
                 let route = call.route;
                 self.dial(cx, id, route, next);
             } else {
-                return;
+                break;
             }
+        }
+        for id in skipped.into_iter().rev() {
+            self.sharing.at_mut(listener).waiting.push_front(id);
+        }
+    }
+
+    /// Fails the waiting calls of a client whose connection an in-process service closed before its
+    /// preface. The service has seen none of them.
+    fn fail_waiting(
+        &mut self,
+        cx: &mut Callers<'_>,
+        listener: ListenerKey,
+        peer: Peer,
+        reason: Reason,
+    ) {
+        for id in core::mem::take(&mut self.sharing.at_mut(listener).waiting) {
+            if cx.calls.get_mut(id).is_none_or(|call| call.request.peer() != peer) {
+                self.sharing.at_mut(listener).waiting.push_back(id);
+                continue;
+            }
+            if reason == Reason::BadResponse {
+                cx.report_defect(id, Defect::for_response(Cause::NoHttp2));
+            }
+            cx.unreachable(id, Fault::Reset);
         }
     }
 
@@ -296,10 +326,14 @@ impl Http2 {
     pub(super) fn abandon(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
         let dialing = self.conns.get(conn).filter(|shared| shared.is_dialing());
         let dialer = dialing.and_then(|shared| self.sharing.at(shared.listener).dialer);
+        let listener = self.conns.get(conn).map(|shared| shared.listener);
         self.close(cx.io, conn);
         if let Some((id, call)) = dialer.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
             let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
             self.dial(cx, id, route, next);
+        } else if let Some(listener) = listener {
+            // Calls may have been waiting for the connection's preface.
+            self.serve_waiting(cx, listener);
         }
     }
 
@@ -361,7 +395,10 @@ impl Http2 {
                     // just be slow to send its HTTP/2 preface.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
                     let sharing = self.sharing.at_mut(listener);
-                    if !shared.used && !is_late && !sharing.waiting.is_empty() {
+                    if shared.peer.is_some() && !is_late && !http.is_greeted() {
+                        let peer = shared.peer;
+                        self.fail_waiting(cx, listener, peer, reason);
+                    } else if !shared.used && !is_late && !sharing.waiting.is_empty() {
                         sharing.unused_closes += 1;
                     }
                     self.close(cx.io, conn);
@@ -371,9 +408,10 @@ impl Http2 {
                     // identifies the requests that can be retried.
                     if shared.due.is_none() && http.is_idle() {
                         // An in-process service has a connection for every client address, and a
-                        // new one costs little.
+                        // new one costs little. Before the preface, calls may be waiting for it.
                         let Limits { pool_timeout, idle_timeout, .. } = *self.limits;
-                        let keep = if shared.peer.is_some() { pool_timeout } else { idle_timeout };
+                        let is_cheap = shared.peer.is_some() && http.is_greeted();
+                        let keep = if is_cheap { pool_timeout } else { idle_timeout };
                         shared.due = Some(cx.io.now() + keep);
                     }
                     break;
