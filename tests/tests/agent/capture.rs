@@ -152,6 +152,16 @@ fn a_body_has_no_gap_after_a_batch_was_full() {
 }
 
 #[test]
+fn a_replayed_body_that_is_larger_than_a_batch_is_captured_whole() {
+    let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes = 1 << 20);
+    let mut inspector = Inspector::new(1 << 20, 1 << 22);
+    failed_post(&mut rig, &mut node, "hello");
+    replay(&mut rig, &mut inspector, &json!({ "body": "a".repeat(BATCH_BYTES) }).to_string());
+    let body = &show(&mut rig, &mut inspector, 2)["request"]["body"];
+    assert_eq!(json!([body["truncated"], body["captured"]]), json!([false, BATCH_BYTES]));
+}
+
+#[test]
 fn a_failed_request_is_replayed_to_its_service_and_not_to_the_node() {
     let (mut rig, mut node, mut inspector) = start(|_| ());
     failed_post(&mut rig, &mut node, "hello");

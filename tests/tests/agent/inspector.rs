@@ -132,6 +132,14 @@ fn credentials_appear_nowhere_until_they_are_revealed() {
             r#"{"payload": "{\"api_key\":\"a\\\"S3CR3T\"}", "url": "/?token=S3CR3T", "password": "S3CR3T"#,
         ),
         (json, r#"["eyJhbGciOiJub25lIn0.S3CR3T.x", "sk_live_0000000000S3CR3T", "Bearer S3CR3T"]"#),
+        (json, r#"{"dsn":"postgres:\/\/u:S3CR3T@db","user[password]":"S3CR3T"}"#),
+        (
+            json,
+            r#"["a\nBearer S3CR3T", "\tghp_0000000000S3CR3T", "\npwd=S3CR3T", "a\\token=S3CR3T"]"#,
+        ),
+        (json, r#"["\/?a=1\u0026code=S3CR3T", "\u0020Bearer S3CR3T", "user[token][]=S3CR3T"]"#),
+        (json, r#"{"query":"mutation { login(name: \"a\", password: \"S3CR3T\") }"}"#),
+        ("application/graphql", r#"{ login(password:"S3CR3T") }"#),
         (form, "user%5Bpassword%5D=a;S3CR3T&payload=%7B%22token%22%3A%22S3CR3T%22%7D"),
         ("text/xml", r#"<a token="S3CR3T"><ws:Password type="x">S3CR3T</ws:Password></a>"#),
         ("text/event-stream", "data: {\"client_secret\":\"S3CR3T\"}\n\n"),
@@ -155,8 +163,10 @@ fn credentials_appear_nowhere_until_they_are_revealed() {
 
 #[test]
 fn ordinary_values_are_not_masked() {
-    let text =
-        r#"{"author":"a","max_tokens":9,"token_type":"bearer","key":"k","code":1,"secret":null}"#;
+    let text = concat!(
+        r#"{"author":"a","max_tokens":9,"token_type":"bearer","key":"k","code":1,"secret":null,"#,
+        r#""label":"Your password: ","Token:":"a\n","query":"query($password: String)"}"#
+    );
     let headers = [("Idempotency-Key", "1"), ("Access-Control-Allow-Credentials", "true")];
     let shown = with_request("/?page=2&keyword=a", &headers, text.as_bytes()).get("/1");
     assert_eq!(json!([shown["masked"], shown["request"]["body"]["text"]]), json!([0, text]));

@@ -94,8 +94,10 @@ fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
     if cfg!(target_os = "linux") {
         let url = format!("http://{}", dead_address());
         let mut raw = on.run(&["agent", "tcp", "raw", &target, "--connect.url", &url]);
-        raw.wait_for("the listener", |line| line.contains("Endpoint").then_some(()));
-        assert_eq!(api(inspector, "GET", "").0, 403);
+        until("the mark", || api(inspector, "GET", "").0 == 403);
+        let mut client = Client::connect(inspector);
+        client.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        assert_eq!(client.response("GET").head.get("connection"), Some("close"));
         raw.kill();
         until("the inspector to serve again", || api(inspector, "GET", "").0 == 200);
     }

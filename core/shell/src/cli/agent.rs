@@ -1,6 +1,6 @@
 //! `pico agent`: runs an agent that opens tunnels to a server.
 
-use super::inspector::{self, Exposed};
+use super::inspector;
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
@@ -37,7 +37,6 @@ pub(super) fn run<P: Platform>(
     let set_token = PresentedToken::of(&agent).explain();
     let listeners = agent.options().listeners;
     let inspector = inspector::Bound::new(&mut agent, &listeners)?;
-    let exposed = Arc::new(Exposed::new(&agent, &listeners));
     let screen = Arc::new(Screen::open(show, &listeners, curl_target(&agent)));
     if let Some(profile) = &agent.login {
         screen.using_profile(&profile.name, &profile.url);
@@ -67,11 +66,7 @@ pub(super) fn run<P: Platform>(
     });
     let mut plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
     if let Some(watch) = watch {
-        plan = plan.with_reload(watch.into_reload(
-            Arc::clone(&screen),
-            set_token,
-            Arc::clone(&exposed),
-        )?);
+        plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), set_token)?);
     }
     let _inspector = inspector.map(|inspector| inspector.run::<P>(&plan)).transpose()?;
     log::on_stdout_closed(plan.drain());

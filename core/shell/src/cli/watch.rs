@@ -1,6 +1,5 @@
 //! The `--watch` flag of `pico agent start`.
 
-use super::inspector::Exposed;
 use super::screen::Screen;
 use super::token_hint::PresentedToken;
 use crate::config::{AGENT_KEYS, Agent, Refusal};
@@ -38,7 +37,6 @@ impl Watch {
         self,
         screen: Arc<Screen>,
         set_token: impl Fn(PresentedToken) + Send + Sync + 'static,
-        exposed: Arc<Exposed>,
     ) -> Result<Reload, Refusal> {
         let Self { matches, file } = self;
         let (agent, settings) = Agent::load(AGENT_KEYS.sources(&matches), true)?;
@@ -57,9 +55,7 @@ impl Watch {
             load: Box::new(load),
             notify: Box::new(move |agent, changes| {
                 set_token(PresentedToken::of(agent));
-                let listeners = agent.options().listeners;
-                exposed.update(&listeners);
-                screen.reloaded(&listeners, changes);
+                screen.reloaded(&agent.options().listeners, changes);
             }),
         })
     }

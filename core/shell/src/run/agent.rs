@@ -1,6 +1,7 @@
 //! Runs an agent's workers.
 
 use super::agent_reload::{self, Reload};
+use super::exposed::Exposed;
 use super::merged_notes::merged_notes;
 use super::watch::Watcher;
 use super::{Failure, agent_admin, folders, passwords, token_file, users_file};
@@ -101,7 +102,8 @@ impl Plan {
         let post = self.post.clone().with_services(&self.agent.in_process.dialers);
         let mut workers = self.workers(post.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
-        let _watchers = self.watch_files(post, count, signals)?;
+        let exposed = Arc::new(Exposed::new(&self.agent, self.clock));
+        let _watchers = self.watch_files(post, count, signals, &exposed)?;
         let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.post, count);
         let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
@@ -140,9 +142,10 @@ impl Plan {
         let post = self.post.clone().with_services(&self.agent.in_process.dialers);
         let (machine, wiring) = self.workers(post)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, wiring)?;
+        let exposed = Exposed::new(&self.agent, self.clock);
         Ok(async move {
             driver.await;
-            drop(users);
+            drop((users, exposed));
         })
     }
 
@@ -154,6 +157,7 @@ impl Plan {
         post: Post<Message>,
         workers: u16,
         signals: bool,
+        exposed: &Arc<Exposed>,
     ) -> io::Result<Vec<Watcher>> {
         let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
@@ -161,7 +165,8 @@ impl Plan {
             let token = agent.settings.token.clone().map(watch).transpose()?.flatten();
             return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
         };
-        let watcher = agent_reload::watch(reload, agent, (post, self.wires.clone(), workers))?;
+        let workers = (post, self.wires.clone(), workers);
+        let watcher = agent_reload::watch(reload, agent, Arc::clone(exposed), workers)?;
         #[cfg(unix)]
         if signals {
             let watcher = watcher.clone();

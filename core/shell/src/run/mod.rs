@@ -4,6 +4,7 @@ mod acme;
 pub mod agent;
 mod agent_admin;
 pub(crate) mod agent_reload;
+pub(crate) mod exposed;
 mod folders;
 mod merged_notes;
 mod node_files;

@@ -66,6 +66,7 @@ pub(super) struct Tap {
     /// How many more bytes of each body may be captured. After an omission, this is zero.
     request_left: usize,
     response_left: usize,
+    is_replay: bool,
     /// The cause of a failure, in more detail than its reason.
     pub(super) detail: Option<String>,
     /// The reason for a failure that the call itself does not end with.
@@ -108,12 +109,19 @@ impl Recorder {
             return None;
         }
         self.calls += 1;
-        let mut progress = Progress::default();
+        let (is_replay, mut progress) = (start.replay.is_some(), Progress::default());
         progress.request.ended = end.then_some(start.at);
         self.batch.updates.insert(self.calls, Update { start: Some(Box::new(start)), progress });
         let left = self.options.body_bytes;
         let (number, detail, reason) = (self.calls, None, None);
-        Some(Box::new(Tap { number, request_left: left, response_left: left, detail, reason }))
+        Some(Box::new(Tap {
+            number,
+            request_left: left,
+            response_left: left,
+            is_replay,
+            detail,
+            reason,
+        }))
     }
 
     /// Records the head of a final response.
@@ -144,6 +152,9 @@ impl Recorder {
         direction: Direction,
         (bytes, end): (&[u8], bool),
     ) {
+        // The body of a replay arrives in one piece, which can be larger than a batch. It needs no
+        // room, because an inspector that falls behind starts no replays.
+        let is_exempt = tap.is_replay && matches!(direction, Direction::Request);
         let left = match direction {
             Direction::Request => &mut tap.request_left,
             Direction::Response => &mut tap.response_left,
@@ -151,11 +162,12 @@ impl Recorder {
         // Leave room for the heads of other calls. A growing vector can have twice the capacity
         // that it needs.
         let room = self.room.saturating_sub(self.options.batch_bytes / 8) / 2;
-        let kept = bytes.get(..(*left).min(room)).unwrap_or(bytes);
+        let most = if is_exempt { *left } else { room.min(*left) };
+        let kept = bytes.get(..most).unwrap_or(bytes);
         let truncated = kept.len() < bytes.len();
         self.has_news |= end || *left > 0;
         *left = if truncated { 0 } else { *left - kept.len() };
-        self.room -= 2 * kept.len();
+        self.room -= if is_exempt { 0 } else { 2 * kept.len() };
         let body = self.body(tap, direction);
         body.bytes.extend_from_slice(kept);
         body.size = body.size.saturating_add(wide(bytes.len()));

@@ -5,7 +5,6 @@ mod body;
 mod curl;
 mod decompress;
 mod edit;
-mod exposed;
 mod filter;
 mod json;
 mod mask;
@@ -15,14 +14,13 @@ mod route;
 pub(crate) mod server;
 mod store;
 
-pub(super) use exposed::Exposed;
-
 use crate::config::{Agent, Refusal};
 use crate::driver::Wiring;
 use crate::driver::mail::Post;
 use crate::driver::process::Threads;
 use crate::log;
 use crate::run::agent::Plan;
+use crate::run::exposed::{self, USUAL_PORTS};
 use crate::run::server::bind;
 use crate::sys::clock::Clock;
 use crate::sys::listen;
@@ -32,7 +30,6 @@ use pico_core::internal::agent::{ListenerOptions, Message};
 use pico_core::internal::capture::INSPECTOR;
 use server::{Options, Server};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::ops::Range;
 use std::{io, mem};
 
 /// An inspector whose port is bound.
@@ -109,6 +106,3 @@ impl Drop for Running {
         let _ = mem::take(&mut self.threads).join();
     }
 }
-
-/// The ports that the inspector tries before it lets the system choose one.
-const USUAL_PORTS: Range<u16> = 4040..4140;

@@ -115,6 +115,10 @@ impl Server {
             (client.active, client.is_head) = (now, head.method == Method::HEAD);
         }
         let is_exposed = (self.options.is_exposed)(self.options.port);
+        if is_exposed {
+            // The connection may come from a tunnel, so it must not outlast the port's mark.
+            self.io.say(conn, http1::Input::Drain);
+        }
         match if is_exposed { Err(Error::forbidden(EXPOSED)) } else { route(head) } {
             Err(error) => self.respond(conn, error.into()),
             Ok(route) if has_body => {

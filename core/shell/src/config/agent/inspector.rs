@@ -34,7 +34,7 @@ impl InspectorSettings {
         self.memory_bytes / 4 * 3
     }
 
-    /// Checks that a batch has room for a whole body.
+    /// Checks that the memory has room for several whole bodies.
     pub(super) fn check(&self) -> Result<(), String> {
         let least = self.body_bytes.saturating_mul(32).max(MIB);
         if self.memory_bytes < least {

@@ -4,6 +4,7 @@ mod file;
 mod profiles;
 mod table;
 
+use super::exposed::Exposed;
 use super::folders::Folders;
 use super::token_file;
 use super::users_file::UsersFiles;
@@ -21,6 +22,7 @@ use profiles::Profiles;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use table::{Difference, Entry, Table};
 
@@ -54,6 +56,7 @@ struct Reloader {
     table: Table,
     profiles: Profiles,
     folders: Folders,
+    exposed: Arc<Exposed>,
     users: UsersFiles,
     token: TokenSource,
 }
@@ -70,6 +73,7 @@ struct TokenSource {
 pub(super) fn watch(
     reload: Reload,
     agent: &Agent,
+    exposed: Arc<Exposed>,
     (post, wires, workers): (Post<Message>, Wires, u16),
 ) -> io::Result<Watcher> {
     let mut file = WatchedFile::new(reload.file.clone());
@@ -83,9 +87,11 @@ pub(super) fn watch(
         post,
         profiles,
         folders,
+        exposed,
     };
     Watcher::spawn(Duration::ZERO, move || {
         reloader.users.poll(&reloader.post);
+        reloader.exposed.remove_expired();
         file.poll(|| reloader.reload())
     })
 }
@@ -115,6 +121,7 @@ impl Reloader {
         let differences = self.table.update(entries);
         let changes: Vec<_> =
             differences.iter().map(|(_, difference)| change(difference)).collect();
+        self.exposed.update(&agent);
         (self.reload.notify)(&agent, &changes);
         let count = |kind| changes.iter().filter(|(change, _)| *change == kind).count();
         log::reload::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));

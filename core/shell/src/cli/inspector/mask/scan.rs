@@ -41,16 +41,28 @@ impl Scanner<'_> {
         if self.eat(b"<") {
             return self.element();
         }
-        if self.eat(b"://") {
+        if self.eat(b"://") || self.eat(br":\/\/") {
             return self.url_password();
         }
-        let before = self.at.checked_sub(1).map(|at| self.text[at]);
-        let word = self.take_while(is_word_byte);
-        let name = &self.text[word.clone()];
+        let mut before = self.at.checked_sub(1).map(|at| self.text[at]);
+        let mut word = self.take_while(is_word_byte);
+        let mut name = &self.text[word.clone()];
         if name.is_empty() {
             self.at += 1;
-            None
-        } else if let Some(offset) = token_offset(name) {
+            return None;
+        }
+        // In `\nBearer` the first letter belongs to an escape, but in `\token` it may not.
+        if before == Some(b'\\') && token_offset(name).is_none() {
+            let escape = escape_len(name);
+            if is_secret(&name[escape..]) || !is_secret(name) {
+                before = name.starts_with(b"u0026").then_some(b'&');
+                word.start += escape;
+                name = &name[escape..];
+            }
+        }
+        // A name can end with brackets, as in `user[password]`.
+        self.take_while(|byte| byte == b'[' || byte == b']');
+        if let Some(offset) = token_offset(name) {
             Some(string(word.start + offset..word.end))
         } else if self.eat(b"=") {
             let in_query = matches!(before, Some(b'?' | b'&' | b'#'));
@@ -66,7 +78,7 @@ impl Scanner<'_> {
 
     /// Continues after a word that may be the name of a JSON member.
     fn member(&mut self, name: &[u8]) -> Option<Found> {
-        let quote = self.quote()?;
+        let Some(quote) = self.quote() else { return self.argument(name) };
         self.take_while(|byte| byte.is_ascii_whitespace());
         if !self.eat(b":") || !is_secret(name) {
             return None;
@@ -82,6 +94,22 @@ impl Scanner<'_> {
             return None;
         }
         Some(Found { range: self.number(), is_number: is_plain })
+    }
+
+    /// Continues after an unquoted name, as in GraphQL or YAML, and returns its quoted value.
+    fn argument(&mut self, name: &[u8]) -> Option<Found> {
+        let start = self.at;
+        if self.eat(b":") && is_secret(name) {
+            self.take_while(|byte| byte == b' ');
+            // In a JSON string that ends with `name:`, the quote does not start a value.
+            if let Some(quote) = self.quote()
+                && self.text.get(self.at).is_some_and(|next| !b",:}]\r\n".contains(next))
+            {
+                return Some(string(self.quoted(quote)));
+            }
+        }
+        self.at = start;
+        None
     }
 
     /// Consumes at least one byte within an object or array, and returns it if it starts a value.
@@ -190,6 +218,15 @@ fn token_offset(word: &[u8]) -> Option<usize> {
     let has_prefix = TOKEN_PREFIXES.iter().any(|prefix| word.starts_with(prefix.as_bytes()));
     let jwt = || find(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
     has_prefix.then_some(0).or_else(jwt)
+}
+
+/// Returns how many bytes of a word that follows a backslash belong to a JSON escape.
+const fn escape_len(word: &[u8]) -> usize {
+    match word {
+        [b'b' | b'f' | b'n' | b'r' | b't', ..] => 1,
+        [b'u', _, _, _, _, ..] => 5,
+        _ => 0,
+    }
 }
 
 fn is_word_byte(byte: u8) -> bool {
