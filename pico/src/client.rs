@@ -17,6 +17,7 @@ use std::time::Duration;
 /// The thread runs until the client and all of its listeners and streams have been dropped, or until
 /// [`shutdown`](Self::shutdown). Dropping the last of them blocks until the remaining output has
 /// reached the server, but for at most one second, so that a program can exit right afterward.
+/// The drop also blocks the other tasks of its thread. To avoid that, await `shutdown` first.
 #[derive(Clone, Debug)]
 pub struct Client(embed::Client);
 
@@ -50,8 +51,9 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Fails immediately if the server rejects the token or the endpoint, or if TLS fails. Other
-    /// failures are retried until the [timeout](ClientBuilder::timeout).
+    /// Fails immediately if the server rejects the token or the endpoint, if TLS fails, or if a token
+    /// is needed and the [callback](ClientBuilder::token_with) fails. Other failures are retried
+    /// until the [timeout](ClientBuilder::timeout).
     pub async fn listen(&self, endpoint: &str) -> Result<Listener, Error> {
         self.0.listen(endpoint, Protocol::Http).await.map(Listener::new)
     }
@@ -163,8 +165,13 @@ impl ClientBuilder {
     ///
     /// The client calls the function when it first needs a token, halfway through each token's
     /// remaining lifetime, and when the server rejects the token. It passes a new token to the
-    /// server without reconnecting. A call that fails or takes over 30 seconds is retried with
-    /// backoff. The function runs as a task of the runtime in which this method is called.
+    /// server without reconnecting. The function runs as a task of the runtime in which this method
+    /// is called.
+    ///
+    /// If a call fails or takes over 30 seconds, any `listen`, `forward` or `connect` that is waiting
+    /// for the token fails with [`Token`](crate::ErrorKind::Token). A client that already has a token
+    /// keeps it, and retries with backoff. A client without one calls the function again when the
+    /// program repeats the operation.
     ///
     /// ```
     /// # async fn fetch_token() -> std::io::Result<String> { Ok("token".into()) }
@@ -217,7 +224,7 @@ impl ClientBuilder {
     }
 
     /// Checks the settings, reads the files that they name, and starts the client's thread. It does
-    /// not connect to the server.
+    /// not connect to the server, but it blocks while it reads the files.
     pub fn build(self) -> Result<Client, Error> {
         runtime::prepare();
         embed::Client::start::<Platform>(self.0).map(Client)

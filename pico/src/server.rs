@@ -98,7 +98,7 @@ impl ServerBuilder {
     /// one, and is ready for requests.
     pub async fn start(self) -> Result<Server, Error> {
         runtime::prepare();
-        let node = Node::start::<Platform>(self.file.as_deref(), &self.settings)?;
+        let node = Node::start::<Platform>(self.file, self.settings).await?;
         node.ready().await?;
         Ok(Server(node))
     }

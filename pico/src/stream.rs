@@ -11,7 +11,11 @@ use std::task::{Context, Poll};
 /// It implements `AsyncRead` and `AsyncWrite` of `futures-io`, and those of tokio with the `tokio`
 /// feature. Writes need no flush. Shutting the stream down or closing it ends only the output.
 ///
-/// Dropping the stream still delivers its output. If the peer or the tunnel fails, a read fails with
+/// As with a socket, dropping the stream delivers its output only if no input is unread and the peer
+/// sends no more. Otherwise, the connection is reset and output can be lost. To close safely, shut
+/// the stream down and read until its end.
+///
+/// If the peer or the tunnel fails, a read fails with
 /// [`ConnectionReset`](io::ErrorKind::ConnectionReset), so a truncated stream never looks complete.
 #[derive(Debug)]
 pub struct Stream {

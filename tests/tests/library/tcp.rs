@@ -6,8 +6,20 @@ use pico_runtime_async_std::AsyncStd;
 use pico_shell::internal::embed::{self, ClientOptions, Protocol};
 use pico_sim::e2e::PATIENCE;
 use std::io::{ErrorKind, Read as _, Write as _};
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
+
+/// Reports that a future is ready, without polling it.
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
+}
 
 #[test]
 fn each_direction_ends_separately_and_streams_outlive_their_client() {
@@ -56,6 +68,24 @@ fn a_reset_or_a_crash_never_looks_like_a_clean_end() {
 }
 
 #[test]
+fn canceling_connect_resets_a_connection_that_has_opened() {
+    run(async {
+        let cluster = Cluster::start(1).await.unwrap();
+        let client = cluster.client().build().unwrap();
+        let mut listener = client.listen_tcp("db").await.unwrap();
+        let mut connect = Box::pin(client.connect("db"));
+        let woken = Arc::new(Woken(Notify::new()));
+        let waker = Waker::from(Arc::clone(&woken));
+        assert!(connect.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+        let (mut far, _) = listener.accept().await.unwrap();
+        woken.0.notified().await;
+        drop(connect);
+        assert_eq!(far.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        client.shutdown().await;
+    });
+}
+
+#[test]
 fn forward_tcp_exposes_a_local_port_and_connect_can_use_another_url() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
@@ -65,6 +95,15 @@ fn forward_tcp_exposes_a_local_port_and_connect_can_use_another_url() {
         let local = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = local.local_addr().unwrap().to_string();
         let _forwarding = client.forward_tcp("db", &address).await.unwrap();
+        #[cfg(target_os = "linux")]
+        {
+            use std::os::linux::net::SocketAddrExt as _;
+            use std::os::unix::net::{SocketAddr, UnixDatagram};
+            // This mark disables an inspector on the port.
+            let name = format!("pico/tcp/{}/0", local.local_addr().unwrap().port());
+            let mark = SocketAddr::from_abstract_name(name).unwrap();
+            UnixDatagram::unbound().unwrap().connect_addr(&mark).unwrap();
+        }
         let mut stream = client.connect("db").await.unwrap();
         local.accept().await.unwrap().0.write_u8(7).await.unwrap();
         assert_eq!(stream.read_u8().await.unwrap(), 7);
@@ -96,7 +135,7 @@ fn streams_work_on_async_std() {
 
             let mut stream = cluster.client().build().unwrap().connect("db").await.unwrap();
             WriteExt::write_all(&mut stream, b"hello").await.unwrap();
-            let close = |cx: &mut std::task::Context<'_>| {
+            let close = |cx: &mut Context<'_>| {
                 async_std::io::Write::poll_close(std::pin::Pin::new(&mut stream), cx)
             };
             std::future::poll_fn(close).await.unwrap();

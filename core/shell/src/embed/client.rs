@@ -1,17 +1,18 @@
 //! The handles through which a program controls a client's thread.
 
+use super::connection::LazyConfig;
 use super::events::{Events, Subscriber};
 use super::job::{Job, Status, Work};
 use super::tokens::{Source, TokenCallback, Tokens};
 use super::watch::Watch;
 use super::worker::{self, Inbox, Input};
 use super::{Error, ErrorKind};
-use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Refusal, Warning};
+use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Refusal, Warning};
 use crate::driver::in_process::{Listener, Stream};
 use crate::sys::platform::Platform;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
@@ -44,9 +45,7 @@ pub struct Client(Arc<Shared>);
 
 struct Shared {
     agent: Agent,
-    /// The keys of `pico forward` that correspond to the agent's, until they are needed.
-    forward_settings: Vec<(String, String)>,
-    forward: OnceLock<Forward>,
+    forward: Arc<LazyConfig>,
     last_job: AtomicU64,
     inbox: Inbox,
     exited: Arc<Watch<bool>>,
@@ -83,8 +82,7 @@ impl Client {
         };
         let tokens = Tokens::new(source, agent.settings.token.take());
         agent.settings.fresh_tokens = tokens.is_renewable();
-        let (forward_settings, forward) =
-            (forward_settings(&settings, tcp_server), OnceLock::new());
+        let forward = Arc::new(LazyConfig::new(forward_settings(&settings, tcp_server)));
 
         let (inbox, mailbox) = worker::mailbox();
         let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
@@ -101,7 +99,7 @@ impl Client {
             return Err(errors.recv().map_or_else(|_| Error::closed(), Error::from));
         }
         let (last_job, thread) = (AtomicU64::new(0), Some((thread, Mutex::new(errors))));
-        let shared = Shared { agent, forward_settings, forward, last_job, inbox, exited, thread };
+        let shared = Shared { agent, forward, last_job, inbox, exited, thread };
         Ok(Self(Arc::new(shared)))
     }
 
@@ -131,14 +129,8 @@ impl Client {
     pub async fn connect(&self, endpoint: &str) -> Result<Stream, Error> {
         let id =
             config::tcp_endpoint(endpoint).map_err(|why| Refusal(format!("endpoint: {why}")))?;
-        let config = if let Some(config) = self.0.forward.get() {
-            config
-        } else {
-            let (config, _) = Forward::load(FORWARD_KEYS.given(None, &self.0.forward_settings)?)?;
-            self.0.forward.get_or_init(|| config)
-        };
-        let (mut job, stream) =
-            self.open(endpoint, Work::Connection(Box::new(config.clone()), id)).await?;
+        let work = Work::Connection(Arc::clone(&self.0.forward), id);
+        let (mut job, stream) = self.open(endpoint, work).await?;
         // From now on, the connection ends with its stream.
         job.drains = false;
         stream.ok_or_else(Error::closed)

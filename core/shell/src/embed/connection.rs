@@ -1,6 +1,6 @@
 //! Forwards one in-process stream to a TCP endpoint.
 
-use crate::config::Forward;
+use crate::config::{FORWARD_KEYS, Forward, Refusal};
 use crate::driver::in_process::DriverEnd;
 use crate::driver::mail::Post;
 use crate::driver::{Driver, Wiring, process};
@@ -15,12 +15,34 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 /// The address that stands for the peer of a stream that has none.
 pub(crate) const NO_ADDRESS: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+
+/// The configuration of a client's connections. The client's thread loads it for the first
+/// connection, because loading reads TLS files.
+pub(super) struct LazyConfig {
+    settings: Vec<(String, String)>,
+    loaded: OnceLock<Forward>,
+}
+
+impl LazyConfig {
+    /// `settings` are keys of `pico forward`, with their values.
+    pub(super) const fn new(settings: Vec<(String, String)>) -> Self {
+        Self { settings, loaded: OnceLock::new() }
+    }
+
+    pub(super) fn load(&self) -> Result<Forward, Refusal> {
+        if let Some(config) = self.loaded.get() {
+            return Ok(config.clone());
+        }
+        let (config, _) = Forward::load(FORWARD_KEYS.given(None, &self.settings)?)?;
+        Ok(self.loaded.get_or_init(|| config).clone())
+    }
+}
 
 /// Creates the driver of a forwarder to `endpoint`, whose mailbox in `post` has the index `me`.
 pub(crate) fn forwarder<P: Platform>(

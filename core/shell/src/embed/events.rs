@@ -47,7 +47,8 @@ pub enum Event {
         /// The name of the endpoint.
         endpoint: String,
     },
-    /// The token could not be renewed. The client keeps the previous token, and tries again.
+    /// A token could not be obtained. If the client has a previous token, it keeps that token and
+    /// retries. Otherwise, the operation that needed the first token fails.
     #[non_exhaustive]
     TokenFailed {
         /// The error of the token callback, or why the token file is unusable.

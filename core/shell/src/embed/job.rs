@@ -1,11 +1,11 @@
 //! One tunnel or one outgoing connection of a client, from its first attempt until it has closed.
 
-use super::connection::{self, NO_ADDRESS};
+use super::connection::{self, LazyConfig, NO_ADDRESS};
 use super::events::Event;
 use super::watch::Watch;
 use super::worker::{Inbox, Input};
 use super::{Error, ErrorKind};
-use crate::config::{Agent, Forward};
+use crate::config::Agent;
 use crate::driver::in_process::{self, Stream};
 use crate::driver::mail::Post;
 use crate::driver::process::Task;
@@ -33,7 +33,7 @@ pub(super) enum Work {
     /// An agent with one listener.
     Tunnel(Box<Agent>),
     /// A connection to a TCP endpoint.
-    Connection(Box<Forward>, EndpointId),
+    Connection(Arc<LazyConfig>, EndpointId),
 }
 
 /// The state of a job on the client's thread. Dropping it reports the job as closed.
@@ -121,13 +121,14 @@ impl Job {
                     inbox.send(Input::Ended(id, Error::closed()));
                 })))
             }
-            Some(Work::Connection(mut config, endpoint)) => {
+            Some(Work::Connection(lazy, endpoint)) => {
+                let mut config = lazy.load()?;
                 config.token = token;
                 let (post, (end, stream)) = (Post::new(1), in_process::pair(NO_ADDRESS));
                 let driver = connection::forwarder::<P>(&config, &endpoint, (&post, 0), None)?;
                 let (server, name) = (config.server_name(), self.endpoint.clone());
                 self.running = Some(Running::Connection(post, Some(stream)));
-                self.work = Some(Work::Connection(config, endpoint));
+                self.work = Some(Work::Connection(lazy, endpoint));
                 Ok(Some(Box::pin(async move {
                     let ended =
                         connection::run(driver, end, || inbox.send(Input::Opened(id))).await;
@@ -153,6 +154,15 @@ impl Job {
             Some(Running::Connection(post, _)) => post.send_to_workers(forward::Message::Drain),
             None => {}
         }
+    }
+
+    /// Resets a connection whose `connect` was canceled after it had opened.
+    pub(super) fn reset_unclaimed(&self) {
+        self.status.update(|status| {
+            if let Some(Ok(Some(stream))) = &status.opened {
+                stream.reset();
+            }
+        });
     }
 
     /// Reports to the handle that the job is open.

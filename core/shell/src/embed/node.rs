@@ -16,6 +16,7 @@ use pico_core::host::Port;
 use pico_core::internal::server::{Message, ToNode};
 use pico_core::note::Note;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::panic::catch_unwind;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 use std::thread::{Builder, JoinHandle};
@@ -44,7 +45,21 @@ struct Exit(Arc<Watch<Status>>, Result<(), Error>);
 impl Node {
     /// Binds the ports and starts a node. `settings` are configuration keys with their values, and
     /// take precedence over `file`.
-    pub fn start<P: Platform>(
+    pub async fn start<P: Platform>(
+        file: Option<String>,
+        settings: Vec<(String, String)>,
+    ) -> Result<Self, Error> {
+        let started = Arc::<Watch<Option<_>>>::default();
+        let own = Arc::clone(&started);
+        // Loading reads files and resolves names, which must not block the caller's executor.
+        Builder::new().name("pico-start".into()).spawn(move || {
+            let node = catch_unwind(|| Self::start_blocking::<P>(file.as_deref(), &settings));
+            own.update(|started| *started = Some(node.unwrap_or_else(|_| Err(panicked()))));
+        })?;
+        started.wait(Option::take).await
+    }
+
+    fn start_blocking<P: Platform>(
         file: Option<&str>,
         settings: &[(String, String)],
     ) -> Result<Self, Error> {
@@ -69,7 +84,7 @@ impl Node {
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (addresses, post) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
-        let exit = Exit(Arc::clone(&status), Err(Error::new(ErrorKind::Io, "the node panicked")));
+        let exit = Exit(Arc::clone(&status), Err(panicked()));
         let thread = Builder::new().name("pico-node".into()).spawn(move || {
             let mut exit = exit;
             exit.1 = plan.run::<P>(false).map_err(Error::from).and_then(|()| {
@@ -104,6 +119,10 @@ impl Node {
         self.post.cut();
         _ = self.thread.take().map(JoinHandle::join);
     }
+}
+
+fn panicked() -> Error {
+    Error::new(ErrorKind::Io, "the node panicked")
 }
 
 impl Drop for Node {

@@ -35,9 +35,11 @@ pub(super) struct Tokens {
     running_until: Option<Instant>,
     /// When the last renewal ended.
     renewed: Option<Instant>,
-    /// The minimum time between calls of the callback. It doubles while calls follow each other
+    /// The minimum time between calls of the callback. It doubles while retries follow each other
     /// closely, so that a token that is always rejected cannot flood its issuer.
     pause: Duration,
+    /// Whether the next call follows a failure, a rejection or a token that had already expired.
+    is_retry: bool,
 }
 
 /// What the renewal of a token needs next.
@@ -51,7 +53,15 @@ pub(super) enum Step {
 impl Tokens {
     pub(super) fn new(source: Source, current: Option<String>) -> Self {
         let due = matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
-        Self { source, current, due, running_until: None, renewed: None, pause: PAUSE_MIN }
+        Self {
+            source,
+            current,
+            due,
+            running_until: None,
+            renewed: None,
+            pause: PAUSE_MIN,
+            is_retry: false,
+        }
     }
 
     pub(super) fn current(&self) -> Option<&str> {
@@ -75,6 +85,7 @@ impl Tokens {
             (Source::Callback(_), Some(renewed)) => now.max(renewed + self.pause),
             (Source::Callback(_) | Source::File(_), _) => now,
         };
+        self.is_retry = true;
         self.due = Some(self.due.map_or(earliest, |due| due.min(earliest)));
     }
 
@@ -94,7 +105,11 @@ impl Tokens {
             Source::Callback(callback) => {
                 self.running_until = Some(now + CALLBACK_TIMEOUT);
                 let is_soon = self.renewed.is_some_and(|at| now.since(at) <= PAUSE_MAX * 2);
-                self.pause = if is_soon { PAUSE_MAX.min(self.pause * 2) } else { PAUSE_MIN };
+                self.pause = if self.is_retry && is_soon {
+                    PAUSE_MAX.min(self.pause * 2)
+                } else {
+                    PAUSE_MIN
+                };
                 Some(Step::Start(callback()))
             }
         }
@@ -113,10 +128,11 @@ impl Tokens {
         } else {
             result = result.map_err(|why| format!("the token callback failed: {why}"));
             let delay = match &result {
-                Ok(token) => renewal_delay(token, Clock::wall().as_unix())
-                    .map(|delay| if delay.is_zero() { self.pause } else { delay.max(PAUSE_MIN) }),
-                Err(_) => self.current.is_some().then_some(self.pause),
+                Ok(token) => renewal_delay(token, Clock::wall().as_unix()),
+                Err(_) => self.current.is_some().then_some(Duration::ZERO),
             };
+            self.is_retry = delay == Some(Duration::ZERO);
+            let delay = delay.map(|it| if self.is_retry { self.pause } else { it.max(PAUSE_MIN) });
             self.due = delay.map(|delay| now + delay);
         }
         let token = result.map_err(|why| Error::new(ErrorKind::Token, &why))?;
@@ -155,6 +171,11 @@ mod tests {
         Tokens::new(Source::Callback(Box::new(|| Box::pin(std::future::pending()))), None)
     }
 
+    fn token(lifetime_s: u64) -> String {
+        let claims = format!(r#"{{"exp":{}}}"#, Clock::wall().as_unix() + lifetime_s);
+        format!("eyJhbGciOiJIUzI1NiJ9.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()))
+    }
+
     /// Runs the planned renewal at its deadline, and returns that time.
     fn renew(tokens: &mut Tokens, result: Result<&str, &str>) -> Instant {
         let now = tokens.deadline().unwrap();
@@ -166,9 +187,7 @@ mod tests {
 
     #[test]
     fn a_token_is_renewed_before_it_expires_and_a_failure_is_retried() {
-        let claims = format!(r#"{{"exp":{}}}"#, Clock::wall().as_unix() + 36_000);
-        let token =
-            format!("eyJhbGciOiJIUzI1NiJ9.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()));
+        let token = token(36_000);
         let mut tokens = tokens();
         assert_eq!(tokens.deadline(), None);
         tokens.request(Instant::ZERO);
@@ -178,6 +197,19 @@ mod tests {
         assert_eq!(tokens.current(), Some(&*token));
         assert_eq!(renew(&mut tokens, Ok("opaque")), failed + PAUSE_MIN);
         assert_eq!(tokens.deadline(), None);
+    }
+
+    #[test]
+    fn frequent_renewals_do_not_delay_a_retry() {
+        let mut tokens = tokens();
+        tokens.request(Instant::ZERO);
+        for _ in 0..10 {
+            renew(&mut tokens, Ok(&token(100)));
+        }
+        let failed = renew(&mut tokens, Err("down"));
+        let retried = renew(&mut tokens, Err("down"));
+        assert_eq!(retried, failed + PAUSE_MIN);
+        assert_eq!(tokens.deadline(), Some(retried + PAUSE_MIN * 2));
     }
 
     #[test]

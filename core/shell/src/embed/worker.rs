@@ -173,7 +173,10 @@ impl<P: Platform> Worker<P> {
         match input {
             Input::Start(_) if self.stopping => {}
             Input::Start(job) => self.start(now, *job),
-            Input::Drain(id) => self.drain(id),
+            Input::Drain(id) => {
+                self.jobs.get(&id).into_iter().for_each(Job::reset_unclaimed);
+                self.drain(id);
+            }
             Input::Subscribe(subscriber) => self.events.subscribe(subscriber),
             Input::Shutdown => {
                 self.stopping = true;

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Waker};
 /// The program's end of an in-process connection.
 ///
 /// Dropping the stream is like closing a socket: the peer receives the buffered output, and then a
-/// FIN, or a reset if the stream has unread input.
+/// FIN. Unread or later input causes a reset instead, which can discard that output.
 #[derive(Debug)]
 pub struct Stream {
     pipe: Pipe,
