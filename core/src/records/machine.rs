@@ -267,8 +267,10 @@ impl Machine {
         let mut page =
             Page { from, through: self.summary().sequence, last: true, records: Vec::new() };
         let mut cost = 0;
-        let changes = self.set.after(request.after);
-        for (sequence, record) in changes.filter(|(_, record)| self.set.is_shared(record.kind)) {
+        let is_wanted =
+            |kind: Kind| self.set.is_shared(kind) && !(request.skips_history && kind.is_history());
+        for (sequence, record) in self.set.after(request.after).filter(|(_, it)| is_wanted(it.kind))
+        {
             cost += record.cost();
             if cost > PAGE_COST_MAX {
                 (page.through, page.last) = (sequence - 1, false);

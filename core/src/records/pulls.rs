@@ -27,6 +27,7 @@ struct Peer {
     summary: Summary,
     /// The peer's sequence number up to which this node has all changes.
     cursor: u64,
+    preview: Preview,
     /// Whether this node has caught up with the peer at least once.
     synced: bool,
     /// Whether the last response was a page that further pages follow.
@@ -36,10 +37,48 @@ struct Peer {
     retry_at: Option<Instant>,
 }
 
+/// A pass over the peer's records without the history. It interrupts a long transfer, so that
+/// revocations and certificates do not wait behind the history.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Preview {
+    #[default]
+    NotStarted,
+    After(u64),
+    Done,
+}
+
+impl Peer {
+    const fn request(&self, to: Boot) -> Request {
+        match self.preview {
+            Preview::After(after) => Request { to, after, skips_history: true },
+            Preview::NotStarted | Preview::Done => {
+                Request { to, after: self.cursor, skips_history: false }
+            }
+        }
+    }
+
+    fn advance(&mut self, page: &Page) {
+        (self.failures, self.retry_at) = (0, None);
+        if let Preview::After(_) = self.preview {
+            self.preview = if page.last { Preview::Done } else { Preview::After(page.through) };
+            return;
+        }
+        (self.cursor, self.has_more) = (page.through, !page.last);
+        self.synced |= page.last;
+        if page.last {
+            self.preview = Preview::NotStarted;
+        } else if self.preview == Preview::NotStarted
+            && page.records.iter().any(|it| it.kind.is_history())
+        {
+            self.preview = Preview::After(page.through);
+        }
+    }
+}
+
 /// A request in flight.
 #[derive(Debug)]
 struct Pull {
-    after: u64,
+    request: Request,
     /// The peer's summary when the request was sent.
     summary: Summary,
     /// When other peers with the same digest may be asked too.
@@ -81,16 +120,14 @@ impl Pulls {
             debug_assert!(false, "no request to {boot:?} is in flight");
             return false;
         };
-        let page =
-            page.filter(|page| page.from == boot && (page.last || page.through > pull.after));
+        let page = page
+            .filter(|page| page.from == boot && (page.last || page.through > pull.request.after));
         // Keep the cursor if it was reset while the request was in flight.
-        let peer = self.peers.get_mut(&boot).filter(|peer| peer.cursor == pull.after);
+        let peer = self.peers.get_mut(&boot).filter(|peer| peer.request(boot) == pull.request);
         match (peer, page) {
             (Some(peer), Some(page)) => {
-                (peer.cursor, peer.failures, peer.retry_at) = (page.through, 0, None);
-                peer.synced |= page.last;
-                peer.has_more = !page.last;
-                if page.last && peer.summary == pull.summary {
+                peer.advance(page);
+                if page.last && !pull.request.skips_history && peer.summary == pull.summary {
                     self.ahead.remove(&boot);
                 }
             }
@@ -122,7 +159,7 @@ impl Pulls {
             let Some(peer) = self.peers.get_mut(boot) else { return false };
             if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
-                (peer.synced, peer.has_more) = (true, false);
+                (peer.synced, peer.has_more, peer.preview) = (true, false, Preview::NotStarted);
                 return false;
             }
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.
@@ -140,7 +177,8 @@ impl Pulls {
         if self.in_flight.len() >= PULLS_MAX || self.in_flight.contains_key(&boot) {
             return None;
         }
-        let &Peer { summary, cursor, retry_at, .. } = self.peers.get(&boot)?;
+        let peer = self.peers.get(&boot)?;
+        let (summary, retry_at, request) = (peer.summary, peer.retry_at, peer.request(boot));
         // Peers with the same digest have the same records, so ask only one unless it is slow.
         let same = self.in_flight.values().filter(|pull| pull.summary.digest == summary.digest);
         let start = same.map(|pull| pull.hedge_at).chain(retry_at).max();
@@ -148,8 +186,8 @@ impl Pulls {
             self.next_start = Some(self.next_start.map_or(start, |next| next.min(start)));
             return None;
         }
-        self.in_flight.insert(boot, Pull { after: cursor, summary, hedge_at: now + HEDGE_DELAY });
-        Some(Request { to: boot, after: cursor })
+        self.in_flight.insert(boot, Pull { request, summary, hedge_at: now + HEDGE_DELAY });
+        Some(request)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

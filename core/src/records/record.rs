@@ -27,6 +27,11 @@ impl Kind {
         if number < 16 { Some(Self(number)) } else { None }
     }
 
+    /// Returns whether records of this kind are history, which can be large and is not urgent.
+    pub const fn is_history(self) -> bool {
+        matches!(self.0, 1..=3)
+    }
+
     /// Returns whether records of this kind are replicated only in a cluster with keys.
     pub const fn is_secret(self) -> bool {
         self.0 >= 8

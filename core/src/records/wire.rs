@@ -42,6 +42,8 @@ pub struct Request {
     pub to: Boot,
     /// The sequence number up to which the requester has all changes.
     pub after: u64,
+    /// Whether to leave out the history.
+    pub skips_history: bool,
 }
 
 impl Request {
@@ -52,14 +54,21 @@ impl Request {
 
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
-        encode_header(self.to, self.after).into()
+        let mut out = encode_header(self.to, self.after);
+        out.extend(self.skips_history.then_some(1));
+        out.into()
     }
 
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (to, after, rest) = decode_header(body)?;
+        let (to, after, mut rest) = decode_header(body)?;
+        let skips_history = match rest.byte() {
+            Ok(1) => true,
+            Ok(_) => return Err(Malformed),
+            Err(_) => false,
+        };
         rest.finish()?;
-        Ok(Self { to, after })
+        Ok(Self { to, after, skips_history })
     }
 }
 

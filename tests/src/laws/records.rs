@@ -58,7 +58,7 @@ fn draw_wall(choices: &mut Choices) -> Wall {
 }
 
 fn kinds() -> [Kind; 3] {
-    [0, 7, 8].map(|number| Kind::new(number).expect("a valid kind"))
+    [0, 1, 8].map(|number| Kind::new(number).expect("a valid kind"))
 }
 
 impl Records {
@@ -192,7 +192,7 @@ impl Subject for Records {
                 return Err(format!("{kind:?} has a cost of {cost}"));
             }
         }
-        let page = machine.respond(&Request { to: ME, after: 0 }.encode());
+        let page = machine.respond(&Request { to: ME, after: 0, skips_history: false }.encode());
         let page = Page::decode(&page).map_err(|_| "the page is malformed")?;
         if page.records.iter().any(|record| record.kind.is_secret()) {
             return Err("a secret record is sent without cluster keys".into());

@@ -11,8 +11,8 @@ use pico_sim::table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-const KIND: Kind = Kind::new(1).unwrap();
-const OTHER: Kind = Kind::new(2).unwrap();
+const KIND: Kind = Kind::new(4).unwrap();
+const OTHER: Kind = Kind::new(5).unwrap();
 const SECRET: Kind = Kind::new(8).unwrap();
 
 /// Several machines that exchange summaries and pages.
@@ -97,6 +97,27 @@ impl Net {
     fn records(&self, node: usize) -> Vec<Record> {
         [KIND, OTHER].into_iter().flat_map(|kind| self.nodes[node].iter(kind)).cloned().collect()
     }
+}
+
+#[test]
+fn other_records_do_not_wait_behind_a_large_history() {
+    let mut net = Net::new(2, |_| {});
+    for (kind, count) in [(Kind::NODE_HISTORY, 40_u8), (Kind::REVOCATION, 6)] {
+        for key in 0..count {
+            net.nodes[0].put(kind, &[key], &vec![0; 60_000], NEVER).unwrap();
+        }
+    }
+    net.poll();
+    net.deliver_summary(0, 1);
+    for _ in 0..3 {
+        net.poll();
+        net.deliver_request(true);
+    }
+    let count = |net: &Net, kind| net.nodes[1].iter(kind).count();
+    assert_eq!((count(&net, Kind::REVOCATION), count(&net, Kind::NODE_HISTORY)), (6, 4));
+    assert!(!net.nodes[1].is_synced());
+    net.settle(MINUTE);
+    assert!(count(&net, Kind::NODE_HISTORY) == 40 && net.nodes[1].is_synced());
 }
 
 const MINUTE: Duration = Duration::from_mins(1);
