@@ -436,7 +436,11 @@ const ADMIN: &[Key<Server>] = &[
         default: "1s",
         help: "Time to the response headers from which pico status and pico explain treat a \
                request as slow",
-        set: |s, text| timeout(text).map(|found| s.options.slow_request = Some(found)),
+        set: |s, text| {
+            // `None` stands for the default.
+            s.options.slow_request = Some(timeout(text)?).filter(|it| it.as_millis() != 1_000);
+            Ok(())
+        },
     },
     Key {
         name: "admin.endpoint-metrics",
