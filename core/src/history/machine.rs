@@ -472,7 +472,7 @@ const INSTANCE: &str = "node";
 /// The key prefix of a node's strangers.
 const STRANGERS: &str = "strangers";
 /// The interval between two heartbeats in the cluster.
-const HEARTBEAT: Duration = Duration::from_mins(1);
+const HEARTBEAT: Duration = Duration::from_secs(10);
 /// The delay before a new stranger is written, which limits the rate of these writes.
 const STRANGER_DELAY: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);

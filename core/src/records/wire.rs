@@ -55,7 +55,7 @@ impl Request {
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
         let mut out = encode_header(self.to, self.after);
-        out.extend(self.skips_history.then_some(1));
+        out.extend(self.skips_history.then_some(SKIPS_HISTORY));
         out.into()
     }
 
@@ -63,7 +63,7 @@ impl Request {
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (to, after, mut rest) = decode_header(body)?;
         let skips_history = match rest.byte() {
-            Ok(1) => true,
+            Ok(SKIPS_HISTORY) => true,
             Ok(_) => return Err(Malformed),
             Err(_) => false,
         };
@@ -122,5 +122,7 @@ fn decode_header(body: &[u8]) -> Result<(Boot, u64, Cursor<'_>), Malformed> {
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.
 const TAG: u8 = 3;
+/// The optional last byte of a request.
+const SKIPS_HISTORY: u8 = 0xff;
 /// The prefix that marks a gossip directory entry as a summary.
 const PREFIX: &str = "~records.";

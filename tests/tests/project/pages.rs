@@ -11,7 +11,8 @@
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`.
 //! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
-//! - `toml`: part of a Cargo manifest, which is not checked.
+//! - `toml`, `json`, `python`: fragments, which are not checked.
+//! - `console`: a transcript of a situation that takes hours to arise, which is not checked.
 //!
 //! An HTML comment in a page is a setup command that is hidden from readers.
 #![cfg(unix)]
@@ -128,6 +129,7 @@ fn play(page: &Path) {
                     let is_shown = matches!(steps.peek(), Some(Step::Print(_)));
                     assert!(!failed || is_shown, "{title}: {command}\n{}", shell.said());
                 }
+                Step::Prepare(command) if command.starts_with("curl") => shell.run(&command),
                 Step::Prepare(command) => shell.start_or_finish(&command),
                 Step::Print(shown) => shell.expect(&shown),
                 Step::Write(file) => shell.write(&file),
@@ -154,7 +156,7 @@ fn steps(section: &str, title: &str) -> Vec<Step> {
             }
             "text" => steps.push(Step::Print(block)),
             "yaml" => steps.push(Step::Write(block)),
-            "rust" | "toml" => {}
+            "rust" | "toml" | "console" | "json" | "python" => {}
             _ => panic!("{title}: no check exists for a {language:?} block"),
         }
     }
