@@ -21,13 +21,16 @@ use pico_core::internal::server::Message;
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
 /// An ACME client whose port is bound and that is ready to run.
 pub(super) struct Plan {
     /// The channel needs no limit: it carries changes of records and files, and one result for each
     /// of the client's own requests.
-    events: (Sender<Event>, Receiver<Event>),
+    events: Sender<Event>,
+    /// The mutex only keeps the node's public `Plan` type `Sync`.
+    receiver: Mutex<Receiver<Event>>,
     dns: Option<(TcpListener, UdpSocket)>,
 }
 
@@ -47,12 +50,13 @@ impl Plan {
                 why + if is_shared { LOCAL_RESOLVER } else { "" }
             })
         });
-        Ok(Some(Self { events: channel(), dns: dns.transpose()? }))
+        let (events, receiver) = channel();
+        Ok(Some(Self { events, receiver: Mutex::new(receiver), dns: dns.transpose()? }))
     }
 
     /// Returns mailboxes that pass the control plane's messages to the client.
     pub(super) fn connect(&self, post: Post<Message>) -> Post<Message> {
-        let events = self.events.0.clone();
+        let events = self.events.clone();
         post.intercepting(move |message| {
             let Message::Acme(message) = message else { return Some(message) };
             // Sending fails only after the client has stopped.
@@ -63,7 +67,7 @@ impl Plan {
 
     /// Returns a function to call when endpoint rules or certificate files have changed.
     pub(super) fn on_reload(&self) -> Box<dyn Fn() + Send> {
-        let events = self.events.0.clone();
+        let events = self.events.clone();
         Box::new(move || _ = events.send(Event::Reloaded))
     }
 
@@ -83,7 +87,8 @@ impl Plan {
         (post, watcher): (Post<Message>, Option<Watcher>),
         records: &records::Machine,
     ) -> io::Result<Running> {
-        let (events, receiver) = self.events;
+        let events = self.events;
+        let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
         let outputs = client::Outputs { post, watcher, dns, events: events.clone() };
         let mut client = Client::new::<P>(server, clock, seed, outputs);
