@@ -59,7 +59,7 @@ fn the_death_of_a_node_closes_its_tunnels_without_rewriting_their_records() {
     let before = net.writes;
     net.kill(0);
     net.pass(40);
-    assert_eq!(net.writes - before, 2, "each survivor writes the dead node's record");
+    assert_eq!(net.writes, before);
     assert_eq!(net.story(2, "single-7"), ["connected", "disconnected node_died"]);
     assert_eq!(net.story(2, "double"), ["connected", "tunnel_closed node_died"]);
     assert_eq!(net.offline(1)[0]["since_ms"], START_MS + 11_000);

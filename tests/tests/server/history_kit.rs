@@ -26,6 +26,7 @@ pub(crate) struct Net {
     pub(crate) attempts: Vec<(u64, usize, Delivery)>,
     /// The result of each attempt of the webhook.
     pub(crate) outcome: Outcome,
+    /// The number of writes to the records of endpoints.
     pub(crate) writes: usize,
     pub(crate) events: Vec<pico_core::event::Event>,
     tunnels: BTreeMap<(String, Place), usize>,
@@ -168,7 +169,7 @@ impl Net {
                     let old = member.records.get(&(kind, Arc::clone(&key)));
                     let version = old.map_or(0, |old| old.version + 1).max(second * 1_000);
                     member.merge(now, &Record { kind, key, version, expires, value: Some(value) });
-                    self.writes += 1;
+                    self.writes += usize::from(kind != Kind::NODE_HISTORY);
                 }
                 Action::Deliver(delivery) => {
                     let result = Input::Delivered(delivery.endpoint.clone(), self.outcome);
