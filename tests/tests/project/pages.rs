@@ -11,7 +11,7 @@
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`.
 //! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
-//! - `toml`, `json`, `python`: fragments, which are not checked.
+//! - `toml`, `json`, `python`, `promql`: fragments, which are not checked.
 //! - `console`: a transcript of a situation that takes hours to arise, which is not checked.
 //!
 //! An HTML comment in a page is a setup command that is hidden from readers.
@@ -156,7 +156,7 @@ fn steps(section: &str, title: &str) -> Vec<Step> {
             }
             "text" => steps.push(Step::Print(block)),
             "yaml" => steps.push(Step::Write(block)),
-            "rust" | "toml" | "console" | "json" | "python" => {}
+            "rust" | "toml" | "console" | "json" | "python" | "promql" => {}
             _ => panic!("{title}: no check exists for a {language:?} block"),
         }
     }
