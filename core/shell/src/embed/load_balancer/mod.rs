@@ -33,7 +33,7 @@ pub struct Balancer {
     io: Io<Self>,
 }
 
-/// The nodes that are ready, as maintained by whoever starts and stops them.
+/// The nodes that are ready, as maintained by the code that starts and stops them.
 pub(crate) type Directory = Arc<Mutex<Vec<Option<Backend>>>>;
 
 /// The listen addresses of a node behind the load balancer.
