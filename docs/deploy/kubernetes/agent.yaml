@@ -60,7 +60,7 @@ spec:
       terminationGracePeriodSeconds: 75
       containers:
         - name: pico
-          image: registry.example.com/pico:0.1.2
+          image: registry.example.com/pico:0.1.3
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
