@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_stands_alone_behind_its_scheme() {
+    fn authorization_must_be_exactly_one_bearer_token() {
         assert_eq!(find(&[]), None);
         assert_eq!(find(&["Bearer a.b.c"]), Some(Ok(Token::new(b"a.b.c"))));
         assert_eq!(find(&["bEARER  a.b.c "]), Some(Ok(Token::new(b"a.b.c"))));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_stands_for_what_fits_around_its_star() {
+    fn endpoint_patterns_match_with_a_single_wildcard() {
         let fits = |pattern: &str, endpoint: &str| {
             EndpointPattern::parse(pattern).unwrap().fits(&endpoint.parse().unwrap())
         };

@@ -105,7 +105,7 @@ mod tests {
     use alloc::collections::BTreeMap;
 
     #[test]
-    fn it_is_a_map_and_has_at_most_four_places_for_each_stream() {
+    fn stream_map_matches_a_btree_map_with_at_most_four_slots_per_stream() {
         for seed in 0..40 {
             let mut dice = Seed::from_u64(seed).roll();
             let (mut map, mut model, mut next) = (StreamMap::new(), BTreeMap::new(), [1_u64, 2]);

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_told_is_counted() {
+    fn throttle_counts_suppressed_messages() {
         let mut throttle = Throttle::default();
         let mut tell = |second| {
             throttle.tell(Instant::ZERO + Duration::from_secs(second), Duration::from_secs(10))

@@ -126,7 +126,7 @@ mod tests {
     use bytes::BytesMut;
 
     #[test]
-    fn a_number_comes_back_as_it_was_written() {
+    fn varints_round_trip() {
         for shift in 0..62 {
             for value in [(1 << shift) - 1, 1 << shift, (1 << shift) + 1] {
                 let mut out = BytesMut::new();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_in_a_longer_form_than_needed_is_refused() {
+    fn non_minimal_varints_are_rejected() {
         let longer: [&[u8]; 4] = [
             &[0x40, 0x3f],
             &[0x80, 0, 0x3f, 0xff],

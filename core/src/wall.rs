@@ -69,7 +69,7 @@ mod tests {
     use alloc::string::ToString as _;
 
     #[test]
-    fn a_date_is_written_as_messages_have_it() {
+    fn wall_clock_time_formats_as_an_http_date() {
         for (seconds, date) in [
             (0, "Thu, 01 Jan 1970 00:00:00 GMT"),
             (784_111_777, "Sun, 06 Nov 1994 08:49:37 GMT"),

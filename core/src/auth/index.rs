@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_from_the_future_counts_as_issued_as_early_as_possible() {
+    fn future_issue_time_does_not_evade_a_revocation() {
         let name = RevokedName::new("ci");
         let revocation = |at| Revocation { of: Revoked::Subject, name: name.clone(), at, until: 9 };
         let mut index = Index::from(BTreeSet::from([revocation(500), revocation(1_000)]));

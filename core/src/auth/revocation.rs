@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_says_what_was_ended() {
+    fn revocation_round_trips_through_its_gossip_entry() {
         let revocation = said("system:serviceaccount:Shop:ci");
         let entry = "~.s.694a5880.f4865700.system~3aserviceaccount~3a~53hop~3aci";
         assert_eq!(revocation.entry().as_str(), entry);
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_are_cut_and_stay_apart() {
+    fn long_names_are_truncated_and_stay_distinct() {
         for name in ["x".repeat(300), "ü".repeat(20), "é~.~".repeat(9)] {
             let (one, other) = (said(&name), said(&(name.clone() + "y")));
             assert_ne!(one, other);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn other_entries_say_nothing_of_this_kind() {
+    fn other_gossip_entries_do_not_parse_as_revocations() {
         for entry in [
             "shop",
             "~.",

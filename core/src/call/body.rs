@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tiny_pieces_are_held_as_what_they_say_and_not_as_pieces() {
+    fn tiny_body_chunks_are_coalesced_to_bound_memory() {
         let mut body = Body::new(false, Some(1 << 16));
         for _ in 0..1 << 16 {
             body.push(BytesMut::from(&b"x"[..]), false);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_piece_that_waits_does_not_hold_what_was_read_with_it() {
+    fn small_queued_chunk_does_not_pin_the_read_buffer() {
         for credit in 0..=3 {
             let (mut body, mut read) = (Body::new(false, None), BytesMut::with_capacity(1 << 16));
             read.extend_from_slice(b"abc");
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_passes_as_if_it_had_waited() {
+    fn passing_a_chunk_directly_is_equivalent_to_queueing_it() {
         for seed in 0..200 {
             let mut dice = crate::Seed::from_u64(seed).roll();
             let mut few = || crate::varint::narrow(dice.below(4));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn each_try_says_what_those_before_had_said_and_the_rest() {
+    fn retry_replays_the_sent_body_followed_by_the_rest() {
         let mut body = Body::new(false, Some(100));
         body.credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_what_may_have_run_nobody_is_told_that_it_has_not() {
+    fn request_that_may_have_run_is_never_reported_as_unprocessed() {
         for reason in Reason::ALL {
             let mapped = reason_for_client(reason, true);
             let denies = [Reason::NoUpstream, Reason::Overloaded, Reason::Draining, Reason::Paused];

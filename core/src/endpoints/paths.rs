@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_fits_however_it_is_written() {
+    fn path_patterns_match_equivalent_percent_encodings() {
         for (pattern, path) in [
             ("/stripe", "/stripe"),
             ("/stripe", "/%73tripe"),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_leads_around_a_pattern() {
+    fn path_traversal_and_encoding_tricks_do_not_match_a_pattern() {
         for path in [
             "/github",
             "/Github/a",
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_path_can_be_is_no_pattern() {
+    fn invalid_path_patterns_are_rejected() {
         for wrong in ["", "*", "a", "a/*", "/a*b", "/**", "/a?b", "/a#b", "/a/../b", "/%zz", "/a\n"]
         {
             assert_eq!(PathPattern::parse(wrong), None, "{wrong}");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn escapes_of_escapes_take_no_longer_than_others() {
+    fn deeply_nested_percent_encoding_is_fully_decoded() {
         let path = ["/%", &"25".repeat(30_000), "2e"].concat();
         assert_eq!(unescaped(path.as_bytes()), b"/.");
     }

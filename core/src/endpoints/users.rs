@@ -163,14 +163,14 @@ mod tests {
     }
 
     #[test]
-    fn the_public_method_adds_no_hash() {
+    fn users_add_rejects_hashed_passwords() {
         let mut users = Users::default();
         assert!(!users.add(HASHED) && !users.add("ann:abJnggxhB/yWI") && users.is_empty());
         assert!(matches!(look_up(&users, HASHED), Lookup::Rejected));
     }
 
     #[test]
-    fn every_wrong_login_costs_one_hash_and_only_its_owner_can_pass() {
+    fn every_failed_login_costs_one_hash_and_a_hash_admits_only_its_user() {
         let mut users = Users::default();
         add_user(&mut users, HASHED).unwrap();
         add_user(&mut users, "bob:plain").unwrap();

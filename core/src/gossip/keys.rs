@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_not_shown() {
+    fn debug_output_omits_key_material() {
         let ring: Ring = [Key::new([0x41; 32])].into_iter().collect();
         assert_eq!(format!("{ring:?}"), "Ring([Key(..)])");
         assert!(!format!("{NoKey}").contains('A'));

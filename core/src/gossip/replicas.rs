@@ -330,7 +330,7 @@ mod tests {
     use crate::seed::Seed;
 
     #[test]
-    fn of_a_member_that_serves_too_much_no_more_is_heard() {
+    fn replicated_endpoints_per_member_are_bounded() {
         let settings = Settings {
             cluster: "pico".into(),
             keys: Ring::default(),

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logarithms_rise_and_are_near_enough() {
+    fn integer_log10_is_monotonic_and_accurate() {
         let mut before = 0;
         for n in 1..20_000_usize {
             let got = log10_milli(n);
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn decades_are_rounded_up() {
+    fn decimal_digits_are_counted() {
         let cases = [(0, 1), (1, 1), (9, 1), (10, 2), (99, 2), (100, 3), (999, 3), (1_000, 4)];
         for (n, expected) in cases {
             assert_eq!(decimal_digits(n), expected, "{n}");

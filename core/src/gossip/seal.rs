@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_knows_what_came_and_lets_go_of_what_is_old() {
+    fn replay_window_rejects_duplicate_and_old_counters() {
         let mut window = Window::default();
         for count in [1, 3, 2, 700, 1_500, 1_499, 40_000, 39_000] {
             assert!(window.is_new(count), "{count}");
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn senders_are_bounded_and_the_silent_make_room() {
+    fn full_sender_table_evicts_the_least_recently_seen_sender() {
         let mut senders = Senders::default();
         for sender in (0..).take(SENDERS_MAX) {
             senders.record(sender, 1);

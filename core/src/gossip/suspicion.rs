@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_more_agree_the_sooner_it_ends() {
+    fn each_confirmation_shortens_the_suspicion_timeout() {
         let period = Duration::from_millis(500);
         let mut suspicion = Suspicion::new(Instant::ZERO, Boot(1), 100, period);
         let mut before = suspicion.until();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_nodes_one_decides_alone() {
+    fn two_node_cluster_uses_the_minimum_suspicion_timeout() {
         let suspicion = Suspicion::new(Instant::ZERO, Boot(1), 2, Duration::from_millis(500));
         assert_eq!(suspicion.until(), Instant::ZERO + Duration::from_secs(2));
     }

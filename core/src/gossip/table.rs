@@ -149,12 +149,12 @@ mod tests {
     }
 
     #[test]
-    fn a_table_does_as_a_tree_does_with_boots_that_are_random() {
+    fn table_matches_a_btree_map_with_random_instance_ids() {
         compare(|number| (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     }
 
     #[test]
-    fn a_table_does_as_a_tree_does_with_boots_that_somebody_chose() {
+    fn table_matches_a_btree_map_with_adversarial_instance_ids() {
         compare(|number| number);
         compare(|number| u64::MAX - number);
         compare(|number| if number % 2 == 0 { number } else { u64::MAX - number });

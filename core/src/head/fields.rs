@@ -461,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_the_same_if_they_differ_by_case_alone() {
+    fn header_names_compare_case_insensitively() {
         for (len, at) in [(3, 1), (4, 0), (7, 6), (8, 0), (11, 10), (17, 8)] {
             for [one, other] in (0..=u16::MAX).map(u16::to_be_bytes) {
                 let [mut a, mut b] = [*b"Transfer-Encoding", *b"tRANSFER-encoding"];
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clone_stays_as_it_was() {
+    fn changing_headers_does_not_affect_a_clone() {
         let mut fields = Fields::new();
         fields.push(b"A", b"1");
         let clone = fields.clone();

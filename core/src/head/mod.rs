@@ -278,7 +278,7 @@ const fn alphanumeric_and(marks: &[u8]) -> [bool; 256] {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_control_byte_is_found_wherever_it_stands() {
+    fn control_byte_is_rejected_at_any_position_in_a_reason_phrase() {
         for (len, byte) in (1..36).flat_map(|len| (0..=u8::MAX).map(move |byte| (len, byte))) {
             for (at, others) in (0..len).flat_map(|at| b" ~\t\x80\xff".map(|others| (at, others))) {
                 let mut phrase = alloc::vec![others; len];

@@ -263,7 +263,7 @@ mod tests {
     use crate::http1::rules;
 
     #[test]
-    fn a_name_is_known_however_it_is_spelt_and_has_a_code_in_two_spellings() {
+    fn known_header_names_match_in_any_case_and_have_codes_for_two_spellings() {
         for (index, (lower, usual)) in (1..).zip(NAMES) {
             for name in [lower, usual] {
                 let known = KnownName::of(name.as_bytes());
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_end_to_end_if_no_rule_of_a_hop_concerns_it() {
+    fn end_to_end_flag_agrees_with_the_header_filtering_rules() {
         for name in NAMES.map(|(name, _)| name.as_bytes()) {
             let rules = [
                 rules::is_hop_by_hop,

@@ -172,7 +172,7 @@ mod tests {
     use alloc::string::ToString as _;
 
     #[test]
-    fn a_defect_names_its_line_and_no_value() {
+    fn malformed_response_diagnosis_gives_the_line_and_omits_header_values() {
         let cases: [(&[u8], &str); 10] = [
             (b"\0\0\x06\x04\0\0\0\0\0\0\x03", "the service only supports HTTP/2"),
             (b"\n", "line 1, expected a status line"),

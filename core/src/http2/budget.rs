@@ -60,7 +60,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn who_has_spent_all_may_go_on_with_time_and_with_what_is_of_use() {
+    fn reset_budget_refills_with_time_and_useful_work() {
         let start = Instant::ZERO;
         let mut budget = TokenBucket::for_resets(start);
         let spent = (0..2000).take_while(|_| budget.spend(start)).count();

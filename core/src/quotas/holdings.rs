@@ -126,7 +126,7 @@ mod tests {
     use crate::id::{ConnIds, Side};
 
     #[test]
-    fn who_goes_leaves_room_and_a_refused_claim_takes_none() {
+    fn closed_tunnels_free_quota_and_rejected_tunnels_use_none() {
         let most = [(Quota::TokenEndpoints, 2), (Quota::TokenTunnels, 4)];
         let quotas = Quotas { most: most.into(), workers: 2 };
         let (mut all, mut ids) = (Holdings::default(), ConnIds::new(Side::Accepted));

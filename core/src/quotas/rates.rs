@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_as_a_second_allows_come_at_once_and_then_one_by_one() {
+    fn rate_limit_allows_a_one_second_burst_and_then_a_steady_rate() {
         for most in [1, 3, 100, 1_000_000_000] {
             let (mut rates, mut now) = (Rates::default(), Instant::from_nanos(5));
             let mut take = |now| rates.take(now, &claim(1), most, 1);
@@ -145,7 +145,7 @@ mod tests {
 
     /// Sends requests to random workers, faster than the limit allows.
     #[test]
-    fn workers_together_let_through_what_one_would_and_half_of_a_second_more() {
+    fn rate_limit_across_workers_overshoots_by_at_most_half_a_second() {
         for (workers, most) in [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)] {
             let mut dice = Seed::from_u64(u64::from(workers)).roll();
             let mut all: Vec<Rates> = (0..workers).map(|_| Rates::default()).collect();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded_and_who_asks_for_much_is_known_all_the_same() {
+    fn bucket_table_is_bounded_and_still_limits_heavy_clients() {
         let (mut rates, mut let_through) = (Rates::default(), 0);
         for address in 0..200_000_u32 {
             let now = Instant::from_nanos(u64::from(address) * 1_000);

@@ -298,7 +298,7 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn a_client_stays_where_it_is_whoever_comes_and_moves_from_what_is_in_doubt() {
+    fn sticky_routing_survives_membership_changes_and_avoids_suspect_targets() {
         let node = |boot: u64| Upstream { place: Place::Node(Boot(boot)), weight: 1 };
         let alive = |_| Some(PeerHealth::Alive);
         let mut loads = Loads::new();

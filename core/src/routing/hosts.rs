@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_name_stands_above_the_longest_one_above_it() {
+    fn exact_host_wins_over_the_longest_matching_wildcard() {
         let mut hosts = Hosts::default();
         let mut add = |host: &str, endpoint: &str| hosts.add(host, &endpoint.parse().unwrap());
         assert_eq!(add("api.A.com", "a"), Ok(()));

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_from_a_block_go_on_as_any_others_however_they_were_changed() {
+    fn decoded_headers_encode_like_new_headers_after_any_edit() {
         let changes: [fn(&mut Fields); 9] = [
             |_| (),
             |fields| fields.push(b"Via", b"1.1 a"),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_was_written_out_goes_on_as_its_code() {
+    fn literal_known_header_name_is_re_encoded_as_its_code() {
         assert_eq!(encoded(&trailers(b"\0\x04Host\x01a", 1).unwrap()), b"\x81\x01a");
     }
 }

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tunnel_outlives_its_token_by_what_clocks_may_differ() {
+    fn tunnel_outlives_its_token_by_the_clock_skew_leeway() {
         let mut lease = Lease::new(Instant::ZERO, access(100));
         assert_eq!(lease.tick(Instant::ZERO, Duration::ZERO), None);
         let all = [(100, Due::Renew), (150, Due::Renew), (160, Due::Leave), (170, Due::Close)];
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_with_a_token_that_has_ended_is_asked_for_another_at_the_last() {
+    fn token_that_expired_within_the_leeway_gets_a_final_renewal_request() {
         let mut lease = Lease::new(Instant::ZERO, access(0));
         assert_eq!(play(&mut lease), [(50, Due::Renew), (60, Due::Leave), (70, Due::Close)]);
     }

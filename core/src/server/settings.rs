@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_the_last_on_the_way_who_is_no_trusted_proxy() {
+    fn client_address_is_the_last_untrusted_hop_in_x_forwarded_for() {
         let trusted_proxies = Vec::from(["10.0.0.0/8".parse().unwrap()]);
         let settings = Settings { trusted_proxies, ..Settings::default() };
         let client = |peer: &str, chain: &[&str]| {

@@ -444,7 +444,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_falls_into_the_cell_of_the_first_bound_that_is_not_below_it() {
+    fn histogram_bucket_bounds_are_inclusive() {
         let mut histogram = Histogram::default();
         let times = [0, 250_000, 250_001, 1_000_000, 100_000_000_000, 100_000_000_001];
         for took in times {
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_no_table_has_is_counted_too() {
+    fn out_of_range_status_codes_are_counted_as_other() {
         let mut statuses = Statuses::default();
         for status in [0, 99, 100, 200, 200, 599, 600, u16::MAX] {
             statuses.add(status);
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_workers_counted_adds_up() {
+    fn merging_worker_counters_adds_them() {
         let mut one = Tally::default();
         let mut two = Tally::default();
         let end = |reason, status| Outcome {

@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_keeps_no_credentials() {
+    fn traced_path_omits_credentials() {
         let long = "/x".repeat(100);
         for (target, expected) in [
             ("/a/b?key=secret", "/a/b"),

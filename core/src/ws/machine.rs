@@ -394,7 +394,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_idle_connection_costs_little() {
+    fn machine_struct_is_at_most_320_bytes() {
         let size = core::mem::size_of::<Machine>();
         assert!(size <= 320, "{size} bytes");
     }

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_go_on_where_they_were_after_a_rest() {
+    fn masking_key_sequence_continues_after_shrinking() {
         let (mut masks, mut rng) = (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
         for at in 0..1_000 {
             assert_eq!(masks.next(), rng.word().to_le_bytes());

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_has_the_status_and_the_end_of_the_output() {
+    fn hook_failure_reports_exit_status_and_end_of_output() {
         let script = |text: &str| ["sh", "-c", text, "sh"].map(String::from);
         let name = "_acme-challenge.a.test";
         assert_eq!(run(&script("test $1 = cleanup"), false, name, "v"), Ok(()));

@@ -73,7 +73,7 @@ mod tests {
     use rcgen::{Issuer, KeyIdMethod, date_time_ymd};
 
     #[test]
-    fn a_chain_is_inspected_only_with_its_own_key() {
+    fn chain_inspection_reads_the_leaf_and_requires_the_matching_key() {
         let key = AwsLc.generate_key().unwrap();
         let mut ca = CertificateParams::default();
         ca.key_identifier_method = KeyIdMethod::PreSpecified(vec![1, 2, 3]);

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_found_by_name_and_by_pointer() {
+    fn claims_are_matched_by_name_or_json_pointer() {
         let is = |name: &str, pattern: &str| Claim::new(name).is(pattern, &claims());
         for (name, pattern) in [
             ("sub", "system:serviceaccount:*"),
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_follow_from_claims_that_can_be_names() {
+    fn endpoint_templates_expand_only_claims_that_are_valid_names() {
         let fill = |template: &str| {
             let filled = Template::parse(template).unwrap().fill(&claims())?;
             Some(filled.as_str().to_owned())

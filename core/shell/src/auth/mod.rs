@@ -245,7 +245,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn a_reload_is_held_up_neither_by_a_broken_key_file_nor_misled_by_a_rewrite() {
+    fn reload_tolerates_a_broken_key_file_and_ignores_a_briefly_empty_file() {
         let folder = std::env::temp_dir().join(format!("pico-rules-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         let path = folder.join("rules");

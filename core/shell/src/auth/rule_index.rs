@@ -88,7 +88,7 @@ mod tests {
     use std::path::Path;
 
     #[test]
-    fn a_token_meets_only_the_rules_that_may_accept_it() {
+    fn rule_index_returns_only_rules_that_may_accept_the_token() {
         let start = "- {issuer: 'https://localhost', keys: {keys: []}, endpoints: e, name:";
         let mut text = format!("{start} any, audience: [x, all]}}\n");
         for n in 100..400 {

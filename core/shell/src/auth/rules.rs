@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_with_its_line() {
+    fn every_error_in_a_rules_file_is_reported_with_its_line() {
         let text = "- issuer: https://a.example\n  audience: a\n  keyz: [x]\n  algorithms: [ES256, X]\n  \
                     endpoints:\n  - b\n  - a b\n- audience: b\n  endpoints: a\n";
         let wrong = parse(Path::new("r"), text, Endpoints::Required, false, &mut Vec::new())

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_that_wait_for_one_issuer_leave_room_for_those_of_another() {
+    fn limit_on_tokens_waiting_for_keys_is_per_issuer() {
         let (slow, other) = (fetching(), fetching());
         let mut waiting: Vec<_> = (0..5_000).map_while(|_| slow.wait_slot()).collect();
         assert_eq!(waiting.len(), WAITING_MAX);

@@ -96,7 +96,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_token_that_is_refused_tells_why_as_far_as_it_knows() {
+    fn diagnosis_explains_why_a_token_is_rejected() {
         let key = Key::parse(&"0f".repeat(32)).unwrap();
         let told = |claims| diagnose(&sign(&key, &claims).unwrap(), "shop", 1_000);
         for (claims, why) in [

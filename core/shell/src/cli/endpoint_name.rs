@@ -139,14 +139,14 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn words_are_those_of_the_proposal_and_names_differ() {
+    fn generated_names_are_random_proquints() {
         // The proquint proposal encodes 127.0.0.1 as lusab-babad.
         assert_eq!([0x7f00, 0x0001].map(word), ["lusab", "babad"]);
         assert_ne!(random(None).unwrap(), random(None).unwrap());
     }
 
     #[test]
-    fn a_name_is_one_that_the_token_is_for() {
+    fn generated_name_matches_the_endpoints_of_the_token() {
         let generated = |endpoints: &[&str]| {
             let token = token::sign(&Key::new([1; 32]), &json!({ "endpoints": endpoints }));
             random(Some(&token.unwrap())).unwrap()

@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_numbers_are_flushed_right() {
+    fn columns_are_aligned_with_numbers_on_the_right() {
         let mut table = Table::new(&["NAME", "COUNT>", "WHERE"]);
         for row in [["a", "7", "here"], ["longer", "1200", ""]] {
             table.row(row.map(str::to_owned));
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_cut_where_it_is_widest() {
+    fn widest_column_is_truncated_to_fit_the_terminal() {
         let mut table = Table::new(&["NAME", "COUNT>"]);
         table.row(["x".repeat(100), "7".into()]);
         let text = table.text(Some(40));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_least_is_left_out_first_and_no_line_is_longer_than_the_terminal() {
+    fn optional_columns_are_dropped_in_order_to_fit_the_terminal() {
         let heads = &["NAME", "TUNNEL", "FROM", "FOR>"];
         let mut table = Table::new(heads).with_optional_columns(&["TUNNEL", "FROM"]);
         table.row(["shop", "7f3a9c2e51d04b68", "192.0.2.7:51234", "12s"].map(str::to_owned));
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_value_goes_on_below_itself() {
+    fn long_value_wraps_with_a_hanging_indent() {
         let lines = [("sent", "12 datagrams, 3400 bytes".to_owned()), ("run", "1".to_owned())];
         assert_eq!(
             entries(&lines, None),

@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_line_and_would_open_nothing() {
+    fn invalid_endpoint_rules_are_rejected_with_line_and_cause() {
         assert!(
             parsed("- endpoint: a*\n  access: Public\n  methods: [get]\n  paths: [/a/*]\n").is_ok()
         );
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_at_once() {
+    fn all_errors_in_an_endpoints_file_are_reported_together() {
         let text = "- endpoint: a\n  access: publik\n- endpoint: b\n  methods: [G T, GET]\n  \
                     paths: [x]\n# more\n- endpoint: c\n  path: /x\n- hosts: [a.com]\n- endpoint: d d\n";
         let why = parsed(text).unwrap_err();

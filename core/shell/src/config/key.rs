@@ -133,7 +133,7 @@ mod tests {
     use std::fmt::Debug;
 
     #[test]
-    fn a_key_names_its_variable() {
+    fn config_key_maps_to_its_environment_variable() {
         assert_eq!(variable("proxy.bind-addr"), "PICO_PROXY_BIND_ADDR");
     }
 
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_to_be_the_default_is() {
+    fn documented_defaults_match_the_actual_defaults() {
         check_defaults(&SERVER_KEYS);
         check_defaults(&AGENT_KEYS);
         check_defaults(&FORWARD_KEYS);

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_its_line_and_no_secret() {
+    fn users_file_errors_give_the_line_and_omit_credentials() {
         for wrong in [
             &b"secret"[..],
             b":secret",
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_user_is_refused_whatever_else_is_wrong() {
+    fn removed_user_is_rejected_even_if_the_file_has_errors() {
         let path = std::env::temp_dir().join(format!("pico-users-{}", std::process::id()));
         let mut file = UsersFile::loaded(path.clone(), Users::default());
         for (text, bob, unusable) in [

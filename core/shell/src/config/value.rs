@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_percents_with_at_most_one_decimal() {
+    fn percentages_have_at_most_one_decimal() {
         assert_eq!(permille("20%", 1), Ok(200));
         assert_eq!(permille("0.5%", 1), Ok(5));
         assert_eq!(permille("1000%", 1), Ok(10_000));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_is_a_host_with_a_port_or_a_service_without_one() {
+    fn seed_node_is_a_host_and_port_or_an_srv_name() {
         let text = "node-1:8004, [::1]:8004,10.0.0.1:1,_pico-gossip._tcp.example.com";
         let found = seed_nodes(text).unwrap();
         let meant = [
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_a_prefix_or_an_address() {
+    fn network_is_a_cidr_prefix_or_a_single_address() {
         let written =
             "10.0.0.0/8, 192.0.2.7,fd00::/8,::1, ::ffff:10.0.0.0/104, ::ffff:1.2.3.4,::/0,";
         let found = networks(written).unwrap();

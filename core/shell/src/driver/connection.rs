@@ -310,7 +310,7 @@ mod tests {
     use rustix::io::Errno as E;
 
     #[test]
-    fn accept_is_tried_again_after_the_errors_that_its_manual_names() {
+    fn accept_is_retried_after_per_connection_errors() {
         let network = [E::NETDOWN, E::PROTO, E::NOPROTOOPT, E::HOSTDOWN, E::NONET, E::HOSTUNREACH];
         let others = [E::OPNOTSUPP, E::NETUNREACH, E::CONNABORTED, E::INTR, E::PERM];
         for error in network.into_iter().chain(others) {

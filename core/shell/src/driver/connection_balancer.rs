@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_accept_as_the_load_needs_and_none_who_is_saturated() {
+    fn accepting_workers_scale_with_load_and_exclude_saturated_workers() {
         let mut node = Node::new(8, 65_536);
         assert_eq!(node.accepting(), [0]);
         for (loads, accepting) in [
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_spread_before_a_worker_has_many_or_is_full() {
+    fn connections_are_spread_evenly_within_the_per_worker_limit() {
         for (limit, slack) in [(65_536, 256), (80, 10), (4, 0)] {
             let (mut node, mut turns) = (Node::new(3, limit), Vec::new());
             for _ in 0..3 * limit.min(1_000) {
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn others_accept_when_one_is_full_or_closes_a_port() {
+    fn other_workers_accept_when_a_worker_is_full_or_draining() {
         let mut node = Node::new(4, 65_536);
         assert_eq!(node.accepting(), [0]);
         node.workers[0].2 = node.workers[0].0.accepts(node.now, 0, true);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_stays_saturated_lets_connections_go_while_another_has_time() {
+    fn saturated_worker_sheds_connections_only_if_another_has_capacity() {
         let shed = |loads: &[u32]| {
             let mut node = Node::new(2, 65_536);
             (1..=20).filter(|_| node.run(loads) == [0]).collect::<Vec<_>>()

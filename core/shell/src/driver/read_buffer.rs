@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_read_into_again_when_nothing_of_it_is_held_and_no_sooner() {
+    fn buffer_block_is_reused_only_after_all_its_slices_are_dropped() {
         let mut buffer = ReadBuffer::default();
         let start = read(&mut buffer, 0, 10).as_ptr();
         let first = read(&mut buffer, 1, READ_MAX);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn few_blocks_are_kept_however_many_were_in_use() {
+    fn number_of_retained_buffer_blocks_is_bounded() {
         let mut buffer = ReadBuffer::default();
         let _held: Vec<_> = (0..100).map(|byte| read(&mut buffer, byte, READ_MAX)).collect();
         assert_eq!(buffer.used.len(), KEPT);

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_where_its_records_say() {
+    fn srv_lookup_returns_the_address_and_port_of_each_record() {
         let at = server("localhost", &[7001, 7002], NOT_TRUNCATED, RCODE::NoError);
         let found = find(SERVICE, &[at]).expect("the lookup succeeds");
         for port in [7001, 7002] {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_there_is_not_is_not_found() {
+    fn srv_lookup_of_a_missing_service_finds_nothing() {
         let at = server("localhost", &[], NOT_TRUNCATED, RCODE::NameError);
         assert_eq!(find(SERVICE, &[at]).expect_err("NXDOMAIN").kind(), ErrorKind::NotFound);
         // An SRV record whose target is the DNS root (`.`) also means that the service does not
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_that_cannot_say_hides_no_other() {
+    fn failing_name_server_falls_back_to_the_next() {
         for code in [RCODE::ServerFailure, RCODE::Refused] {
             let broken = server("localhost", &[], NOT_TRUNCATED, code);
             let servers = [broken, server("localhost", &[7001], NOT_TRUNCATED, RCODE::NoError)];
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_was_cut_is_asked_for_by_a_stream() {
+    fn truncated_dns_response_is_retried_over_tcp() {
         // Retry if the mock server's UDP port is already in use for TCP.
         let (at, listener) = (0..100)
             .find_map(|_| {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn name_servers_are_those_of_the_system() {
+    fn name_servers_are_parsed_from_resolv_conf() {
         let text = "search example.com\nnameserver 10.0.0.53\n# nameserver 10.0.0.54\n\
                     options ndots:2\nnameserver 2001:db8::53\nnameserver\nnameserver x\n";
         let listed: Vec<String> =

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_rejections_slow_the_callback_down() {
+    fn repeated_token_rejections_back_off_the_renewal_callback() {
         let (mut tokens, mut now, mut gap) = (tokens(), Instant::ZERO, Duration::ZERO);
         for _ in 0..12 {
             tokens.request(now);

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_part_may_have_a_level_of_its_own() {
+    fn each_component_can_have_its_own_log_level() {
         let parse = |text| Levels::parse(text, &Part::ALL);
         let levels = parse("warn,request=off, cluster=debug").unwrap();
         assert_eq!(levels.of(Part::Request), Level::Off);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_the_process_lacks_is_told_with_the_nearest_that_it_has() {
+    fn unknown_log_component_error_suggests_the_closest_name() {
         let error = |text| Levels::parse(text, &[Part::Request, Part::Tunnel]).unwrap_err();
         let expected = "expected one of the components request, tunnel, not ";
         assert_eq!(error("info,tunel=off"), format!("{expected}\"tunel\"; did you mean tunnel?"));

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_stalled_connections_point_to_the_mtu() {
+    fn mtu_hint_appears_only_for_timeouts() {
         let has_hint = |why| describe_outage(why, "web").contains("MTU");
         assert!(has_hint(Why::Reason(Reason::HeartbeatTimeout)));
         assert!(has_hint(Why::Fault(Fault::TimedOut)));

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_writer_rests_long_only_after_a_screenful_and_not_when_much_waits() {
+    fn log_writer_pauses_only_after_a_screenful_and_wakes_on_a_backlog() {
         let pending: &OutputQueue = Box::leak(Box::new(OutputQueue::new(Duration::from_hours(1))));
         let (sender, writes) = channel();
         pending

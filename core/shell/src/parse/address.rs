@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_a_port_or_a_place_or_a_url() {
+    fn service_address_is_a_port_a_host_and_port_or_a_url() {
         let place = |addr| service(addr).map(|(service, _)| (service.host, service.port));
         let local = |host: &str, port| Ok((host.to_owned(), port));
         assert_eq!(place("3000"), local("localhost", 3000));

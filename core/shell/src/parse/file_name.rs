@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_told_apart_from_file_names() {
+    fn secrets_passed_as_file_names_are_detected() {
         for secret in [
             "eyJhbGciOiJIUzI1NiJ9.e30.c2ln",
             "Bearer eyJhbGciOiJIUzI1NiJ9.e30.c2ln",

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_nearest_key_is_named_unless_all_are_far() {
+    fn unknown_key_error_suggests_a_similar_key_if_any() {
         let keys = || ["proxy.bind-addr", "admin.bind-addr", "workers"].into_iter();
         let near = unknown("proxy.bind-adr", keys());
         assert_eq!(near, "unknown key proxy.bind-adr; did you mean proxy.bind-addr?");
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_others_are_below_says_so() {
+    fn section_used_as_a_key_suggests_a_nested_key() {
         let message = unknown("proxy", ["proxy.bind-addr"].into_iter());
         assert_eq!(message, "proxy: expected nested keys, such as proxy.bind-addr");
     }

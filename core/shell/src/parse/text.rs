@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_in_the_coding_that_an_editor_left() {
+    fn text_is_decoded_from_utf8_or_utf16_with_a_byte_order_mark() {
         assert_eq!(decode(b"a\xc3\xa4"), Ok("a\u{e4}".into()));
         assert_eq!(decode(b"\xef\xbb\xbfa\n\xef\xbb\xbfb"), Ok("a\nb".into()));
         assert_eq!(decode(b"\xff\xfea\0\xe4\0"), Ok("a\u{e4}".into()));

@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_nest_at_the_dots_and_know_their_places() {
+    fn nested_keys_flatten_to_dotted_names_with_source_positions() {
         let source = "proxy:\n  bind-addr: \":8001\"\n  timeout: {head: 5s}\nworkers: 2\n\
                       cluster.name: 1.10\nlog:\n";
         let expected = [
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_filled_in() {
+    fn environment_variables_are_expanded() {
         let text = |source| entries(source)[0].1.clone();
         assert_eq!(text("a: 127.0.0.1:${PORT}"), "127.0.0.1:9000");
         assert_eq!(text("a: ${HOST:localhost}:${PORT:1}"), "localhost:9000");
@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_told_with_its_place() {
+    fn every_error_is_reported_with_line_and_column() {
         let source = "b: 1\na: ${NONE}\nlisteners: [3]\nc: [{x: 1}]\nd: {e: 1, e: 2}\nb: 2\naccess: \
              {paths: []}\n";
         let document = parse(source, &env).unwrap();
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn listeners_are_a_list_of_keys() {
+    fn listeners_parse_as_a_list_of_mappings() {
         let source = "listeners:\n  - endpoint: one\n    addr: 3000\n  - endpoint: two\n";
         let document = parse(source, &env).unwrap();
         let items = &document.listeners;
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_yaml_is_refused_with_its_line() {
+    fn yaml_syntax_errors_are_reported_with_line_and_column() {
         for (source, message) in [
             ("a: 1\nb: [", "2:4: this bracket is never closed"),
             ("a: 1\n}", "2:1: this closing bracket has no opening bracket"),

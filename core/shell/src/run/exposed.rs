@@ -138,14 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_host_name_with_a_usual_port_may_be_an_inspector() {
+    fn any_host_name_on_a_default_inspector_port_is_marked_as_exposed() {
         assert!(needs_mark("localhost.localdomain", 4040) && needs_mark("localhost", 5432));
         assert!(!needs_mark("db.example", 5432) && !needs_mark("192.0.2.1", 4040));
     }
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn a_mark_outlasts_the_drain_of_its_listener() {
+    fn port_stays_marked_as_exposed_while_its_removed_listener_drains() {
         let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = service.local_addr().unwrap().port();
         let (clock, linger) = (Clock::start(), Duration::from_secs(10));

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_told_once_whichever_worker_ends_first() {
+    fn drain_events_of_all_workers_are_merged_and_emitted_once() {
         let events: Arc<Mutex<Vec<Note>>> = Arc::default();
         let sink = Arc::clone(&events);
         let notes: Notes = Arc::new(move |note| sink.lock().unwrap().push(note));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn workers_that_end_undrained_say_nothing() {
+    fn workers_that_exit_without_draining_emit_no_event() {
         let notes: Notes = Arc::new(|note| panic!("{note:?}"));
         drop(merged_notes(2, &notes));
     }

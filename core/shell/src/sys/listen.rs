@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_inherit_their_options_from_our_ports_and_are_given_them_at_others() {
+    fn accepted_sockets_inherit_low_latency_options_or_have_them_set() {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         for (port, inherited) in [(bind(any), true), (TcpListener::bind(any), false)] {
             let port = port.unwrap();

@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_holds_more_while_much_is_in_flight() {
+    fn unsent_data_limit_rises_while_much_data_is_in_flight() {
         assert_eq!(bounds(Some(250), &[64, 16, 64]), [LARGE_LIMIT]);
         assert_eq!(bounds(Some(250), &[64, 4, 4]), [LARGE_LIMIT, DEFAULT_LIMIT]);
         assert_eq!(bounds(Some(250), &[64, 0, 0, 0, 0, 0, 0, 16]), [LARGE_LIMIT, DEFAULT_LIMIT]);
     }
 
     #[test]
-    fn one_that_is_slow_or_near_or_no_tunnel_holds_little() {
+    fn unsent_data_limit_stays_low_on_slow_low_latency_or_non_tunnel_sockets() {
         assert!(bounds(Some(250), &[16]).is_empty());
         assert!(bounds(Some(20), &[256]).is_empty());
         assert!(bounds(None, &[10_000]).is_empty());

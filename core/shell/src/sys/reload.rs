@@ -170,7 +170,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn what_has_changed_is_taken_if_it_can_be_used() {
+    fn changed_file_is_reloaded_only_if_valid() {
         let file = std::env::temp_dir().join(format!("pico-reloaded-{}", std::process::id()));
         let write = |text: &str| fs::write(&file, text).unwrap();
         let number = {
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn input_is_read_whole_or_not_at_all() {
+    fn input_over_the_size_limit_is_rejected() {
         assert_eq!(read_all(io::repeat(b'#').take(1024), 1024).unwrap().len(), 1024);
         let error = read_all(io::repeat(b'#').take(1025), 1024).unwrap_err();
         assert!(error.to_string().ends_with("the limit is 1 KiB"), "{error}");
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fixed_value_changes_only_by_hand() {
+    fn fixed_value_is_not_reloaded_but_can_be_set() {
         let fixed = Reloaded::fixed(1);
         assert_eq!((fixed.reload_if_changed(), fixed.get()), (None, 1));
         fixed.set(2);

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_names_what_curl_go_or_python_take_it_to_name() {
+    fn no_proxy_matching_follows_curl_go_and_python() {
         for (list, host, named) in [
             ("example.com", "example.com", true),
             ("example.com", "pico.example.com", true),
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_many_names() {
+    fn loopback_names_and_addresses_are_local() {
         for host in ["localhost", "LOCALHOST.", "a.localhost", "127.0.0.1", "127.9.9.9", "::1"] {
             assert!(is_local(host), "{host}");
         }

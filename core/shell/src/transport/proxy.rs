@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_read_as_people_write_it() {
+    fn common_proxy_url_forms_are_parsed() {
         for (text, host, port, user) in [
             ("http://proxy:3128", "proxy", 3128, None),
             ("HTTP://proxy:3128/", "proxy", 3128, None),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_said_of_a_proxy_has_nothing_of_its_user() {
+    fn proxy_errors_and_display_omit_credentials() {
         for text in [
             "socks5://me:secret@proxy:1080",
             "ftp://me:secret@proxy",
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_decides_and_else_the_first_variable_that_counts() {
+    fn proxy_config_key_takes_precedence_over_environment_variables() {
         let all = [
             ("https_proxy", "one"),
             ("HTTPS_PROXY", "two"),

@@ -79,7 +79,7 @@ mod tests {
     use http::Method;
 
     #[test]
-    fn a_client_is_where_the_first_node_says_or_may_be_anybody_on_the_way() {
+    fn network_rule_checks_the_reported_client_or_else_every_forwarded_address() {
         let rule = EndpointRule {
             endpoint: EndpointPattern::parse("a").unwrap(),
             access: Access::Public,

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_hears_its_own_name_where_the_client_says_the_one_that_it_asked() {
+    fn request_headers_are_rewritten_from_the_public_host_to_the_service_host() {
         let (head, _) = told(&[
             ("Origin", "http://SHOP.example.com:8001"),
             ("Referer", "http://shop.example.com:8001/a?b"),
@@ -210,14 +210,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_for_a_host_is_put_into_no_response() {
+    fn overlong_forwarded_host_disables_response_rewriting() {
         let (head, rewrite) = told(&[("X-Forwarded-Host", &"a".repeat(ORIGIN_MAX))]);
         assert_eq!(head.fields.get("host"), Some(&b"localhost:3000"[..]));
         assert!(rewrite.is_none());
     }
 
     #[test]
-    fn a_client_is_sent_where_it_came_from() {
+    fn response_urls_and_cookies_are_rewritten_to_the_public_host() {
         let (_, rewrite) = told(&[("X-Forwarded-Proto", "wss")]);
         let answered = |name: &str, value: &str| answer(rewrite.as_ref().unwrap(), name, value);
         let home = "https://shop.example.com:8001/login";
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_is_at_the_services_own_origin_is_allowed_what_the_service_allows_it() {
+    fn cors_allow_origin_is_rewritten_to_the_request_origin() {
         let (own, client) = ("http://localhost:3000", "http://shop.example.com:8001");
         for origin in [own, client] {
             let (_, rewrite) = told(&[("Origin", origin)]);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_for_a_domain_above_the_services_is_one_for_the_client_too() {
+    fn cookie_for_a_parent_domain_of_the_service_is_rewritten_for_the_client() {
         let (_, rewrite) = told(&[]);
         let mut rewrite = rewrite.unwrap();
         for (service, domain, becomes) in [
@@ -278,7 +278,7 @@ mod tests {
     /// A node closes a tunnel that carries an invalid header value, so a rewrite must never produce
     /// one.
     #[test]
-    fn what_is_rewritten_is_a_value_still() {
+    fn rewritten_header_values_stay_valid() {
         let (_, rewrite) = told(&[]);
         let rewrite = rewrite.unwrap();
         let words = ["", " ", ";", "<", "=", "domain=localhost", "http://localhost:3000"];

@@ -43,7 +43,7 @@ fn follows(blocks: &[(&str, &str)]) {
 }
 
 #[test]
-fn fields_are_read_in_each_form_of_appendix_c_2() {
+fn decodes_the_header_representations_of_rfc_7541_c_2() {
     follows(&[
         (
             "400a 6375 7374 6f6d 2d6b 6579 0d63 7573 746f 6d2d 6865 6164 6572",
@@ -56,7 +56,7 @@ fn fields_are_read_in_each_form_of_appendix_c_2() {
 }
 
 #[test]
-fn requests_are_read_as_in_appendix_c_3_and_c_4() {
+fn decodes_the_requests_of_rfc_7541_c_3_and_c_4() {
     const FIRST: &str = ":method: GET\n:scheme: http\n:path: /\n:authority: www.example.com";
     const SECOND: &str = ":method: GET\n:scheme: http\n:path: /\n:authority: www.example.com
         cache-control: no-cache";
@@ -75,7 +75,7 @@ fn requests_are_read_as_in_appendix_c_3_and_c_4() {
 }
 
 #[test]
-fn a_table_that_is_full_forgets_as_in_appendix_c_5() {
+fn decodes_the_responses_with_table_eviction_of_rfc_7541_c_5() {
     const DATE: &str = "date: Mon, 21 Oct 2013 20:13:21 GMT";
     let first = alloc::format!(
         ":status: 302\ncache-control: private\n{DATE}\nlocation: https://www.example.com"
@@ -91,7 +91,7 @@ fn a_table_that_is_full_forgets_as_in_appendix_c_5() {
 }
 
 #[test]
-fn what_is_written_can_be_read_and_is_short_the_second_time() {
+fn encoded_headers_round_trip_and_are_indexed_when_repeated() {
     let list = [
         (":status", "200"),
         ("content-type", "application/json"),
@@ -122,7 +122,7 @@ fn secrets_are_never_indexed() {
 }
 
 #[test]
-fn a_changed_table_is_announced_smallest_first() {
+fn table_size_updates_are_sent_smallest_first() {
     let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
     let list = [("a", "b")];
     decode(&mut decoder, &encode(&mut encoder, &list)).expect("encoder output is decodable");
@@ -137,7 +137,7 @@ fn a_changed_table_is_announced_smallest_first() {
 }
 
 #[test]
-fn a_block_that_cannot_be_read_is_refused() {
+fn malformed_header_blocks_are_rejected() {
     for (what, block) in [
         ("index 0", "80"),
         ("an index out of range", "be"),
@@ -155,7 +155,7 @@ fn a_block_that_cannot_be_read_is_refused() {
 }
 
 #[test]
-fn every_byte_has_its_code() {
+fn huffman_coding_round_trips_every_byte() {
     let all: Vec<u8> = (0..=255).collect();
     let mut code = Vec::new();
     huffman::encode(&all, &mut code);
@@ -175,7 +175,7 @@ fn every_byte_has_its_code() {
 }
 
 #[test]
-fn a_table_finds_what_the_protocol_knows_and_holds_no_more_than_it_may() {
+fn table_finds_static_entries_and_bounds_dynamic_entries() {
     let mut table = Table::new(TABLE_BYTES);
     for index in 15..=61 {
         let (name, _) = table.get(index).expect("index is in the static table");

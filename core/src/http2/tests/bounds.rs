@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 #[test]
-fn a_stream_counts_until_the_work_for_it_has_ended() {
+fn reset_stream_counts_against_the_limit_until_its_request_is_aborted() {
     let mut rig = Rig::with(Limits { streams: 2, ..Limits::default() });
     for id in [1, 3] {
         rig.head(id, GET, true);
@@ -28,7 +28,7 @@ fn a_stream_counts_until_the_work_for_it_has_ended() {
 }
 
 #[test]
-fn whoever_only_resets_is_told_to_calm_down() {
+fn rapid_reset_flood_gets_enhance_your_calm() {
     let mut rig = Rig::new();
     let mut id = 1;
     while id < 4000 && rig.machine.is_idle() {
@@ -54,7 +54,7 @@ fn whoever_only_resets_is_told_to_calm_down() {
 }
 
 #[test]
-fn canceling_answered_or_old_requests_is_free_but_earns_no_rapid_resets() {
+fn canceling_answered_or_old_requests_leaves_the_reset_budget_unchanged() {
     let mut rig = Rig::new();
     let mut ids = (1..).step_by(2);
     let cancel = |rig: &mut Rig, id| {
@@ -84,7 +84,7 @@ fn canceling_answered_or_old_requests_is_free_but_earns_no_rapid_resets() {
 }
 
 #[test]
-fn a_thousand_streams_fit_on_a_connection_unless_their_heads_are_large() {
+fn large_headers_lower_the_concurrent_stream_limit() {
     for (padding, expected) in [(0, 1024), (950, 132)] {
         let mut rig = Rig::with(Limits { head_bytes: 1000, ..Limits::default() });
         let padding = "x".repeat(padding);
@@ -102,7 +102,7 @@ fn a_thousand_streams_fit_on_a_connection_unless_their_heads_are_large() {
 }
 
 #[test]
-fn frames_that_help_nobody_are_limited_and_others_are_not() {
+fn control_and_empty_frames_are_rate_limited_but_data_is_not() {
     let idle: [(Kind, u8, u32, &[u8]); 6] = [
         (Kind::Ping, 0, 0, &[0; 8]),
         (Kind::Settings, 0, 0, &[]),
@@ -130,7 +130,7 @@ fn frames_that_help_nobody_are_limited_and_others_are_not() {
 }
 
 #[test]
-fn whoever_only_sends_what_is_refused_is_sent_away() {
+fn flood_of_rejected_requests_gets_goaway() {
     let mut rig = Rig::with(Limits { head_bytes: 1000, ..Limits::default() });
     let long = "x".repeat(1000);
     let (mut id, mut calm) = (1, false);
@@ -144,7 +144,7 @@ fn whoever_only_sends_what_is_refused_is_sent_away() {
 }
 
 #[test]
-fn windows_of_one_byte_earn_nothing() {
+fn flood_of_one_byte_window_updates_closes_the_connection() {
     let mut rig = Rig::new();
     rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
     rig.head(1, GET, true);
@@ -159,7 +159,7 @@ fn windows_of_one_byte_earn_nothing() {
 }
 
 #[test]
-fn a_head_that_never_ends_is_not_held_for_ever() {
+fn continuation_flood_closes_the_connection() {
     let mut rig = Rig::new();
     rig.send(Kind::Headers, 0, 1, &[]);
     let frames = (0..1000).take_while(|_| {
@@ -177,7 +177,7 @@ fn a_head_that_never_ends_is_not_held_for_ever() {
 }
 
 #[test]
-fn a_small_block_that_stands_for_much_is_not_held() {
+fn hpack_bomb_is_rejected_as_too_large() {
     let mut rig = Rig::new();
     // A field of about 2,000 bytes, repeated many times by its HPACK index.
     let long = "x".repeat(2000);
@@ -188,7 +188,7 @@ fn a_small_block_that_stands_for_much_is_not_held() {
 }
 
 #[test]
-fn reading_stops_while_too_many_answers_wait() {
+fn reading_pauses_while_too_many_ping_acks_are_queued() {
     let limits = Limits { outbox_bytes: 10_000, ..Limits::default() };
     let mut rig = Rig::with(limits);
     rig.head(1, GET, true);
@@ -203,7 +203,7 @@ fn reading_stops_while_too_many_answers_wait() {
 }
 
 #[test]
-fn small_pieces_that_wait_share_a_frame() {
+fn queued_small_chunks_are_coalesced_into_one_frame() {
     let mut rig = Rig::new();
     rig.send(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 0]);
     rig.head(1, GET, true);

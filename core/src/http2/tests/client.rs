@@ -94,7 +94,7 @@ fn failed(stream: u32, reason: Reason, started: bool) -> Action {
 }
 
 #[test]
-fn a_request_goes_out_as_http_2_has_it() {
+fn request_is_sent_with_pseudo_headers_and_without_hop_by_hop_headers() {
     let mut rig = Rig::new();
     let list = [
         ("X-Some", "a"),
@@ -120,7 +120,7 @@ fn a_request_goes_out_as_http_2_has_it() {
 }
 
 #[test]
-fn responses_come_in_any_order_with_trailers_or_alone() {
+fn responses_arrive_in_any_order_with_or_without_trailers() {
     let mut rig = Rig::new();
     assert_eq!((rig.ask("GET", &[], true), rig.ask("POST", &[], true)), (1, 3));
     rig.frames();
@@ -144,7 +144,7 @@ fn responses_come_in_any_order_with_trailers_or_alone() {
 }
 
 #[test]
-fn what_a_server_has_refused_was_not_started() {
+fn refused_streams_and_streams_above_goaway_fail_as_unprocessed() {
     // All 32 bits of an error code count, so this code is not `REFUSED_STREAM`.
     let mut rig = Rig::new();
     rig.ask("POST", &[], true);
@@ -168,7 +168,7 @@ fn what_a_server_has_refused_was_not_started() {
 }
 
 #[test]
-fn a_request_that_was_not_started_does_not_go_out_afterwards() {
+fn request_reported_as_unprocessed_is_never_sent_later() {
     let lost = Reason::ConnectionLost;
     for end in [Input::Lost, Input::Eof] {
         let mut rig = Rig::new();
@@ -192,7 +192,7 @@ fn a_request_that_was_not_started_does_not_go_out_afterwards() {
 }
 
 #[test]
-fn what_a_server_has_answered_was_started_whatever_it_says_then() {
+fn answered_request_counts_as_processed_despite_a_later_refusal() {
     let denials: [fn(&mut Rig); 2] = [
         |rig| rig.send(Kind::Reset, 0, 1, &Code::RefusedStream.number().to_be_bytes()),
         |rig| rig.send(Kind::GoAway, 0, 0, &[0; 8]),
@@ -224,7 +224,7 @@ fn what_a_server_has_answered_was_started_whatever_it_says_then() {
 }
 
 #[test]
-fn an_early_answer_ends_the_request() {
+fn early_error_response_cancels_the_request_body() {
     let mut rig = Rig::new();
     rig.ask("POST", &[], false);
     rig.frames();
@@ -238,7 +238,7 @@ fn an_early_answer_ends_the_request() {
 }
 
 #[test]
-fn a_request_outlives_an_early_success() {
+fn request_body_continues_after_an_early_success_response() {
     let accepted = |fields| {
         let mut rig = Rig::new();
         rig.ask("PUT", fields, false);
@@ -275,7 +275,7 @@ fn a_request_outlives_an_early_success() {
 }
 
 #[test]
-fn a_response_that_cannot_be_meant_fails_alone() {
+fn malformed_response_fails_only_its_own_stream() {
     let bad: [(List<'_>, bool); 8] = [
         (&[], true),
         (&[(":status", "20")], true),
@@ -304,7 +304,7 @@ fn a_response_that_cannot_be_meant_fails_alone() {
 }
 
 #[test]
-fn a_server_says_how_many_requests_it_takes_at_once() {
+fn client_respects_max_concurrent_streams() {
     let mut rig = Rig::new();
     rig.send(Kind::Settings, 0, 0, &[0, 3, 0, 0, 0, 1]);
     rig.ask("GET", &[], true);
@@ -316,7 +316,7 @@ fn a_server_says_how_many_requests_it_takes_at_once() {
 }
 
 #[test]
-fn a_server_that_does_not_answer_is_not_waited_for_for_ever() {
+fn missing_response_and_stalled_response_body_time_out() {
     let limits = Limits::default();
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
@@ -344,7 +344,7 @@ fn a_server_that_does_not_answer_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn nothing_begins_where_the_server_has_ended() {
+fn no_stream_opens_after_the_server_closes_the_connection() {
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
     rig.frames();
@@ -360,7 +360,7 @@ fn nothing_begins_where_the_server_has_ended() {
 }
 
 #[test]
-fn a_client_that_leaves_finishes_what_is_under_way() {
+fn draining_client_finishes_requests_in_flight() {
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
     rig.input(Input::Drain);
@@ -375,7 +375,7 @@ fn a_client_that_leaves_finishes_what_is_under_way() {
 }
 
 #[test]
-fn a_server_hears_of_a_few_requests_at_a_time_that_were_given_up() {
+fn resets_of_canceled_requests_are_sent_in_acknowledged_batches() {
     let mut rig = Rig::new();
     let streams: Vec<u32> = (0..25).map(|_| rig.ask("GET", &[], true)).collect();
     rig.frames();
@@ -404,7 +404,7 @@ fn a_server_hears_of_a_few_requests_at_a_time_that_were_given_up() {
 }
 
 #[test]
-fn where_many_requests_were_given_up_no_others_follow() {
+fn connection_is_retired_after_many_canceled_requests() {
     let mut rig = Rig::new();
     let mut count = 0;
     while rig.machine.next_stream().is_some() {
@@ -419,7 +419,7 @@ fn where_many_requests_were_given_up_no_others_follow() {
 }
 
 #[test]
-fn a_server_that_says_nothing_is_asked_whether_it_is_there() {
+fn silent_server_gets_a_liveness_probe() {
     let mut rig = Rig::new();
     let wait = |rig: &mut Rig| {
         rig.now = rig.now + Limits::default().silence_timeout;
@@ -453,7 +453,7 @@ fn a_server_may_refuse_any_number_of_requests() {
 }
 
 #[test]
-fn a_response_may_repeat_its_length_and_pad_its_values() {
+fn response_with_duplicate_and_padded_content_length_is_accepted() {
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
     rig.respond(1, &[(":status", "200"), ("content-length", "2 "), ("content-length", "2")], false);

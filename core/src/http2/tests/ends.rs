@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 #[test]
-fn a_body_that_broke_off_never_looks_complete() {
+fn aborted_response_is_reset_without_end_stream() {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.respond(1, 200, &[], false);
@@ -25,7 +25,7 @@ fn a_body_that_broke_off_never_looks_complete() {
 }
 
 #[test]
-fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
+fn early_response_is_sent_completely_before_the_stream_is_reset() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.data(1, b"some", false);
@@ -54,7 +54,7 @@ fn an_early_answer_goes_out_whole_before_the_rest_is_declined() {
 }
 
 #[test]
-fn a_stream_that_lingers_is_held_to_the_rules_and_no_call_by_grpc_does() {
+fn lingering_stream_is_still_validated_and_grpc_streams_do_not_linger() {
     type Wrong = fn(&mut Rig);
     let wrongs: [(Wrong, Code); 5] = [
         (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0; 4]), Code::Protocol),
@@ -80,7 +80,7 @@ fn a_stream_that_lingers_is_held_to_the_rules_and_no_call_by_grpc_does() {
 }
 
 #[test]
-fn a_server_that_leaves_answers_what_was_under_way() {
+fn draining_server_answers_requests_in_flight() {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.input(Input::Drain);
@@ -106,7 +106,7 @@ fn a_server_that_leaves_answers_what_was_under_way() {
 }
 
 #[test]
-fn an_early_answer_comes_without_a_reset_also_from_a_server_that_leaves() {
+fn draining_server_also_delays_the_reset_after_an_early_response() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Drain);
@@ -120,7 +120,7 @@ fn an_early_answer_comes_without_a_reset_also_from_a_server_that_leaves() {
 }
 
 #[test]
-fn a_client_that_does_not_hear_is_left_all_the_same() {
+fn drain_completes_when_the_client_ignores_the_shutdown_ping() {
     let mut rig = Rig::new();
     rig.input(Input::Drain);
     rig.frames();
@@ -133,7 +133,7 @@ fn a_client_that_does_not_hear_is_left_all_the_same() {
 }
 
 #[test]
-fn a_client_that_is_gone_has_given_everything_up() {
+fn client_disconnect_cancels_unfinished_requests() {
     for input in [Input::Lost, Input::Eof] {
         let mut rig = Rig::new();
         rig.head(1, POST, false);
@@ -148,7 +148,7 @@ fn a_client_that_is_gone_has_given_everything_up() {
 }
 
 #[test]
-fn a_client_that_has_said_all_gets_its_answer() {
+fn client_that_half_closes_after_its_request_gets_the_response() {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.actions();
@@ -160,7 +160,7 @@ fn a_client_that_has_said_all_gets_its_answer() {
 }
 
 #[test]
-fn whoever_is_too_slow_hears_of_it() {
+fn slow_client_times_out_in_every_phase() {
     let limits = Limits::default();
     // The client sends no preface.
     let mut rig = Rig::fresh(limits.clone());
@@ -211,7 +211,7 @@ fn whoever_is_too_slow_hears_of_it() {
 }
 
 #[test]
-fn whoever_only_listens_is_not_late() {
+fn client_that_only_receives_does_not_hit_the_body_timeout() {
     const WEBSOCKET: List<'_> = &[
         (":method", "CONNECT"),
         (":protocol", "websocket"),
@@ -250,7 +250,7 @@ fn response_data_keeps_a_silent_request_alive() {
 }
 
 #[test]
-fn a_grpc_client_may_wait_for_its_first_message_and_then_listen() {
+fn grpc_stream_may_stay_idle_once_the_response_has_started() {
     let stall = Limits::default().stall_timeout;
     let mut rig = Rig::new();
     for id in [1, 3] {
@@ -267,7 +267,7 @@ fn a_grpc_client_may_wait_for_its_first_message_and_then_listen() {
 }
 
 #[test]
-fn a_client_that_waits_for_permission_is_not_late() {
+fn body_timeout_starts_only_after_100_continue() {
     let limits = Limits::default();
     let mut rig = Rig::new();
     let list = [POST, &[("expect", "100-continue")]].concat();
@@ -283,7 +283,7 @@ fn a_client_that_waits_for_permission_is_not_late() {
 }
 
 #[test]
-fn only_a_request_begins_the_idle_time_anew_however_frames_are_cut() {
+fn only_requests_restart_the_idle_timeout() {
     let half = Limits::default().idle_timeout / 2;
     let mut rig = Rig::new();
     rig.wait(half);

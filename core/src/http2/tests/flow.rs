@@ -25,7 +25,7 @@ fn sent(rig: &mut Rig) -> Vec<(u32, usize)> {
 }
 
 #[test]
-fn a_stalled_stream_holds_its_window_and_no_other_up() {
+fn stalled_stream_does_not_block_other_streams() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.head(3, POST, false);
@@ -50,7 +50,7 @@ fn a_stalled_stream_holds_its_window_and_no_other_up() {
 }
 
 #[test]
-fn padding_is_given_back_at_once() {
+fn padding_is_credited_back_to_the_window_immediately() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Credit(1, 1000));
@@ -62,7 +62,7 @@ fn padding_is_given_back_at_once() {
 }
 
 #[test]
-fn the_window_of_a_connection_is_given_back_whatever_becomes_of_its_streams() {
+fn connection_window_is_replenished_for_data_on_reset_streams() {
     let mut rig = Rig::with(Limits { window_bytes_max: 100_000, ..Limits::default() });
     rig.head(1, POST, false);
     rig.input(Input::Abort(1));
@@ -75,7 +75,7 @@ fn the_window_of_a_connection_is_given_back_whatever_becomes_of_its_streams() {
 }
 
 #[test]
-fn a_body_goes_out_within_both_windows_and_in_turns() {
+fn bodies_are_sent_round_robin_within_stream_and_connection_windows() {
     let mut rig = Rig::new();
     settings(&mut rig, 20_000);
     for id in [1, 3, 5] {
@@ -119,7 +119,7 @@ fn a_window_may_become_negative() {
 }
 
 #[test]
-fn more_than_the_connection_was_granted_ends_it() {
+fn connection_window_is_replenished_before_it_runs_out() {
     let mut rig = Rig::with(Limits { window_bytes_max: 0, ..Limits::default() });
     // A frame is charged to the window as soon as its header arrives.
     let head = [0, 64, 0, 0, 0, 0, 0, 0, 1];

@@ -17,7 +17,7 @@ fn request(rig: &mut Rig) -> crate::http1::server::Request {
 }
 
 #[test]
-fn a_request_looks_as_from_http_1() {
+fn request_is_converted_to_its_http1_form() {
     let mut rig = Rig::new();
     let list = [
         (":method", "PUT"),
@@ -46,7 +46,7 @@ fn a_request_looks_as_from_http_1() {
 }
 
 #[test]
-fn a_response_loses_what_concerns_one_hop_and_is_dated() {
+fn response_drops_hop_by_hop_headers_and_gets_a_date() {
     let mut rig = Rig::new();
     rig.input(Input::Wall(Wall::from_unix(0)));
     rig.head(1, GET, true);
@@ -87,7 +87,7 @@ fn a_response_loses_what_concerns_one_hop_and_is_dated() {
 }
 
 #[test]
-fn trailers_pass_both_ways_without_what_belongs_into_a_head() {
+fn trailers_pass_in_both_directions_without_forbidden_fields() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.data(1, b"body", false);
@@ -121,7 +121,7 @@ fn trailers_pass_both_ways_without_what_belongs_into_a_head() {
 }
 
 #[test]
-fn a_websocket_is_asked_for_as_from_http_1() {
+fn extended_connect_is_converted_to_a_websocket_upgrade() {
     let mut rig = Rig::new();
     let list = [
         (":method", "CONNECT"),
@@ -164,7 +164,7 @@ fn changed<'a>(without: &str, more: List<'a>) -> Vec<(&'a str, &'a str)> {
 }
 
 #[test]
-fn a_malformed_request_is_reset_and_a_refused_one_answered() {
+fn malformed_requests_are_reset_and_unacceptable_requests_get_an_error_status() {
     let reset_by: [(&str, List<'_>); 26] = [
         ("", &[("X-Upper", "a")]),
         ("", &[("connection", "close")]),
@@ -238,7 +238,7 @@ fn a_malformed_request_is_reset_and_a_refused_one_answered() {
 }
 
 #[test]
-fn an_answer_to_head_has_no_body_whatever_is_said() {
+fn response_to_head_never_has_a_body() {
     for more in [&[][..], &[("content-length", "a")]] {
         let mut rig = Rig::new();
         let mut list = vec![(":method", "HEAD")];
@@ -261,7 +261,7 @@ fn a_path_that_is_not_ascii_is_escaped() {
 }
 
 #[test]
-fn a_body_has_the_length_that_was_announced() {
+fn body_that_contradicts_content_length_resets_the_stream() {
     let list: Vec<(&str, &str)> = [POST, &[("content-length", "5")]].concat();
     for (bytes, end) in [(&b"hell"[..], true), (b"hello!", false)] {
         let mut rig = Rig::new();
@@ -284,7 +284,7 @@ fn a_body_has_the_length_that_was_announced() {
 }
 
 #[test]
-fn a_block_that_cannot_be_read_ends_the_connection() {
+fn hpack_decoding_error_closes_the_connection() {
     let mut rig = Rig::new();
     rig.send(Kind::Headers, 5, 1, &[0x80]);
     assert_eq!(rig.ended(), [goaway(Code::Compression)]);

@@ -26,7 +26,7 @@ fn told(frames: Frames<'_>) -> Vec<(Kind, u32, u32)> {
 }
 
 #[test]
-fn a_frame_that_is_not_allowed_ends_its_stream_or_the_connection() {
+fn invalid_frames_cause_a_stream_or_connection_error() {
     use Kind::{
         Continuation, Data, GoAway, Headers, Ping, Priority, PushPromise, Reset, Settings,
         WindowUpdate,
@@ -98,7 +98,7 @@ fn a_frame_that_is_not_allowed_ends_its_stream_or_the_connection() {
 }
 
 #[test]
-fn what_is_allowed_and_means_nothing_is_ignored() {
+fn unknown_and_harmless_frames_are_ignored() {
     let frames: Frames<'_> = &[
         (Kind::Other, 255, 0, b"anything"),
         (Kind::Other, 255, 3, b""),
@@ -125,7 +125,7 @@ fn settings_and_pings_are_answered() {
 }
 
 #[test]
-fn a_preface_may_come_in_any_pieces_and_is_followed_by_settings() {
+fn connection_preface_may_be_fragmented_and_must_precede_settings() {
     let mut good = crate::http2::PREFACE.to_vec();
     good.extend(wire(Kind::Settings, 0, 0, &[]));
     let mut rig = Rig::fresh(Limits::default());
@@ -144,7 +144,7 @@ fn a_preface_may_come_in_any_pieces_and_is_followed_by_settings() {
 }
 
 #[test]
-fn what_a_client_sent_before_it_heard_of_a_reset_is_ignored() {
+fn frames_in_flight_on_a_reset_stream_are_ignored() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Abort(1));
@@ -158,7 +158,7 @@ fn what_a_client_sent_before_it_heard_of_a_reset_is_ignored() {
 }
 
 #[test]
-fn a_client_that_resets_a_stream_has_given_it_up() {
+fn client_reset_cancels_the_request() {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.actions();

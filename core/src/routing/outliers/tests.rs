@@ -131,7 +131,7 @@ fn an_ejected_target_returns_when_the_others_fail() {
 }
 
 #[test]
-fn the_number_of_histories_is_bounded_and_a_full_table_gets_room() {
+fn failure_histories_are_bounded_and_swept_when_full() {
     let mut rig = Rig::new(2);
     let other = "other".parse().unwrap();
     for number in 0..wide(HISTORIES_MAX) + 100 {

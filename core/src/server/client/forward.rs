@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_says_of_the_way_is_not_believed_however_it_is_spelt() {
+    fn untrusted_forwarding_headers_are_removed_in_any_spelling() {
         let head = forwarded(
             Method::GET,
             b"/",
@@ -311,7 +311,7 @@ mod tests {
         assert_eq!(head.fields.get("x-forwarded-for"), Some(&b"192.0.2.1"[..]));
     }
     #[test]
-    fn what_a_trusted_proxy_says_of_its_client_is_kept_if_it_can_be_meant() {
+    fn valid_forwarding_headers_from_a_trusted_proxy_are_kept() {
         const FOR: &str = "X-Forwarded-For";
         const PROTO: &str = "x-forwarded-proto";
         const HOST: &str = "X-FORWARDED-HOST";

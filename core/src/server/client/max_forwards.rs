@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn each_hop_counts_one_off_and_the_last_answers() {
+    fn max_forwards_is_decremented_and_answered_locally_at_zero() {
         for method in ["OPTIONS", "TRACE"] {
             let goes = |value: &str| counted(method, &[value]).unwrap().unwrap();
             assert_eq!(counted(method, &[]), Ok(Ok(Vec::new())));
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_goes_round_is_stopped() {
+    fn forwarding_loop_is_detected_from_via_or_cdn_loop() {
         let pass = |name: &str, first: &str, again: &str, times: usize| {
             let mut fields = Fields::new();
             fields.push(name.as_bytes(), first.as_bytes());
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_methods_say_of_hops_is_left_alone() {
+    fn max_forwards_is_ignored_for_methods_other_than_options_and_trace() {
         for (method, value) in [("GET", "0"), ("BREW", "x"), ("options", "7")] {
             assert_eq!(counted(method, &[value]), Ok(Ok([value.into()].into())));
         }

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_an_operator_may_be_as_long_as_the_longest_piece_of_a_list() {
+    fn peer_status_response_may_be_large_but_is_bounded() {
         let whole = |progress| matches!(progress, Progress::Over(Ok((200, _))));
         assert!(whole(receive(3_500_000)));
         assert!(!whole(receive(STATUS_MAX + (1 << 18))), "the response size must be limited");

@@ -192,7 +192,7 @@ mod tests {
     use http::Method;
 
     #[test]
-    fn calls_for_other_endpoints_cannot_keep_a_call_from_waiting() {
+    fn one_endpoint_cannot_fill_the_queue_of_pending_calls() {
         let (mut pending, routes) = (PendingCalls::default(), Routes::default());
         for name in ["greedy", "modest"] {
             let left = Change::Remove(name.parse().unwrap(), Place::Node(Boot(1)));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_has_just_failed_waits_for_others() {
+    fn failed_call_waits_for_a_new_upstream() {
         for failure in [Failure::Stale, Failure::Lost, Failure::Unreached] {
             let endpoint: EndpointId = "a".parse().unwrap();
             let [first, second] = [1, 2].map(|boot| Place::Node(Boot(boot)));

@@ -61,7 +61,7 @@ mod tests {
     use alloc::string::ToString as _;
 
     #[test]
-    fn the_last_piece_has_no_next() {
+    fn last_page_has_no_next_cursor() {
         let piece = |from, limit| listing(5, from..5, limit, |at: &i32| at.to_string());
         assert_eq!(piece(0, 2).next.as_deref(), Some("1"));
         assert_eq!(piece(2, 2).next.as_deref(), Some("3"));

@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_and_parameters_mean_one_thing_or_are_refused() {
+    fn admin_paths_and_query_parameters_are_parsed_strictly() {
         let paging = |after: Option<&str>, limit| Paging { after: after.map(Into::into), limit };
         let status = |query, node: Option<&str>| Ok(Route::Status(query, node.map(Into::into)));
         let cases = [
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ended_is_named_once() {
+    fn revocation_request_must_name_exactly_one_target() {
         let revoke = |of, name, lasts, issuer_omitted| {
             Ok(Route::Revoke(Revoke { of, name, lasts, issuer_omitted }))
         };
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn openmetrics_is_for_those_who_name_it_and_like_it_as_much() {
+    fn metrics_format_is_negotiated_from_the_accept_header() {
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,\
             application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
         let cases = [
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_asks_another_is_what_it_was_asked() {
+    fn status_query_round_trips_when_forwarded_to_another_node() {
         for path in
             ["nodes?limit=7&after=n", "tunnels?limit=1&after=a:1:2", "endpoints/a", "gossip"]
         {

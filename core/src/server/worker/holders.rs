@@ -91,7 +91,7 @@ mod tests {
     use alloc::string::ToString as _;
 
     #[test]
-    fn a_lookup_returns_only_the_holders_of_a_name_and_memory_is_bounded() {
+    fn revocation_lookup_finds_only_matching_connections_and_memory_is_bounded() {
         let grant = |number: usize| Grant {
             id: Some(RevokedName::new(&number.to_string())),
             ..Grant::default()

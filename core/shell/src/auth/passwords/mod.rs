@@ -89,7 +89,7 @@ mod tests {
 
     /// The hashes were created with `openssl passwd -apr1` and libxcrypt.
     #[test]
-    fn hashes_of_other_tools_match_only_their_password() {
+    fn htpasswd_hashes_match_only_their_password() {
         let long = "a much longer password, of more than thirty-two bytes: bücher";
         let bcrypt = |id| format!("${id}$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy");
         for (scheme, text, password) in [

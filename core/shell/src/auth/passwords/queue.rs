@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_take_turns_and_each_occupies_one_thread() {
+    fn password_checks_run_round_robin_with_one_thread_per_rule() {
         let mut queue = Queue::default();
         let all = [("a", "1"), ("a", "2"), ("a", "3"), ("b", "x"), ("b", "y")];
         let idle = all.map(|(rule, password)| queue.push(Instant::ZERO, check(rule, password, 9)));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn identical_checks_run_once_and_expired_checks_never() {
+    fn duplicate_checks_run_once_and_expired_checks_are_skipped() {
         let mut queue = Queue::default();
         queue.push(Instant::ZERO, check("a", "1", 9));
         let running = queue.start(Instant::ZERO).unwrap();

@@ -85,7 +85,7 @@ fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
 }
 
 #[test]
-fn a_token_in_use_needs_a_rule_even_after_it_has_expired() {
+fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
     let (expired, none) = (token(&json!({"exp": 5})), Index::default());
     let kept = policy(&rule("a", &key_set(), ""));
     assert_eq!(kept.verify(&expired, AGAIN, &none).unwrap().leeway, Duration::ZERO);

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_may_stand_for_many() {
+    fn numeric_range_expands_to_several_endpoint_names() {
         assert_eq!(expand_range("shop"), Ok(vec!["shop".to_owned()]));
         assert_eq!(expand_range("a{1..3}b").unwrap(), ["a1b", "a2b", "a3b"]);
         for wrong in ["{", "a{1}", "a{3..1}", "a{x..y}", "a{0..1000000}"] {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_would_change_the_framing_is_refused() {
+    fn malformed_and_framing_headers_are_rejected() {
         assert_eq!(field("A: b: c"), Ok(("A".into(), "b: c".into())));
         for wrong in ["A", "A b: c", "Content-Length: 3", "A: \u{7}"] {
             assert!(field(wrong).is_err(), "{wrong:?}");

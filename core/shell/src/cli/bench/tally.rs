@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_two_have_counted_adds_up() {
+    fn merging_tallies_adds_their_counts() {
         let (mut one, mut two) = (Tally::default(), Tally::default());
         one.answer(200, Duration::from_micros(100), Duration::from_micros(90));
         two.answer(502, Duration::from_secs(9), Duration::from_secs(1));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_that_somebody_makes_up_do_not_grow_without_bound() {
+    fn number_of_distinct_error_codes_is_bounded() {
         let mut tally = Tally::default();
         for number in 0..1000 {
             tally.error(&number.to_string());

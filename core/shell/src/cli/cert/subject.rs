@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_is_named_as_it_is_asked() {
+    fn server_names_are_normalized_and_validated() {
         let parsed = |text| Name::parse(text).map(|name| name.to_string());
         for (text, name) in [
             ("localhost", "localhost"),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_is_that_of_the_authority_or_elsewhere() {
+    fn file_names_cannot_overwrite_the_ca_or_leave_the_directory() {
         let server = |name| Subject::Server(vec![Name::parse(name).unwrap()]).stem();
         assert_eq!(["CA", "*.a.b", "::1"].map(server), ["ca-server", "wildcard.a.b", "__1"]);
         for wrong in ["", ".", "../x", "-x", "a/b", "a b", "a\nb"] {

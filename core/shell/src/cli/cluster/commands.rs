@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_named_by_its_number_or_its_name() {
+    fn commands_select_a_node_by_number_or_name() {
         assert_eq!(Command::parse("kill 2", 3), Ok(Some(Command::Kill(1))));
         assert_eq!(Command::parse("  pause   node-3 ", 3), Ok(Some(Command::Pause(2))));
         assert_eq!(Command::parse("status", 3), Ok(Some(Command::Status)));

@@ -36,7 +36,7 @@ mod tests {
     use pico_core::host::Fault;
 
     #[test]
-    fn the_same_reason_is_told_again_when_the_next_attempt_is_far() {
+    fn repeated_offline_reason_is_printed_again_before_a_long_retry_delay() {
         let outages = Outages::default();
         let offline = |service: &str, fault, millis| Note::Offline {
             endpoint: "a".into(),

@@ -284,7 +284,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn each_table_fits_its_terminal_and_says_what_matters_most() {
+    fn status_tables_fit_the_terminal_and_keep_essential_columns() {
         let tunnel = json!({
             "id": "11-48213", "worker": 11, "endpoint": "a-shop-with-a-name-of-some-length.eu-central", "calls": 12345,
             "agent": {"id": "build-agent-7.internal.example.com", "software": "pico/0.1.0"},

@@ -101,7 +101,7 @@ fn a_dial_completes_when_it_is_accepted_and_fails_when_the_listener_is_dropped()
 }
 
 #[test]
-fn a_listener_ends_with_its_dialer() {
+fn accept_returns_none_when_the_dialer_is_dropped() {
     let (dialer, listener) = service();
     let acceptor = thread::spawn(move || listener.accept_blocking());
     drop(dialer);

@@ -32,7 +32,7 @@ fn one_worker_accepts_until_it_is_full() {
 }
 
 #[test]
-fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
+fn worker_that_starts_accepting_on_one_port_accepts_on_all_ports() {
     let mut node = Node::new(2, &Wires::plain());
     node.fill(0);
     // Let worker 1 poll only the proxy port. The connection balancer then counts it as listening
@@ -44,7 +44,7 @@ fn a_worker_that_finds_at_one_port_that_it_is_to_accept_does_so_at_all() {
 }
 
 #[test]
-fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
+fn idle_worker_keeps_its_listener_file_descriptor() {
     let mut node = Node::new(2, &Wires::plain());
     let socket =
         fs::read_link(format!("/proc/self/fd/{}", node.ports[PROXY].1.as_raw_fd())).unwrap();
@@ -61,7 +61,7 @@ fn a_worker_that_rests_keeps_the_descriptor_by_which_it_will_listen() {
 }
 
 #[test]
-fn a_port_is_said_to_be_closed_behind_the_last_who_was_in_a_handshake_there() {
+fn port_is_reported_closed_after_its_last_handshake_completes() {
     let (server, client) = tls();
     let wires = Wires::plain().secured(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
     let mut node = Node::new(1, &wires);
@@ -96,7 +96,7 @@ impl Preface for PortByte {
 }
 
 #[test]
-fn the_facts_of_a_preface_precede_the_connection() {
+fn preface_data_is_reported_before_the_connection_is_accepted() {
     let mut node =
         Node::new(1, &Wires::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT));
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
@@ -110,7 +110,7 @@ fn the_facts_of_a_preface_precede_the_connection() {
 }
 
 #[test]
-fn an_outbox_goes_out_once_however_often_it_is_said_to_wait() {
+fn repeated_write_actions_send_the_outbox_once() {
     let mut node = Node::new(1, &Wires::plain());
     let mut client = node.connect(PROXY);
     let Worker { sockets, host } = &mut node.workers[0];
@@ -126,7 +126,7 @@ fn an_outbox_goes_out_once_however_often_it_is_said_to_wait() {
 }
 
 #[test]
-fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
+fn large_body_is_forwarded_in_bursts_after_other_connections_are_read() {
     let mut node = Node::new(1, &Wires::plain());
     let peers = [PROXY; 2].map(|port| node.connect(port));
     let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
@@ -144,7 +144,7 @@ fn a_large_body_is_passed_on_in_bursts_of_one_turn_once_all_others_are_read() {
 }
 
 #[test]
-fn nothing_is_written_to_a_peer_before_all_is_read_that_has_come_of_it() {
+fn pending_input_is_read_before_writing_to_the_same_peer() {
     let mut node = Node::new(1, &Wires::plain());
     let peer = node.connect(PROXY);
     let reads = 3 * BURST / READ;

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_differences_reach_the_workers() {
+    fn reload_sends_only_changed_listeners_to_workers() {
         let mut table = Table::new(vec![entry("a", 1), entry("b", 1), entry("a", 2)], 2);
         assert_eq!(table.update(vec![entry("a", 2), entry("a", 1), entry("b", 1)]), []);
         assert_eq!(

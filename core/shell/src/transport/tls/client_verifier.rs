@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn every_list_of_the_issuer_applies_in_any_order() {
+    fn every_crl_of_an_issuer_applies_in_any_order() {
         let ca = issue("ca", 2, None);
         let (stays, left) = (issue("client", 1, Some(&ca)), issue("client", 2, Some(&ca)));
         for (one, other) in [(None, None), (Some("http://a/"), Some("http://b/"))] {
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn cas_that_share_a_name_keep_their_own_lists() {
+    fn cas_with_the_same_name_keep_separate_crls() {
         let (one, other) = (issue("ca", 9, None), issue("ca", 9, None));
         let (first, second) = (issue("client", 1, Some(&one)), issue("client", 1, Some(&other)));
         let lists = [&list(&one, &[1], None), &list(&other, &[], None)];
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_list_admits_no_revoked_client() {
+    fn corrupt_crl_does_not_admit_a_revoked_client() {
         let ca = issue("ca", 9, None);
         let mut list = list(&ca, &[1], None);
         *list.last_mut().unwrap() ^= 1;

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_as_tools_leave_it() {
+    fn pem_parser_accepts_common_formatting_variations() {
         let both = format!("{CERT}{KEY}");
         assert_eq!(read(&both), (1, 1));
         assert_eq!(read(&format!("\u{feff}{both}")), (1, 1), "a byte order mark");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_and_nothing_of_the_file() {
+    fn pem_errors_give_the_cause_without_file_contents() {
         let old = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nc2VjcmV0\n\
              -----END RSA PRIVATE KEY-----";
         let cases = [

@@ -123,7 +123,7 @@ fn handshake(
 }
 
 #[test]
-fn without_verification_only_the_key_matters() {
+fn insecure_mode_skips_certificate_checks_but_verifies_the_key() {
     let ca = Ca::new();
     for version in [&TLS12, &TLS13] {
         let connect = |to| handshake((Verifier::insecure(provider()), provider()), to, version);

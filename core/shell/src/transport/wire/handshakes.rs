@@ -159,7 +159,7 @@ mod tests {
     use pico_core::id::{ConnIds, Side};
 
     #[test]
-    fn who_takes_too_long_is_late_and_so_is_the_oldest_of_too_many() {
+    fn oldest_noise_handshake_is_dropped_on_timeout_or_overflow() {
         let (mut handshakes, mut ids) =
             (PendingHandshakes::default(), ConnIds::new(Side::Accepted));
         let all: Vec<ConnId> = (0..=NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn by_tls_nobody_is_given_up_for_another() {
+    fn pending_tls_handshakes_time_out_but_are_never_evicted() {
         let mut handshakes = PendingHandshakes::default();
         let mut ids = ConnIds::new(Side::Accepted);
         let all: Vec<ConnId> = (0..2 * NOISE_HANDSHAKES_MAX).map(|_| ids.issue()).collect();

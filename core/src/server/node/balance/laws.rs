@@ -105,7 +105,7 @@ fn draw(dice: &mut Dice) -> Rebalance {
 }
 
 #[test]
-fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
+fn rebalancing_respects_its_threshold_rate_and_interval() {
     for seed in 0..300 {
         let mut dice = Seed::from_u64(seed).roll();
         let settings = draw(&mut dice);
@@ -162,7 +162,7 @@ fn counts_hold_and_nothing_is_asked_beyond_what_the_page_says() {
 /// Models agents behind a load balancer: an agent that is asked to move reconnects to a random
 /// node, possibly the same one.
 #[test]
-fn a_cluster_comes_to_rest_with_no_node_far_above_its_share() {
+fn rebalancing_converges_with_no_node_far_above_its_share() {
     for seed in 0..60 {
         let mut dice = Seed::from_u64(seed).fork("cluster").roll();
         let count = usize::try_from(2 + dice.below(4)).expect("small count fits");
@@ -229,7 +229,7 @@ fn holding(agents: [u64; 2]) -> Node {
 }
 
 #[test]
-fn what_is_asked_of_each_worker_is_in_proportion_to_what_it_holds() {
+fn each_worker_sheds_tunnels_in_proportion_to_its_count() {
     let mut node = holding([900, 100]);
     let others = core::iter::once(Boot(1));
     let surplus = node
@@ -242,7 +242,7 @@ fn what_is_asked_of_each_worker_is_in_proportion_to_what_it_holds() {
 }
 
 #[test]
-fn agents_that_come_back_are_left_alone_for_a_while() {
+fn rebalancing_pauses_when_agents_return_to_the_same_node() {
     let mut node = holding([100, 0]);
     let mut now = Instant::ZERO;
     let mut second = || {

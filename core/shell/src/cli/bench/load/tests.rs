@@ -49,7 +49,7 @@ fn total(load: &mut Load, reports: &Receiver<Report>) -> Tally {
 }
 
 #[test]
-fn a_request_that_waits_for_a_connection_is_as_late_as_it_was_due() {
+fn latency_of_a_queued_request_counts_from_its_scheduled_time() {
     let (mut load, reports) = load(Some(10));
     let conn = connected(&mut load);
     assert!(sent(&mut load, conn, at(0)));
@@ -68,7 +68,7 @@ fn a_request_that_waits_for_a_connection_is_as_late_as_it_was_due() {
 }
 
 #[test]
-fn without_a_rate_the_next_request_follows_its_answer() {
+fn without_a_rate_each_response_triggers_the_next_request() {
     let (mut load, reports) = load(None);
     let conn = connected(&mut load);
     assert!(sent(&mut load, conn, at(0)));
@@ -85,7 +85,7 @@ fn without_a_rate_the_next_request_follows_its_answer() {
 }
 
 #[test]
-fn where_nobody_is_reached_it_goes_on_trying_and_counts() {
+fn failed_connect_is_counted_and_retried() {
     let (mut load, reports) = load(None);
     load.handle(at(0), Input::Letter(Word::Start));
     let Some(Action::Dial { conn, .. }) = load.poll() else { panic!("expected a dial") };
@@ -98,7 +98,7 @@ fn where_nobody_is_reached_it_goes_on_trying_and_counts() {
 }
 
 #[test]
-fn an_answer_that_ends_too_soon_is_cut_and_none_at_all_is_lost() {
+fn truncated_and_missing_responses_have_distinct_error_codes() {
     let fault = pico_core::host::Fault::Reset;
     let whole = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok";
     for (said, ends_by_fin, code) in [
@@ -124,7 +124,7 @@ fn an_answer_that_ends_too_soon_is_cut_and_none_at_all_is_lost() {
 }
 
 #[test]
-fn a_late_answer_counts_and_slows_no_rate_down() {
+fn response_after_the_run_is_counted_without_lowering_throughput() {
     let (mut load, reports) = load(None);
     let conn = connected(&mut load);
     for millis in 1..=4 {
@@ -141,7 +141,7 @@ fn a_late_answer_counts_and_slows_no_rate_down() {
 }
 
 #[test]
-fn who_is_not_answered_in_time_says_so_and_blames_no_node() {
+fn timed_out_request_is_counted_as_unanswered() {
     let (mut load, reports) = load(None);
     let conn = connected(&mut load);
     assert!(sent(&mut load, conn, at(0)));

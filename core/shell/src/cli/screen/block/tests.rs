@@ -34,7 +34,7 @@ fn offline(listed: &Listed, server: &str, secs: u64) -> Note {
 }
 
 #[test]
-fn one_endpoint_has_a_line_for_each_fact() {
+fn single_endpoint_is_shown_with_one_line_per_field() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
     let expected = ["  Endpoint   shop-0  ->  http://localhost:3000", "  Status     connecting"];
@@ -54,7 +54,7 @@ fn one_endpoint_has_a_line_for_each_fact() {
 }
 
 #[test]
-fn an_endpoint_is_shown_with_all_nodes_by_which_it_is_online() {
+fn status_line_lists_every_connected_node() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), None);
     let Listed { endpoint, service } = shops[0].clone();
@@ -80,7 +80,7 @@ fn an_endpoint_is_shown_with_all_nodes_by_which_it_is_online() {
 }
 
 #[test]
-fn an_endpoint_that_has_a_url_is_shown_by_it() {
+fn public_url_is_shown_when_the_endpoint_has_one() {
     let told = |shops: &[Listed]| {
         let mut block = Block::new(shops.to_vec(), Some("http://localhost:8001/".into()));
         let Listed { endpoint, service } = shops[0].clone();
@@ -96,7 +96,7 @@ fn an_endpoint_that_has_a_url_is_shown_by_it() {
 }
 
 #[test]
-fn why_a_request_failed_is_told_whole_where_its_path_is_not() {
+fn request_line_truncates_the_path_but_not_the_failure_reason() {
     let mut block = Block::new(shops(1), None);
     let path = "/a/path/that/is/longer/than/its/column";
     let mut line = |reason: Option<Reason>, width| {
@@ -150,7 +150,7 @@ fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
 }
 
 #[test]
-fn what_many_have_in_common_is_said_once_and_names_leave_room() {
+fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
     let all = ["a:1", "b:1"].map(|service| listed(&"x".repeat(100), service));
     let mut block = Block::new(all.to_vec(), None);
     for one in &all {
@@ -182,7 +182,7 @@ fn two_services_of_one_endpoint_have_a_row_each() {
 }
 
 #[test]
-fn of_many_endpoints_those_that_are_worst_off_are_seen() {
+fn long_endpoint_list_shows_unhealthy_endpoints_first() {
     let shops = shops(100);
     let mut block = Block::new(shops.clone(), None);
     for shop in &shops[..99] {
@@ -195,7 +195,7 @@ fn of_many_endpoints_those_that_are_worst_off_are_seen() {
 }
 
 #[test]
-fn the_block_is_lower_than_the_terminal_and_not_wider() {
+fn status_block_fits_the_terminal_height_and_width() {
     for count in [1, 3, 8] {
         let shops = shops(count);
         let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
@@ -215,7 +215,7 @@ fn the_block_is_lower_than_the_terminal_and_not_wider() {
 }
 
 #[test]
-fn why_an_agent_is_offline_is_told_whole_on_a_narrow_terminal() {
+fn offline_reason_wraps_on_a_narrow_terminal() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), None);
     block.note(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
