@@ -73,7 +73,7 @@ cargo() {
 "#;
 
 #[test]
-fn what_readers_are_told_to_type_works() {
+fn documented_commands_run_and_print_the_documented_output() {
     for program in ["python3", "curl"] {
         if Command::new(program).arg("--version").stdout(Stdio::null()).status().is_err() {
             return skip_without(program);

@@ -45,7 +45,7 @@ fn headings(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_link_within_the_tree_leads_somewhere() {
+fn relative_links_in_the_docs_resolve() {
     let mut broken = Vec::new();
     for page in pages() {
         let text = read(&page);
@@ -64,7 +64,7 @@ fn every_link_within_the_tree_leads_somewhere() {
 
 /// Keys and metrics are recognized by their prefixes inside code spans.
 #[test]
-fn every_key_and_metric_that_the_manual_names_is_there() {
+fn config_keys_and_metrics_mentioned_in_the_docs_exist() {
     let spec = |page: &str| read(&root().join("spec").join(page));
     let (keys, metrics) = (spec("configuration.md"), spec("metrics.md"));
     let groups = ["proxy", "upstream", "admin", "gossip", "cluster", "connect", "service", "log"];

@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 
-pico_sim::once!(nothing_that_was_released_is_gone);
+pico_sim::once!(released_flags_keys_metrics_paths_and_error_codes_still_exist);
 
-fn nothing_that_was_released_is_gone(on: &'static Runtime) {
+fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Runtime) {
     let mut now = BTreeSet::new();
     now.extend(COMMANDS.iter().flat_map(|command| flags(on, command)));
     now.extend(["server", "agent"].iter().flat_map(|process| keys(on, process)));

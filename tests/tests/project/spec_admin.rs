@@ -71,7 +71,7 @@ fn written() -> Vec<Family> {
 }
 
 #[test]
-fn every_metric_has_its_row_and_every_row_its_metric() {
+fn exported_metrics_match_the_spec_table() {
     let (head, body) = get(&mut rig(), "/metrics", "*/*");
     assert!(head.contains("content-type: text/plain; version=0.0.4; charset=utf-8"), "{head}");
     let mut rows = written();
@@ -97,7 +97,7 @@ fn labels_of(text: &str) -> &str {
 }
 
 #[test]
-fn alerts_and_dashboard_ask_for_what_there_is() {
+fn alerts_and_dashboard_query_only_existing_metrics() {
     let (_, body) = get(&mut rig(), "/metrics", "*/*");
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = table::page(&format!("../docs/deploy/monitoring/{file}")).replace('\\', "");
@@ -119,7 +119,7 @@ fn alerts_and_dashboard_ask_for_what_there_is() {
 }
 
 #[test]
-fn openmetrics_says_the_same_and_ends() {
+fn openmetrics_output_matches_the_spec_and_ends_with_eof() {
     let (head, body) = get(&mut rig(), "/metrics", "application/openmetrics-text");
     let kind = "content-type: application/openmetrics-text; version=1.0.0; charset=utf-8";
     assert!(head.contains(kind), "{head}");
@@ -150,7 +150,7 @@ fn openmetrics_says_the_same_and_ends() {
 }
 
 #[test]
-fn names_and_labels_are_those_that_prometheus_takes() {
+fn metric_names_and_labels_follow_prometheus_conventions() {
     for row in written() {
         let plain = |text: &str| text.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
         assert!(plain(&row.name) && row.labels.iter().all(|label| plain(label)), "{row:?}");
@@ -199,7 +199,7 @@ fn faults(name: &str, answer: &Value) -> Vec<String> {
 }
 
 #[test]
-fn answers_are_what_the_description_says() {
+fn status_responses_match_the_openapi_schemas() {
     let mut rig = rig();
     let gone = Agent::online(&mut rig, 1, "gone");
     rig.lose(gone.at);
@@ -246,7 +246,7 @@ fn answers_are_what_the_description_says() {
 }
 
 #[test]
-fn refusals_are_what_the_description_says() {
+fn error_responses_match_the_openapi_schema() {
     let mut rig = rig();
     let described = description();
     let cases = [
@@ -266,7 +266,7 @@ fn refusals_are_what_the_description_says() {
 }
 
 #[test]
-fn the_description_is_served_as_it_is_written() {
+fn openapi_document_is_served_unchanged() {
     let (head, body) = get(&mut rig(), "/openapi.json", "*/*");
     assert!(head.contains("content-type: application/json"), "{head}");
     assert_eq!(body, table::page("openapi.json"));
@@ -274,7 +274,7 @@ fn the_description_is_served_as_it_is_written() {
 }
 
 #[test]
-fn the_page_for_people_loads_nothing_from_elsewhere() {
+fn dashboard_loads_no_external_resources() {
     let mut rig = rig();
     let (head, home) = get(&mut rig, "/", "text/html");
     assert!(head.contains("content-type: text/html"), "{head}");

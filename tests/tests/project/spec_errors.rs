@@ -29,12 +29,12 @@ fn coded() -> Vec<Row> {
 }
 
 #[test]
-fn every_reason_has_its_row_and_every_row_its_reason() {
+fn error_codes_match_the_spec_table() {
     assert_eq!(written(), coded());
 }
 
 #[test]
-fn the_manual_says_what_to_do_about_each_code_that_clients_get() {
+fn docs_list_every_error_code_that_clients_can_receive() {
     let manual = table::page("../docs/errors.md");
     for row in table::rows(&table::page("errors.md"), "code") {
         let told = format!("{} `{}`", row[1], row[0]);
@@ -43,7 +43,7 @@ fn the_manual_says_what_to_do_about_each_code_that_clients_get() {
 }
 
 #[test]
-fn a_grpc_client_is_told_by_the_status_that_is_written() {
+fn http_to_grpc_status_mapping_matches_the_spec() {
     let page = table::page("errors.md");
     let number = |cell: &String| cell.parse::<u16>().expect("a status is a number");
     let rows = table::rows(&page, "HTTP status");
@@ -54,7 +54,7 @@ fn a_grpc_client_is_told_by_the_status_that_is_written() {
 }
 
 #[test]
-fn a_code_and_an_rpc_code_mean_one_reason_each() {
+fn error_codes_and_rpc_codes_are_unique() {
     let codes: BTreeSet<_> = coded().into_iter().map(|row| row.0).collect();
     assert_eq!(codes.len(), Reason::ALL.len());
     for (at, reason) in Reason::ALL.into_iter().enumerate() {
@@ -71,7 +71,7 @@ fn an_unknown_rpc_code_is_an_internal_error() {
 }
 
 #[test]
-fn codes_are_words_that_a_program_can_rely_on() {
+fn errors_have_snake_case_codes_and_valid_http_and_websocket_statuses() {
     for (code, status, close, _) in coded() {
         assert!(code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{code}");
         assert!((400..600).contains(&status), "{code} has the status of an error");
@@ -82,7 +82,7 @@ fn codes_are_words_that_a_program_can_rely_on() {
 }
 
 #[test]
-fn a_sentence_for_people_is_one_line_and_says_something() {
+fn error_messages_are_one_line_and_start_in_lowercase() {
     for reason in Reason::ALL {
         let sentence = reason.to_string();
         assert!(!sentence.is_empty() && !sentence.contains('\n'), "{reason:?}: {sentence:?}");

@@ -109,12 +109,12 @@ fn value(text: &str) -> Value {
 }
 
 #[test]
-fn every_limit_has_its_row_and_every_row_its_limit() {
+fn default_limits_match_the_spec_table() {
     assert_eq!(written(), coded());
 }
 
 #[test]
-fn the_defaults_suit_each_other() {
+fn default_limits_are_consistent_with_each_other() {
     let limits = Limits::default();
     assert!(
         limits.streams * limits.window_bytes <= limits.tunnel_bytes,

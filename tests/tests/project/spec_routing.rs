@@ -63,7 +63,7 @@ fn bytes(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn every_vector_names_its_endpoint_or_its_reason() {
+fn routing_vectors_yield_the_expected_endpoint_or_error() {
     let mut wrong = Vec::new();
     for case in cases() {
         let got = match endpoint_of(&case.head) {
@@ -78,14 +78,14 @@ fn every_vector_names_its_endpoint_or_its_reason() {
 }
 
 #[test]
-fn the_vectors_are_many_and_their_names_differ() {
+fn routing_vectors_are_loaded_and_have_unique_names() {
     let names: std::collections::BTreeSet<_> = cases().into_iter().map(|case| case.name).collect();
     assert_eq!(names.len(), cases().len());
     assert!(names.len() > 40);
 }
 
 #[test]
-fn an_endpoint_has_the_url_that_the_table_says() {
+fn public_urls_of_endpoints_match_the_spec_table() {
     let rows = table::rows(&table::page("routing.md"), "proxy.public-url");
     assert!(rows.len() > 10);
     for row in rows {

@@ -45,13 +45,13 @@ const _: () = {
 
 proptest! {
     #[test]
-    fn a_machine_of_somebody_else_keeps_the_laws(bytes in vec(any::<u8>(), 0..200)) {
+    fn third_party_state_machine_passes_the_conformance_checks(bytes in vec(any::<u8>(), 0..200)) {
         laws::hold::<bell::Visitor>(&bytes);
     }
 }
 
 #[test]
-fn a_machine_of_somebody_else_serves_on_a_runtime_of_somebody_else() {
+fn third_party_state_machine_runs_on_a_third_party_runtime() {
     let listener = listen::bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a free port");
     let to = listener.local_addr().expect("an address");
     let (post, me) = (Post::new(1), Address::Worker(WorkerId(0)));

@@ -42,7 +42,7 @@ fn bytes() -> BytesMut {
 }
 
 #[test]
-fn settings_are_written_with_the_fields_that_they_had() {
+fn released_settings_structs_keep_their_fields() {
     let service = agent::Service { host: "localhost".into(), port: 3_000 };
     let host_header = HostHeader::Value("shop.test".into());
     let listener = agent::Listener { endpoint: endpoint(), service, host_header };
@@ -57,7 +57,7 @@ fn settings_are_written_with_the_fields_that_they_had() {
 }
 
 #[test]
-fn hosts_are_told_and_ask_in_the_same_words() {
+fn released_host_inputs_and_actions_still_compile() {
     use host::{Action, Input};
     let (conn, peer, fault, ask) = (conn(), peer(), Fault::Reset, AskId(1));
     let told: [Input<()>; 12] = [
@@ -92,7 +92,7 @@ fn hosts_are_told_and_ask_in_the_same_words() {
 }
 
 #[test]
-fn http_is_spoken_in_the_same_words() {
+fn released_http1_inputs_and_actions_still_compile() {
     use http1::{Action, Input};
     let told = [
         Input::Received(bytes()),
@@ -126,7 +126,7 @@ fn http_is_spoken_in_the_same_words() {
 }
 
 #[test]
-fn calls_are_made_in_the_same_words() {
+fn released_rpc_inputs_and_actions_still_compile() {
     use rpc::{Action, Input};
     let stream = StreamId(1);
     let reset = Reset { reason: Reason::Canceled, started: false };
@@ -162,7 +162,7 @@ fn calls_are_made_in_the_same_words() {
 }
 
 #[test]
-fn who_serves_what_is_told_in_the_same_words() {
+fn released_route_changes_and_worker_messages_still_compile() {
     let place = Place::Tunnel { worker: WorkerId(0), conn: conn() };
     let changes = [
         Change::Put(endpoint(), Upstream { place, weight: 1 }),
@@ -183,7 +183,7 @@ fn who_serves_what_is_told_in_the_same_words() {
 }
 
 #[test]
-fn notes_say_what_they_said() {
+fn released_log_event_variants_still_compile() {
     let (name, why) = (String::new, Why::Status(503));
     let (peer, rtt, retry) = (peer(), Duration::ZERO, Duration::ZERO);
     let notes = [
