@@ -9,19 +9,19 @@ use std::process::Output;
 use std::thread;
 
 pico_sim::once!(
-    every_request_that_is_due_is_answered_or_told_of,
-    as_many_requests_as_are_answered_are_sent,
-    what_is_refused_is_counted_by_its_code,
-    what_is_cut_off_is_told_apart_from_nonsense,
-    who_waits_for_late_answers_says_so,
-    a_bench_of_nobody_says_so_and_ends_with_1,
-    a_plan_that_cannot_be_is_one_line_and_exit_code_2,
+    fixed_rate_run_counts_every_request_as_answered_or_unsent,
+    closed_loop_run_counts_responses_and_body_bytes,
+    error_responses_are_counted_by_error_code,
+    truncated_and_malformed_responses_are_counted_separately,
+    waiting_for_late_responses_is_reported,
+    unreachable_target_is_reported_with_exit_code_1,
+    invalid_flag_prints_one_line_and_exits_with_2,
 );
 
 const NO_RESPONSE: &str =
     "pico: no request received a response: check the URL and the failures in the report";
 
-fn every_request_that_is_due_is_answered_or_told_of(on: Pair) {
+fn fixed_rate_run_counts_every_request_as_answered_or_unsent(on: Pair) {
     let server = Server::start(on.server, &[]);
     let services = ["shop-1", "shop-2"].map(Service::start);
     let agents = ["shop-1", "shop-2"]
@@ -42,7 +42,7 @@ fn every_request_that_is_due_is_answered_or_told_of(on: Pair) {
     drop(agents);
 }
 
-fn as_many_requests_as_are_answered_are_sent(on: Pair) {
+fn closed_loop_run_counts_responses_and_body_bytes(on: Pair) {
     let server = Server::start(on.server, &[]);
     let service = Service::start("one");
     let _agent = Agent::start(on.agent, &server, "shop", &service.target());
@@ -59,7 +59,7 @@ fn as_many_requests_as_are_answered_are_sent(on: Pair) {
     }
 }
 
-fn what_is_refused_is_counted_by_its_code(on: &'static Runtime) {
+fn error_responses_are_counted_by_error_code(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let proxy = server.proxy.to_string();
     let arguments = ["--endpoint", "nobody", "--rate", "20", "--duration", "500ms", "--json"];
@@ -73,7 +73,7 @@ fn what_is_refused_is_counted_by_its_code(on: &'static Runtime) {
     assert_eq!((&*told, output.status.code()), (expected, Some(1)));
 }
 
-fn what_is_cut_off_is_told_apart_from_nonsense(on: &'static Runtime) {
+fn truncated_and_malformed_responses_are_counted_separately(on: &'static Runtime) {
     for (answer, code) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "cut"),
         ("SSH-2.0-OpenSSH_9.9\r\n", "bad_response"),
@@ -100,7 +100,7 @@ fn what_is_cut_off_is_told_apart_from_nonsense(on: &'static Runtime) {
     }
 }
 
-fn who_waits_for_late_answers_says_so(on: &'static Runtime) {
+fn waiting_for_late_responses_is_reported(on: &'static Runtime) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
     let arguments = ["--connections", "2", "--duration", "100ms", "--timeout", "2s"];
@@ -111,7 +111,7 @@ fn who_waits_for_late_answers_says_so(on: &'static Runtime) {
     assert_eq!((end, output.status.code()), (NO_RESPONSE, Some(1)));
 }
 
-fn a_bench_of_nobody_says_so_and_ends_with_1(on: &'static Runtime) {
+fn unreachable_target_is_reported_with_exit_code_1(on: &'static Runtime) {
     let address = dead_address().to_string();
     let output = run(on, &address, &["--duration", "300ms", "--connections", "2"]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -120,7 +120,7 @@ fn a_bench_of_nobody_says_so_and_ends_with_1(on: &'static Runtime) {
     assert!(String::from_utf8_lossy(&output.stdout).contains("unreachable: "));
 }
 
-fn a_plan_that_cannot_be_is_one_line_and_exit_code_2(on: &'static Runtime) {
+fn invalid_flag_prints_one_line_and_exits_with_2(on: &'static Runtime) {
     let cases = [
         ("--rate", "0", "--rate: expected a number from 1 to 10000000, not \"0\""),
         ("--header", "x", "--header: expected NAME: VALUE, not \"x\""),

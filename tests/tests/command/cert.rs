@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 pico_sim::once!(
-    a_server_an_agent_and_others_trust_what_it_has_made,
-    nothing_is_replaced_unasked_and_a_key_is_its_owner_s_alone,
-    what_is_wrong_is_told_with_the_name_or_the_file,
+    generated_certificates_are_trusted_by_pico_curl_openssl_and_python,
+    files_are_overwritten_only_with_force_and_keys_have_mode_0600,
+    errors_identify_the_invalid_name_or_file,
 );
 
 /// Creates an empty directory for a test.
@@ -31,7 +31,7 @@ fn made(on: &Runtime, dir: &Path, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn a_server_an_agent_and_others_trust_what_it_has_made(on: &'static Runtime) {
+fn generated_certificates_are_trusted_by_pico_curl_openssl_and_python(on: &'static Runtime) {
     let dir = folder(on, "trust");
     let said = made(on, &dir, &["server", "localhost", "127.0.0.1"]);
     assert!(said.contains("--connect.tls.root-cas ca.pem"), "{said}");
@@ -86,7 +86,7 @@ client = http.client.HTTPSConnection('127.0.0.1', int(sys.argv[2]), context=cont
 client.request('GET', '/', headers={'x-pico-endpoint': 'a'})
 print(client.getresponse().status)";
 
-fn nothing_is_replaced_unasked_and_a_key_is_its_owner_s_alone(on: &'static Runtime) {
+fn files_are_overwritten_only_with_force_and_keys_have_mode_0600(on: &'static Runtime) {
     let dir = folder(on, "kept");
     let read = |name: &str| fs::read_to_string(dir.join(name)).unwrap();
     made(on, &dir, &["ca"]);
@@ -113,7 +113,7 @@ fn nothing_is_replaced_unasked_and_a_key_is_its_owner_s_alone(on: &'static Runti
     assert_eq!(fs::read_dir(&dir).unwrap().count(), names.len());
 }
 
-fn what_is_wrong_is_told_with_the_name_or_the_file(on: &'static Runtime) {
+fn errors_identify_the_invalid_name_or_file(on: &'static Runtime) {
     let dir = folder(on, "wrong");
     let refused = |arguments: &[&str]| {
         let output = cert(on, &dir, arguments);

@@ -7,29 +7,29 @@ use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 pico_sim::once!(
-    all_mistakes_of_a_file_are_told_at_once_each_with_its_place,
-    a_file_is_checked_for_the_process_that_its_keys_are_for,
-    what_is_shown_says_who_said_so_and_no_secret,
-    what_is_shown_is_what_holds_on_this_machine,
-    a_secret_may_stand_in_a_file_of_its_own,
-    the_reference_is_the_program_s,
-    a_file_that_may_not_grow_is_an_error_and_no_signal,
-    every_shell_gets_its_completions,
-    bash_completes_keys_and_their_words,
-    every_command_has_its_manual_page,
-    listeners_that_cannot_be_meant_are_mistakes,
-    a_doubtful_host_header_is_taken_with_a_warning,
-    a_part_of_the_log_that_the_process_lacks_is_a_mistake,
-    a_key_that_is_given_twice_hides_no_other_mistake,
-    a_key_whose_variable_is_empty_has_its_default,
-    what_a_file_had_around_a_value_is_no_part_of_it,
-    what_is_not_yaml_is_told_in_one_sentence_with_its_place,
-    a_cluster_s_name_is_no_longer_than_what_nodes_say_of_it,
-    a_password_in_a_url_is_repeated_to_nobody,
-    all_mistakes_of_files_with_rules_are_told_at_once_too,
+    all_errors_in_a_file_are_reported_with_line_and_column,
+    check_detects_whether_a_file_is_for_a_server_or_an_agent,
+    show_prints_the_source_of_each_value_and_hides_secrets,
+    show_prints_defaults_derived_from_system_limits,
+    token_file_must_have_one_line_and_conflicts_with_an_inline_token,
+    generated_reference_matches_the_spec,
+    exceeding_the_file_size_limit_exits_with_1_instead_of_a_signal,
+    completions_are_generated_for_every_shell,
+    bash_completes_flags_and_their_values,
+    man_pages_are_generated_for_commands_and_subcommands,
+    missing_duplicate_or_malformed_listeners_are_errors,
+    suspicious_host_header_is_a_warning_in_a_file_and_an_error_as_a_flag,
+    unknown_log_component_is_an_error,
+    duplicate_key_does_not_hide_other_errors,
+    key_set_from_an_empty_variable_keeps_its_default,
+    whitespace_and_bom_around_values_are_trimmed,
+    invalid_yaml_is_reported_in_one_line_with_its_location,
+    cluster_name_is_limited_to_64_characters,
+    errors_never_print_the_password_of_a_url,
+    errors_in_all_rules_files_are_reported_together,
 );
 
-fn all_mistakes_of_a_file_are_told_at_once_each_with_its_place(on: &'static Runtime) {
+fn all_errors_in_a_file_are_reported_with_line_and_column(on: &'static Runtime) {
     let text = "proxy:\n  bind-adr: \":80\"\n  timeout: {head: 5}\nworkers: [1, 2]\n\
                 log: loud\ncluster.name: ${NOBODY_SET_THIS}\nproxy.limit.head: 1\n\
                 proxy:limit: 3\ngrace-period: 1s\n";
@@ -57,7 +57,7 @@ fn all_mistakes_of_a_file_are_told_at_once_each_with_its_place(on: &'static Runt
     }
 }
 
-fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime) {
+fn check_detects_whether_a_file_is_for_a_server_or_an_agent(on: &'static Runtime) {
     let server = file(on, "server.yaml", "proxy.bind-addr: :80\n");
     let agent = file(on, "agent.yaml", "listeners:\n  - {endpoint: shop, addr: 3000}\n");
     for (file, kind) in [(&server, "server"), (&agent, "agent")] {
@@ -97,7 +97,7 @@ fn a_file_is_checked_for_the_process_that_its_keys_are_for(on: &'static Runtime)
     assert_eq!((told.lines().count(), output.status.code()), (1, Some(2)));
 }
 
-fn a_key_whose_variable_is_empty_has_its_default(on: &'static Runtime) {
+fn key_set_from_an_empty_variable_keeps_its_default(on: &'static Runtime) {
     let unset = file(on, "unset.yaml", "proxy.timeout.head: ${NO_TIME:}\n");
     let shown = pico(on, &["config", "show", "server", "--config", &unset]).stdout;
     let shown = String::from_utf8(shown).unwrap();
@@ -107,7 +107,7 @@ fn a_key_whose_variable_is_empty_has_its_default(on: &'static Runtime) {
     assert_eq!(pico(on, &["config", "check", &empty]).status.code(), Some(2));
 }
 
-fn what_is_shown_says_who_said_so_and_no_secret(on: &'static Runtime) {
+fn show_prints_the_source_of_each_value_and_hides_secrets(on: &'static Runtime) {
     const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
     let text = format!(
         "proxy:\n  bind-addr: 127.0.0.1:9001\nworkers: 3\ncluster:\n  keys: [{KEY}]\n  join: \
@@ -140,7 +140,7 @@ fn what_is_shown_says_who_said_so_and_no_secret(on: &'static Runtime) {
     assert!(!shown.contains("hush"), "{shown}");
 }
 
-fn what_is_shown_is_what_holds_on_this_machine(on: &'static Runtime) {
+fn show_prints_defaults_derived_from_system_limits(on: &'static Runtime) {
     let pico = on.path();
     let script = format!("ulimit -n 1000; exec {} config show server --json", pico.display());
     let output = Command::new("sh").args(["-c", &script]).stdin(Stdio::null()).output().unwrap();
@@ -152,7 +152,7 @@ fn what_is_shown_is_what_holds_on_this_machine(on: &'static Runtime) {
     assert_eq!(row("proxy.limit.connections")["from"], "ulimit -n");
 }
 
-fn a_secret_may_stand_in_a_file_of_its_own(on: &'static Runtime) {
+fn token_file_must_have_one_line_and_conflicts_with_an_inline_token(on: &'static Runtime) {
     let (good, bad) = (file(on, "token", "hush\n"), file(on, "tokens", "hush\nhush\n"));
     let show = ["config", "show", "agent", "--connect.token-file"];
     let output = pico(on, &[&show[..], &[&good]].concat());
@@ -173,7 +173,7 @@ fn a_secret_may_stand_in_a_file_of_its_own(on: &'static Runtime) {
     }
 }
 
-fn what_a_file_had_around_a_value_is_no_part_of_it(on: &'static Runtime) {
+fn whitespace_and_bom_around_values_are_trimmed(on: &'static Runtime) {
     let text = "connect:\n  token: |\n    a.b.c\n  url: http://${HOST}:1\n\
                 listeners: [{endpoint: a, addr: 1}]\n";
     let file = file(on, "bare.yaml", text);
@@ -184,14 +184,14 @@ fn what_a_file_had_around_a_value_is_no_part_of_it(on: &'static Runtime) {
     assert!(String::from_utf8_lossy(&output.stdout).contains("http://h:1 "));
 }
 
-fn a_file_that_may_not_grow_is_an_error_and_no_signal(on: &'static Runtime) {
+fn exceeding_the_file_size_limit_exits_with_1_instead_of_a_signal(on: &'static Runtime) {
     let file = file(on, "small.md", "");
     let script = format!("ulimit -f 1; exec {} config reference > {file}", on.path().display());
     let output = Command::new("sh").args(["-c", &script]).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }
 
-fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
+fn suspicious_host_header_is_a_warning_in_a_file_and_an_error_as_a_flag(on: &'static Runtime) {
     for (value, why) in [
         ("rewrit", "did you mean rewrite? To use rewrit as a host name, add a port"),
         ("true", "expected keep, rewrite or a host, not \"true\""),
@@ -209,14 +209,14 @@ fn a_doubtful_host_header_is_taken_with_a_warning(on: &'static Runtime) {
     }
 }
 
-fn the_reference_is_the_program_s(on: &'static Runtime) {
+fn generated_reference_matches_the_spec(on: &'static Runtime) {
     let output = pico(on, &["config", "reference"]);
     let written = include_str!("../../../spec/configuration.md");
     let told = "the reference is out of date; run pico config reference > spec/configuration.md";
     assert!(String::from_utf8(output.stdout).unwrap() == written, "{told}");
 }
 
-fn every_shell_gets_its_completions(on: &'static Runtime) {
+fn completions_are_generated_for_every_shell(on: &'static Runtime) {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let output = pico(on, &["completions", shell]);
         let script = String::from_utf8(output.stdout).unwrap();
@@ -235,7 +235,7 @@ fn every_shell_gets_its_completions(on: &'static Runtime) {
     }
 }
 
-fn bash_completes_keys_and_their_words(on: &'static Runtime) {
+fn bash_completes_flags_and_their_values(on: &'static Runtime) {
     let script = String::from_utf8(pico(on, &["completions", "bash"]).stdout).unwrap();
     let path = file(on, "completions.bash", &script);
     let offered = |words: &[&str]| {
@@ -261,7 +261,7 @@ fn bash_completes_keys_and_their_words(on: &'static Runtime) {
     }
 }
 
-fn every_command_has_its_manual_page(on: &'static Runtime) {
+fn man_pages_are_generated_for_commands_and_subcommands(on: &'static Runtime) {
     let taken = file(on, "pages", "");
     let output = pico(on, &["man", &taken]);
     assert_eq!((output.status.code(), output.stdout), (Some(1), Vec::new()));
@@ -275,7 +275,7 @@ fn every_command_has_its_manual_page(on: &'static Runtime) {
     assert!(page("pico-agent-http").contains("Endpoint name that clients use"));
 }
 
-fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
+fn missing_duplicate_or_malformed_listeners_are_errors(on: &'static Runtime) {
     let same = "listeners:\n  - {endpoint: a, addr: 1}\n  - {endpoint: a, addr: 2}\n  \
                 - {endpoint: A, addr: \"localhost:1\"}\n";
     for (name, text, told) in [
@@ -321,7 +321,7 @@ fn listeners_that_cannot_be_meant_are_mistakes(on: &'static Runtime) {
     assert_eq!(pico(on, &["config", "show", "agent", "--config", &lack]).status.code(), Some(0));
 }
 
-fn a_part_of_the_log_that_the_process_lacks_is_a_mistake(on: &'static Runtime) {
+fn unknown_log_component_is_an_error(on: &'static Runtime) {
     for (kind, level, told) in [
         ("server", "info,clutser=off", "\"clutser\"; did you mean cluster?"),
         ("server", "info,tunnel=off", "request, upstream, cluster, process, not \"tunnel\""),
@@ -339,7 +339,7 @@ fn a_part_of_the_log_that_the_process_lacks_is_a_mistake(on: &'static Runtime) {
     }
 }
 
-fn a_key_that_is_given_twice_hides_no_other_mistake(on: &'static Runtime) {
+fn duplicate_key_does_not_hide_other_errors(on: &'static Runtime) {
     let file = file(on, "twice.yaml", "workers: 2\nworkers: 3\ngrace-period: 5\n");
     let output = pico(on, &["config", "check", &file]);
     let told = format!(
@@ -350,7 +350,7 @@ fn a_key_that_is_given_twice_hides_no_other_mistake(on: &'static Runtime) {
     assert_eq!(output.status.code(), Some(2));
 }
 
-fn what_is_not_yaml_is_told_in_one_sentence_with_its_place(on: &'static Runtime) {
+fn invalid_yaml_is_reported_in_one_line_with_its_location(on: &'static Runtime) {
     for (text, told) in [
         (&b"workers: 2\nworkers: 3\n"[..], ":2:1: duplicate key workers; remove one of the two"),
         (b"proxy: {bind-addr: a\n", ":1:8: this bracket is never closed"),
@@ -382,7 +382,7 @@ fn what_is_not_yaml_is_told_in_one_sentence_with_its_place(on: &'static Runtime)
     assert_eq!(String::from_utf8_lossy(&output.stderr), told);
 }
 
-fn a_cluster_s_name_is_no_longer_than_what_nodes_say_of_it(on: &'static Runtime) {
+fn cluster_name_is_limited_to_64_characters(on: &'static Runtime) {
     let (fits, long) = ("x".repeat(64), "x".repeat(65));
     let output = pico(on, &["config", "show", "server", "--cluster.name", &fits]);
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
@@ -398,7 +398,7 @@ fn a_cluster_s_name_is_no_longer_than_what_nodes_say_of_it(on: &'static Runtime)
     }
 }
 
-fn a_password_in_a_url_is_repeated_to_nobody(on: &'static Runtime) {
+fn errors_never_print_the_password_of_a_url(on: &'static Runtime) {
     for url in
         ["https://u:hush@h", "wss://u:hush@h/x", "ftp://u:hush@h", "u:hush@h", "u:hush@h://x"]
     {
@@ -417,7 +417,7 @@ fn a_password_in_a_url_is_repeated_to_nobody(on: &'static Runtime) {
     }
 }
 
-fn all_mistakes_of_files_with_rules_are_told_at_once_too(on: &'static Runtime) {
+fn errors_in_all_rules_files_are_reported_together(on: &'static Runtime) {
     let rules = "- endpoint: a\n  acess: public\n- endpoint: b\n  access: publik\n  paths: x\n";
     let endpoints = file(on, "endpoints.yaml", rules);
     let issuer = "issuer: https://a.test\n  audience: pico\n";

@@ -7,10 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pico_sim::once!(
-    each_mistake_of_a_server_s_tls_is_told_with_its_place_and_all_at_once,
+    all_server_tls_errors_are_reported_with_line_and_column,
     a_redirect_needs_a_certificate,
     bypasses_of_the_client_ca_cause_warnings,
-    tls_of_services_that_do_not_speak_it_is_a_mistake,
+    service_tls_settings_require_an_https_address_and_readable_files,
 );
 
 fn folder(on: &Runtime, name: &str) -> PathBuf {
@@ -37,7 +37,7 @@ fn are(lines: &[String], expected: &[(&str, &str)]) {
     assert!(all, "{expected:#?}: {lines:#?}");
 }
 
-fn each_mistake_of_a_server_s_tls_is_told_with_its_place_and_all_at_once(on: &'static Runtime) {
+fn all_server_tls_errors_are_reported_with_line_and_column(on: &'static Runtime) {
     let dir = folder(on, "server");
     let ca = Authority::new("any");
     let (good, old) = (ca.issue(&["a"]), ca.issue_until(&["a"], 2020));
@@ -90,7 +90,7 @@ fn a_redirect_needs_a_certificate(on: &'static Runtime) {
     are(&said, &[("1:22: proxy.redirect-addr: proxy.tls.cert is missing", "")]);
 }
 
-fn tls_of_services_that_do_not_speak_it_is_a_mistake(on: &'static Runtime) {
+fn service_tls_settings_require_an_https_address_and_readable_files(on: &'static Runtime) {
     let dir = folder(on, "agent");
     let all = "service.tls.server-name: a\nlisteners: [{endpoint: a, addr: 3000}]";
     are(&wrong(on, &dir, all), &[("1:26: service.tls: at least one listener's addr ", "https://")]);

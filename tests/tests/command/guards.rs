@@ -10,10 +10,10 @@ use std::process::Stdio;
 
 pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
-    a_blank_key_or_variable_causes_a_warning,
+    blank_security_setting_in_a_file_or_variable_causes_a_warning,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
-    an_invisible_character_is_named_in_every_yaml_file,
-    a_secret_in_place_of_a_file_name_is_not_repeated,
+    invisible_characters_are_reported_in_every_kind_of_yaml_file,
+    secret_given_as_a_file_name_is_not_printed,
 );
 
 const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
@@ -64,7 +64,7 @@ fn an_empty_flag_for_a_security_setting_is_an_error(on: &'static Runtime) {
     }
 }
 
-fn a_blank_key_or_variable_causes_a_warning(on: &'static Runtime) {
+fn blank_security_setting_in_a_file_or_variable_causes_a_warning(on: &'static Runtime) {
     let folder = Folder::new(on, "blank");
     for (config, rules, warning) in [
         ("upstream.auth.keys-file:", "", "1:1: upstream.auth.keys-file is empty"),
@@ -103,7 +103,7 @@ fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime
     }
 }
 
-fn an_invisible_character_is_named_in_every_yaml_file(on: &'static Runtime) {
+fn invisible_characters_are_reported_in_every_kind_of_yaml_file(on: &'static Runtime) {
     let folder = Folder::new(on, "invisible");
     for (config, rules, code, place) in [
         ("log:\n\u{a0}\u{a0}level: info", "", 2, "pico.yaml:2:1: "),
@@ -118,7 +118,7 @@ fn an_invisible_character_is_named_in_every_yaml_file(on: &'static Runtime) {
     }
 }
 
-fn a_secret_in_place_of_a_file_name_is_not_repeated(on: &'static Runtime) {
+fn secret_given_as_a_file_name_is_not_printed(on: &'static Runtime) {
     let folder = Folder::new(on, "secrets");
     let pem = "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----";
     for secret in [KEY, pem, "eyJhbGciOiJIUzI1NiJ9.e30.c2VjcmV0", "ann:c2VjcmV0"] {

@@ -9,14 +9,14 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 pico_sim::once!(
-    a_status_that_is_watched_ends_when_nobody_reads_it,
-    an_agent_drains_when_nobody_reads_its_screen,
-    a_server_serves_on_when_nobody_reads_its_log,
-    a_short_command_is_quiet_about_a_reader_that_went,
-    a_mistake_that_nobody_reads_keeps_its_exit_code,
+    status_watch_exits_when_stdout_is_closed,
+    agent_exits_cleanly_when_stdout_is_closed,
+    server_keeps_serving_when_its_log_is_not_read,
+    one_shot_commands_ignore_a_broken_pipe,
+    usage_error_exits_with_2_when_stderr_is_closed,
 );
 
-fn a_status_that_is_watched_ends_when_nobody_reads_it(on: &'static Runtime) {
+fn status_watch_exits_when_stdout_is_closed(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let url = format!("http://{}", server.admin);
     for json in [&[][..], &["--json"]] {
@@ -27,7 +27,7 @@ fn a_status_that_is_watched_ends_when_nobody_reads_it(on: &'static Runtime) {
     }
 }
 
-fn an_agent_drains_when_nobody_reads_its_screen(on: &'static Runtime) {
+fn agent_exits_cleanly_when_stdout_is_closed(on: &'static Runtime) {
     let service = Service::start("one");
     for shown in [&[][..], &["--json"]] {
         let url = format!("http://{}", dead_address());
@@ -39,7 +39,7 @@ fn an_agent_drains_when_nobody_reads_its_screen(on: &'static Runtime) {
     }
 }
 
-fn a_server_serves_on_when_nobody_reads_its_log(on: &'static Runtime) {
+fn server_keeps_serving_when_its_log_is_not_read(on: &'static Runtime) {
     let mut server = Server::start(on, &["--drain-delay", "0s"]);
     let service = Service::start("one");
     let _agent = Agent::start(on, &server, "shop", &service.target());
@@ -52,7 +52,7 @@ fn a_server_serves_on_when_nobody_reads_its_log(on: &'static Runtime) {
     assert_eq!(server.process.wait().status.code(), Some(0));
 }
 
-fn a_short_command_is_quiet_about_a_reader_that_went(on: &'static Runtime) {
+fn one_shot_commands_ignore_a_broken_pipe(on: &'static Runtime) {
     for arguments in [
         &["config", "reference"][..],
         &["config", "show", "server"],
@@ -70,7 +70,7 @@ fn a_short_command_is_quiet_about_a_reader_that_went(on: &'static Runtime) {
     }
 }
 
-fn a_mistake_that_nobody_reads_keeps_its_exit_code(on: &'static Runtime) {
+fn usage_error_exits_with_2_when_stderr_is_closed(on: &'static Runtime) {
     let mut command = on.command();
     let command = command.args(["server", "--workers", "0"]).stdin(Stdio::null());
     let status = command.stderr(closed_pipe()).status().unwrap();

@@ -15,19 +15,19 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
 pico_sim::once!(
-    on_a_terminal_a_screen_says_how_things_are,
-    without_colours_a_screen_has_none,
-    a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was,
-    on_a_narrow_terminal_the_log_is_whole_to_its_last_line,
-    a_terminal_that_moves_no_cursor_gets_plain_lines,
-    as_json_each_thing_that_happens_is_an_object,
+    live_screen_shows_the_endpoint_status_and_requests,
+    no_color_disables_colors,
+    pressing_p_pauses_the_agent_and_exit_restores_the_terminal,
+    log_lines_are_not_truncated_on_a_narrow_terminal,
+    dumb_terminal_gets_no_escape_sequences,
+    json_mode_prints_one_object_per_event,
     a_quiet_agent_prints_nothing_but_its_log,
-    a_quiet_agent_logs_requests_if_it_is_told_to,
-    a_table_is_as_wide_as_the_terminal_is_at_the_moment,
-    an_agent_of_several_workers_says_once_that_it_stops_and_of_whom_a_request_is,
+    quiet_agent_logs_requests_at_info_level,
+    status_table_adapts_to_a_terminal_resize,
+    multi_worker_agent_labels_requests_by_endpoint_and_reports_shutdown_once,
 );
 
-fn on_a_terminal_a_screen_says_how_things_are(on: &'static Runtime) {
+fn live_screen_shows_the_endpoint_status_and_requests(on: &'static Runtime) {
     let mut server = Server::start(on, &[]);
     let service = Service::start("one");
     let url = format!("http://{}", server.upstream);
@@ -51,7 +51,7 @@ fn on_a_terminal_a_screen_says_how_things_are(on: &'static Runtime) {
     }
 }
 
-fn without_colours_a_screen_has_none(on: &'static Runtime) {
+fn no_color_disables_colors(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let mut screen = Screen::open(on, &[("NO_COLOR", "1")], &["shop", "1", "--connect.url", &url]);
     screen.wait_for("Status     offline  ");
@@ -59,7 +59,7 @@ fn without_colours_a_screen_has_none(on: &'static Runtime) {
     assert!(!text.contains("\u{1b}[31m"), "{text}");
 }
 
-fn a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was(on: &'static Runtime) {
+fn pressing_p_pauses_the_agent_and_exit_restores_the_terminal(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let mut screen = Screen::open(on, &[("NO_COLOR", "1")], &["shop", "1", "--connect.url", &url]);
     let untouched = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
@@ -73,7 +73,7 @@ fn a_key_pauses_an_agent_and_the_terminal_is_left_as_it_was(on: &'static Runtime
     assert_eq!(tcgetattr(&terminal).unwrap().local_modes, before);
 }
 
-fn on_a_narrow_terminal_the_log_is_whole_to_its_last_line(on: &'static Runtime) {
+fn log_lines_are_not_truncated_on_a_narrow_terminal(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let arguments = ["shop", "1", "--connect.url", &url, "--log.level", "info"];
     let mut screen = Screen::open(on, &[("NO_COLOR", "1")], &arguments);
@@ -83,7 +83,7 @@ fn on_a_narrow_terminal_the_log_is_whole_to_its_last_line(on: &'static Runtime) 
     assert!(text.contains("process: drained cut=0"), "{text}");
 }
 
-fn a_terminal_that_moves_no_cursor_gets_plain_lines(on: &'static Runtime) {
+fn dumb_terminal_gets_no_escape_sequences(on: &'static Runtime) {
     let url = format!("http://{}", dead_address());
     let mut screen = Screen::open(on, &[("TERM", "dumb")], &["shop", "1", "--connect.url", &url]);
     screen.wait_for("next attempt in");
@@ -91,7 +91,7 @@ fn a_terminal_that_moves_no_cursor_gets_plain_lines(on: &'static Runtime) {
     assert!(!text.contains('\u{1b}'), "{text}");
 }
 
-fn as_json_each_thing_that_happens_is_an_object(on: &'static Runtime) {
+fn json_mode_prints_one_object_per_event(on: &'static Runtime) {
     let server = Server::start(on, &["--drain-delay", "0s"]);
     let service = Service::start("one");
     let url = format!("http://{}", server.upstream);
@@ -129,7 +129,7 @@ fn a_quiet_agent_prints_nothing_but_its_log(on: &'static Runtime) {
     assert_eq!((ended.stdout, ended.status.code()), (Vec::new(), Some(0)));
 }
 
-fn a_quiet_agent_logs_requests_if_it_is_told_to(on: &'static Runtime) {
+fn quiet_agent_logs_requests_at_info_level(on: &'static Runtime) {
     let (server, service) = (Server::start(on, &[]), Service::start("one"));
     let (target, url) = (service.target(), format!("http://{}", server.upstream));
     let quiet = ["--connect.url", &url, "--quiet", "--log.level", "info"];
@@ -139,7 +139,7 @@ fn a_quiet_agent_logs_requests_if_it_is_told_to(on: &'static Runtime) {
     agent.wait_for("the request", |line| line.contains(r#""path":"/a""#).then_some(()));
 }
 
-fn a_table_is_as_wide_as_the_terminal_is_at_the_moment(on: &'static Runtime) {
+fn status_table_adapts_to_a_terminal_resize(on: &'static Runtime) {
     let name = "n".repeat(64);
     let server = Server::start(on, &["--cluster.node-id", &name]);
     let url = format!("http://{}", server.admin);
@@ -152,9 +152,7 @@ fn a_table_is_as_wide_as_the_terminal_is_at_the_moment(on: &'static Runtime) {
     screen.wait_for(&name);
 }
 
-fn an_agent_of_several_workers_says_once_that_it_stops_and_of_whom_a_request_is(
-    on: &'static Runtime,
-) {
+fn multi_worker_agent_labels_requests_by_endpoint_and_reports_shutdown_once(on: &'static Runtime) {
     let server = Server::start(on, &["--drain-delay", "0s"]);
     let service = Service::start("one");
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 pico_sim::once!(
-    a_token_is_read_back_and_no_signature_is_shown,
-    a_token_is_what_others_verify,
-    a_token_that_no_port_takes_is_told_with_its_reason,
-    what_is_wrong_is_one_line_without_a_secret,
-    an_agent_without_a_token_in_its_file_does_not_begin,
-    an_agent_that_was_refused_shows_what_its_file_holds_by_then,
-    an_agent_that_is_refused_by_somebody_else_tries_again,
+    show_prints_the_claims_but_not_the_signature,
+    created_token_is_a_standard_hs256_jwt,
+    show_reports_why_a_token_is_invalid,
+    usage_errors_are_one_line_and_contain_no_secret,
+    agent_does_not_start_with_an_empty_or_missing_token_file,
+    agent_rereads_its_token_file_after_a_401,
+    agent_retries_after_a_4xx_from_an_intermediary,
 );
 
 /// Creates a test directory with a file named `keys` that contains two keys.
@@ -49,7 +49,7 @@ fn complaint(on: &Runtime, dir: &Path, code: i32, arguments: &[&str]) -> String 
     said
 }
 
-fn a_token_is_read_back_and_no_signature_is_shown(on: &'static Runtime) {
+fn show_prints_the_claims_but_not_the_signature(on: &'static Runtime) {
     let dir = folder(on, "read");
     let create = ["token", "create", "Shop", "team-*", "--keys-file", "keys", "--subject", "anna"];
     let token = said(on, &dir, &create);
@@ -81,7 +81,7 @@ fn a_token_is_read_back_and_no_signature_is_shown(on: &'static Runtime) {
     assert!(shown.contains("the admin port") && !shown.contains("Endpoints"), "{shown}");
 }
 
-fn a_token_is_what_others_verify(on: &'static Runtime) {
+fn created_token_is_a_standard_hs256_jwt(on: &'static Runtime) {
     let dir = folder(on, "others");
     let create = ["token", "create", "a", "--port", "proxy", "--lifetime", "90s", "--keys-file"];
     let token = said(on, &dir, &[&create[..], &["keys"]].concat());
@@ -104,7 +104,7 @@ head, claims = [json.loads(decode(part)) for part in signed.split('.')]
 life = claims['exp'] - claims['iat']
 print(head['alg'], claims['aud'], claims['endpoints'], life, sorted(claims))";
 
-fn a_token_that_no_port_takes_is_told_with_its_reason(on: &'static Runtime) {
+fn show_reports_why_a_token_is_invalid(on: &'static Runtime) {
     let dir = folder(on, "refused");
     fs::write(dir.join("others"), format!("{}\n", "8".repeat(64))).unwrap();
     let token = said(on, &dir, &["token", "create", "*", "--keys-file", "keys"]);
@@ -123,7 +123,7 @@ fn a_token_that_no_port_takes_is_told_with_its_reason(on: &'static Runtime) {
 
 const ENDED: &str = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJhdWQiOiJwaWNvLXVwc3RyZWFtIiwiZW5kcG9pbnRzIjpbIioiXSwiZXhwIjoxMDAwMDAwMDAwfQ.h5iGgZgbmg49SFC_SHd06mLOgjTSW3apxEQfCKefTCY";
 
-fn what_is_wrong_is_one_line_without_a_secret(on: &'static Runtime) {
+fn usage_errors_are_one_line_and_contain_no_secret(on: &'static Runtime) {
     let dir = folder(on, "wrong");
     fs::write(dir.join("none"), "# none\n").unwrap();
     fs::write(dir.join("short"), &KEY[1..]).unwrap();
@@ -161,7 +161,7 @@ fn what_is_wrong_is_one_line_without_a_secret(on: &'static Runtime) {
     }
 }
 
-fn an_agent_without_a_token_in_its_file_does_not_begin(on: &'static Runtime) {
+fn agent_does_not_start_with_an_empty_or_missing_token_file(on: &'static Runtime) {
     let dir = folder(on, "none");
     fs::write(dir.join("empty"), "\n").unwrap();
     let agent = ["agent", "http", "a", "3000", "--connect.token-file"];
@@ -174,7 +174,7 @@ fn an_agent_without_a_token_in_its_file_does_not_begin(on: &'static Runtime) {
     }
 }
 
-fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runtime) {
+fn agent_rereads_its_token_file_after_a_401(on: &'static Runtime) {
     let file = folder(on, "changes").join("token");
     fs::write(&file, "\u{feff}old\r\n").unwrap();
     let refusal = b"HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}";
@@ -190,7 +190,7 @@ fn an_agent_that_was_refused_shows_what_its_file_holds_by_then(on: &'static Runt
     until("new token", || server.request().contains("Authorization: Bearer new\r\n"));
 }
 
-fn an_agent_that_is_refused_by_somebody_else_tries_again(on: &'static Runtime) {
+fn agent_retries_after_a_4xx_from_an_intermediary(on: &'static Runtime) {
     for status in [400, 401, 403] {
         let refusal = format!("HTTP/1.1 {status} No\r\nContent-Length: 2\r\n\r\nno");
         let gateway = ConnectProxy::start(move |_| Answer::Refuse(refusal.clone().into()));

@@ -13,24 +13,24 @@ use std::process::{Child, ChildStderr, ChildStdout, Command, Stdio};
 use std::thread;
 
 pico_sim::on_each_runtime!(
-    what_is_wrong_is_one_line_and_exit_code_2,
-    what_is_wrong_with_a_key_is_one_line_that_does_not_show_it,
-    a_key_is_made_that_a_server_takes,
-    each_port_in_use_is_one_line_and_they_are_exit_code_2,
+    usage_errors_print_one_line_each_and_exit_with_2,
+    invalid_cluster_key_is_reported_without_printing_the_key,
+    server_accepts_keys_from_keygen,
+    ports_in_use_print_one_line_each_and_exit_with_2,
     the_version_names_the_runtime_and_help_has_examples,
     short_help_of_every_command_fits_on_one_screen,
     short_help_lists_common_flags_and_points_to_long_help,
     long_help_lists_every_key_under_a_topic_heading,
-    a_log_that_nobody_reads_stops_nobody,
-    a_node_that_lacks_descriptors_ends_and_says_so,
-    an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit,
-    spare_tunnels_leave_half_of_the_descriptors_to_requests,
-    an_agent_drains_though_its_first_worker_has_ended,
-    a_request_passes_from_a_client_to_a_service_and_both_processes_drain,
-    a_node_that_drains_closes_its_ports_before_it_ends,
+    blocked_log_output_drops_lines_instead_of_stalling_requests,
+    server_exits_with_an_error_if_the_descriptor_limit_is_too_low,
+    agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit,
+    redundant_tunnels_use_at_most_half_of_the_file_descriptors,
+    agent_shuts_down_cleanly_after_its_first_worker_has_exited,
+    request_is_proxied_and_server_and_agent_exit_cleanly,
+    draining_node_stops_listening_while_requests_are_in_flight,
 );
 
-fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
+fn usage_errors_print_one_line_each_and_exit_with_2(on: &'static Runtime) {
     let file = file(on, "wrong.yaml", "proxy:\n  bind-addr: 127.0.0.1:0\n  timeout: {haed: 1s}\n");
     let file = file.to_str().unwrap();
     let near = format!(
@@ -92,7 +92,7 @@ fn what_is_wrong_is_one_line_and_exit_code_2(on: &'static Runtime) {
     }
 }
 
-fn what_is_wrong_with_a_key_is_one_line_that_does_not_show_it(on: &'static Runtime) {
+fn invalid_cluster_key_is_reported_without_printing_the_key(on: &'static Runtime) {
     const SHORT: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0";
     const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
     let expected = "expected 32 bytes in base64 (44 characters) or in hexadecimal (64 digits)";
@@ -140,7 +140,7 @@ fn what_is_wrong_with_a_key_is_one_line_that_does_not_show_it(on: &'static Runti
     assert_eq!(String::from_utf8_lossy(&wrong.stderr), told);
 }
 
-fn a_key_is_made_that_a_server_takes(on: &'static Runtime) {
+fn server_accepts_keys_from_keygen(on: &'static Runtime) {
     let made = || {
         let output = pico(on, &["keygen"]).output().unwrap();
         assert!(output.status.success() && output.stderr.is_empty());
@@ -160,7 +160,7 @@ fn a_key_is_made_that_a_server_takes(on: &'static Runtime) {
     assert!(told.starts_with("pico: proxy.bind-addr: cannot listen on"), "{told}");
 }
 
-fn each_port_in_use_is_one_line_and_they_are_exit_code_2(on: &'static Runtime) {
+fn ports_in_use_print_one_line_each_and_exit_with_2(on: &'static Runtime) {
     let taken = ["proxy", "admin"].map(|name| (name, TcpListener::bind("127.0.0.1:0").unwrap()));
     let taken = taken.map(|(name, port)| (name, port.local_addr().unwrap().to_string(), port));
     let mut command = pico(on, &["server"]);
@@ -247,7 +247,7 @@ fn stdout(on: &Runtime, arguments: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn a_request_passes_from_a_client_to_a_service_and_both_processes_drain(on: Pair) {
+fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
     let mut server = Process::server(on.server);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
@@ -271,7 +271,7 @@ fn a_request_passes_from_a_client_to_a_service_and_both_processes_drain(on: Pair
     assert_eq!(server.stop(), Some(0));
 }
 
-fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
+fn draining_node_stops_listening_while_requests_are_in_flight(on: Pair) {
     let mut server = Process::server(on.server);
     let proxy = server.port("proxy");
     let upstream = server.port("upstream");
@@ -307,7 +307,7 @@ fn a_node_that_drains_closes_its_ports_before_it_ends(on: Pair) {
     assert_eq!(server.child.try_wait().unwrap(), None, "the server must wait for the call");
 }
 
-fn a_log_that_nobody_reads_stops_nobody(on: &'static Runtime) {
+fn blocked_log_output_drops_lines_instead_of_stalling_requests(on: &'static Runtime) {
     let mut server = Process::server(on);
     let proxy = server.port("proxy");
     let long = "x".repeat(4000);
@@ -331,7 +331,7 @@ fn a_log_that_nobody_reads_stops_nobody(on: &'static Runtime) {
     assert_eq!(server.child.wait().unwrap().code(), Some(0));
 }
 
-fn a_node_that_lacks_descriptors_ends_and_says_so(on: &'static Runtime) {
+fn server_exits_with_an_error_if_the_descriptor_limit_is_too_low(on: &'static Runtime) {
     for most in (20..=60).step_by(8) {
         let pico = on.path();
         let pico = pico.display();
@@ -348,7 +348,7 @@ fn a_node_that_lacks_descriptors_ends_and_says_so(on: &'static Runtime) {
     }
 }
 
-fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'static Runtime) {
+fn agent_exits_with_an_error_if_endpoints_exceed_the_descriptor_limit(on: &'static Runtime) {
     let count = pico_sim::effort::of(5_000, 100_000);
     let rows = (0..count).map(|at| format!("  - {{endpoint: e-{at}, addr: \"3000\"}}\n"));
     let file = file(on, "many.yaml", &format!("listeners:\n{}", rows.collect::<String>()));
@@ -364,7 +364,7 @@ fn an_agent_of_more_endpoints_than_descriptors_ends_and_names_the_limit(on: &'st
     assert_eq!((told.into_owned(), output.status.code()), (why, Some(2)));
 }
 
-fn spare_tunnels_leave_half_of_the_descriptors_to_requests(on: &'static Runtime) {
+fn redundant_tunnels_use_at_most_half_of_the_file_descriptors(on: &'static Runtime) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let rows = (0..20).map(|at| format!("  - {{endpoint: e-{at}, addr: 3000}}\n"));
     let url = format!("connect.url: http://{}", server.local_addr().unwrap());
@@ -380,7 +380,7 @@ fn spare_tunnels_leave_half_of_the_descriptors_to_requests(on: &'static Runtime)
     }
 }
 
-fn an_agent_drains_though_its_first_worker_has_ended(on: &'static Runtime) {
+fn agent_shuts_down_cleanly_after_its_first_worker_has_exited(on: &'static Runtime) {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = server.local_addr().unwrap();
     let listeners =

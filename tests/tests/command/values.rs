@@ -7,8 +7,8 @@ use std::io::Write as _;
 use std::process::Stdio;
 
 pico_sim::once!(
-    values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write,
-    an_empty_variable_is_none,
+    common_value_formats_are_parsed_and_errors_suggest_a_fix,
+    empty_environment_variable_counts_as_unset,
 );
 
 /// Runs `pico config check` on `text` through a pipe, which can be read only once, and returns the
@@ -23,7 +23,7 @@ fn check(on: &Runtime, text: &str) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-fn values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write(on: &'static Runtime) {
+fn common_value_formats_are_parsed_and_errors_suggest_a_fix(on: &'static Runtime) {
     let (longer, larger) = ("must not be longer", "to 1048576 bytes");
     for (text, told) in [
         ("drain-delay: 1.5h\ngrace-period: 90m", ""),
@@ -45,7 +45,7 @@ fn values_mean_what_they_mean_to_anybody_or_the_message_says_what_to_write(on: &
     }
 }
 
-fn an_empty_variable_is_none(on: &'static Runtime) {
+fn empty_environment_variable_counts_as_unset(on: &'static Runtime) {
     let show = |names: &[&str]| {
         let mut command = on.command();
         command.args(["config", "show", "agent"]).envs(names.iter().map(|name| (name, "")));

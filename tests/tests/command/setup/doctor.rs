@@ -7,13 +7,13 @@ use std::time::Duration;
 use std::{fs, thread};
 
 pico_sim::once!(
-    a_working_server_passes_from_both_sides,
-    the_first_missing_dns_record_is_named,
-    each_later_failure_is_named,
-    a_wrong_clock_is_named,
+    working_setup_passes_on_the_server_and_on_the_client,
+    first_missing_dns_record_is_reported,
+    cluster_certificate_and_port_failures_are_reported,
+    clock_skew_is_reported,
     a_broken_custom_domain_fails_after_all_other_checks,
-    a_failed_join_postpones_orders_and_is_named,
-    a_server_from_init_passes_unless_its_ca_cannot_validate,
+    failed_cluster_join_postpones_acme_orders_and_is_reported,
+    generated_config_passes_unless_acme_validation_fails,
 );
 
 const A: u8 = 1;
@@ -74,7 +74,7 @@ fn fails(run: &Run, check: &str, word: &str) {
     assert!(report.contains(word) && report.lines().count() == 2, "{word}: {report}");
 }
 
-fn a_working_server_passes_from_both_sides(on: &'static Runtime) {
+fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
     let [host, laptop] = ["well-host", "well-laptop"].map(|name| Machine::new(on, name));
     let _server = host.serve("pico.test", "proxy.auth.keys-file: tokens.keys");
     laptop.log_in(&host, "alice");
@@ -91,7 +91,7 @@ fn a_working_server_passes_from_both_sides(on: &'static Runtime) {
     fails(&doctor(&laptop, dns), "Tunnel", "new invite");
 }
 
-fn the_first_missing_dns_record_is_named(on: &'static Runtime) {
+fn first_missing_dns_record_is_reported(on: &'static Runtime) {
     let host = Machine::new(on, "dns-host");
     host.init("pico.test").ok();
     fails(&doctor(&host, dead_address()), "DNS", "--dns-server");
@@ -106,7 +106,7 @@ fn the_first_missing_dns_record_is_named(on: &'static Runtime) {
     fails(&doctor(&host, dns(&[])), "Config", "missing.html");
 }
 
-fn each_later_failure_is_named(on: &'static Runtime) {
+fn cluster_certificate_and_port_failures_are_reported(on: &'static Runtime) {
     let [host, laptop] = ["ill-host", "ill-laptop"].map(|name| Machine::new(on, name));
     let join = format!("cluster: {{ join: ['{}'], join-timeout: 10ms }}", dead_address());
     let server = host.serve("pico.test", &join);
@@ -135,7 +135,7 @@ fn a_broken_custom_domain_fails_after_all_other_checks(on: &'static Runtime) {
     assert!(checks(&run, "ok").contains(&"Domains") && run.code == Some(0), "{run:?}");
 }
 
-fn a_failed_join_postpones_orders_and_is_named(on: &'static Runtime) {
+fn failed_cluster_join_postpones_acme_orders_and_is_reported(on: &'static Runtime) {
     let [host, laptop] = ["join-host", "join-laptop"].map(|name| Machine::new(on, name));
     host.init("pico.test").ok();
     let shown = host.run("config show --config pico.yaml --json").ok();
@@ -164,7 +164,7 @@ fn a_failed_join_postpones_orders_and_is_named(on: &'static Runtime) {
     logs(&mut start(&format!("'{gossip}'")), &["ordering a certificate"]);
 }
 
-fn a_wrong_clock_is_named(on: &'static Runtime) {
+fn clock_skew_is_reported(on: &'static Runtime) {
     let (laptop, server) = (Machine::new(on, "clock-laptop"), Scripted::start());
     laptop.run(&format!("login --url http://{}", server.address)).ok();
     let serving = thread::spawn(move || {
@@ -177,7 +177,7 @@ fn a_wrong_clock_is_named(on: &'static Runtime) {
     serving.join().unwrap();
 }
 
-fn a_server_from_init_passes_unless_its_ca_cannot_validate(on: &'static Runtime) {
+fn generated_config_passes_unless_acme_validation_fails(on: &'static Runtime) {
     let ca = Machine::new(on, "acme-ca");
     let Some(pebble) = Pebble::start(on, &ca.directory, Duration::from_hours(24)) else { return };
     let dns = dns(&[DOMAIN, WILDCARD, DELEGATION]);

@@ -8,10 +8,10 @@ use std::io::Write as _;
 
 pico_sim::once!(
     the_configuration_is_valid_and_secure_from_any_directory,
-    nothing_is_written_without_agreement_or_with_bad_input,
+    nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid,
     no_file_is_overwritten,
-    a_directory_ca_without_an_issuer_ca_causes_warnings,
-    a_terminal_is_asked_and_only_yes_agrees,
+    private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
+    interactive_prompt_accepts_the_terms_only_on_yes,
 );
 
 const INIT: &str = "init example.com --address 203.0.113.7 --acme.dns.bind-addr :53";
@@ -55,7 +55,7 @@ fn the_configuration_is_valid_and_secure_from_any_directory(on: &'static Runtime
     }
 }
 
-fn nothing_is_written_without_agreement_or_with_bad_input(on: &'static Runtime) {
+fn nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid(on: &'static Runtime) {
     let machine = Machine::new(on, "init-refused");
     Run::of(&mut machine.command(INIT), "\nyes\n").refused("--accept-terms");
     for domain in ["*.example.com", "https://example.com", "203.0.113.7", "a..b", "a\"b.com"] {
@@ -76,7 +76,7 @@ fn nothing_is_written_without_agreement_or_with_bad_input(on: &'static Runtime) 
     assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 0);
 }
 
-fn a_directory_ca_without_an_issuer_ca_causes_warnings(on: &'static Runtime) {
+fn private_acme_ca_without_the_issuer_ca_flag_causes_a_warning(on: &'static Runtime) {
     for (more, warns) in [("", true), ("--issuer-ca root.pem", false)] {
         let machine = Machine::new(on, "init-ca");
         machine.run("cert server ca.test").ok();
@@ -103,7 +103,7 @@ fn no_file_is_overwritten(on: &'static Runtime) {
     }
 }
 
-fn a_terminal_is_asked_and_only_yes_agrees(on: &'static Runtime) {
+fn interactive_prompt_accepts_the_terms_only_on_yes(on: &'static Runtime) {
     for (answers, code) in [("\n\n", 2), ("\nno\n", 2), ("nobody\nme@example.com\nY\n", 0)] {
         let machine = Machine::new(on, "init-terminal");
         let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC);

@@ -5,10 +5,10 @@ use pico_sim::e2e::{Process, Runtime, Server, Service, until, until_some};
 
 pico_sim::once!(
     an_invited_user_exposes_a_service_under_a_stable_name,
-    a_token_covers_only_its_users_names_until_it_is_revoked,
-    tcp_and_forward_use_the_profile,
+    invite_token_allows_only_the_users_endpoints_until_revoked,
+    tcp_and_forward_commands_use_the_login_profile,
     only_the_operator_and_admins_see_the_status,
-    invites_follow_the_configuration,
+    invite_contains_the_configured_url_and_ca_but_no_private_key,
 );
 
 /// Waits until an agent is online, and returns its endpoint.
@@ -60,7 +60,7 @@ fn an_invited_user_exposes_a_service_under_a_stable_name(on: &'static Runtime) {
     Run::of(start.env("PICO_BASIC_AUTH", "ann:b"), "").refused("access.users-file");
 }
 
-fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime) {
+fn invite_token_allows_only_the_users_endpoints_until_revoked(on: &'static Runtime) {
     let [host, laptop] = ["names-host", "names-laptop"].map(|name| Machine::new(on, name));
     let _server = host.serve("localhost", "");
     for name in ["alice-b", "alice.b", "a*", "é"] {
@@ -86,7 +86,7 @@ fn a_token_covers_only_its_users_names_until_it_is_revoked(on: &'static Runtime)
     online(&mut laptop.start("http 1"));
 }
 
-fn tcp_and_forward_use_the_profile(on: &'static Runtime) {
+fn tcp_and_forward_commands_use_the_login_profile(on: &'static Runtime) {
     let [host, laptop] = ["tcp-host", "tcp-laptop"].map(|name| Machine::new(on, name));
     let _server = host.serve("localhost", "proxy.auth.keys-file: tokens.keys");
     let service = Service::start("over-tcp");
@@ -121,7 +121,7 @@ fn only_the_operator_and_admins_see_the_status(on: &'static Runtime) {
     assert!(run.code == Some(1) && run.err.contains("token of profile ops@localhost"), "{run:?}");
 }
 
-fn invites_follow_the_configuration(on: &'static Runtime) {
+fn invite_contains_the_configured_url_and_ca_but_no_private_key(on: &'static Runtime) {
     let [host, laptop] = ["follow-host", "follow-laptop"].map(|name| Machine::new(on, name));
     host.init("example.com").ok();
     let port = setting(&host.run("config show server --json --config pico.yaml").ok(), KEY);

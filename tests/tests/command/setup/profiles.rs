@@ -9,9 +9,9 @@ pico_sim::once!(
     the_sample_invite_yields_the_sample_profile,
     a_bad_invite_is_refused_without_being_shown,
     profiles_are_listed_switched_and_deleted,
-    other_sources_override_the_profile,
-    a_profiles_token_reaches_only_its_own_url,
-    a_damaged_or_newer_profile_matters_only_if_it_is_used,
+    flags_variables_and_files_override_the_profile,
+    profile_token_is_sent_only_to_the_profile_url,
+    corrupt_or_newer_profile_is_an_error_only_when_used,
 );
 
 const SAMPLE: &str = "alice@example.com";
@@ -97,7 +97,7 @@ fn profiles_are_listed_switched_and_deleted(on: &'static Runtime) {
     assert_eq!(fs::read_dir(machine.path("config/profiles")).unwrap().count(), 3);
 }
 
-fn other_sources_override_the_profile(on: &'static Runtime) {
+fn flags_variables_and_files_override_the_profile(on: &'static Runtime) {
     let machine = with_sample(on, "precedence");
     machine.run("login --url https://work.test --profile work").ok();
     machine.run(&format!("profile use {SAMPLE}")).ok();
@@ -128,7 +128,7 @@ fn other_sources_override_the_profile(on: &'static Runtime) {
     machine.run("http 1 --profile nothing").refused("nothing");
 }
 
-fn a_profiles_token_reaches_only_its_own_url(on: &'static Runtime) {
+fn profile_token_is_sent_only_to_the_profile_url(on: &'static Runtime) {
     let machine = Machine::new(on, "own-url");
     let [own, other] = [(); 2].map(|()| Scripted::start());
     fs::write(machine.path("token"), "hush").unwrap();
@@ -146,7 +146,7 @@ fn a_profiles_token_reaches_only_its_own_url(on: &'static Runtime) {
     }
 }
 
-fn a_damaged_or_newer_profile_matters_only_if_it_is_used(on: &'static Runtime) {
+fn corrupt_or_newer_profile_is_an_error_only_when_used(on: &'static Runtime) {
     let machine = with_sample(on, "damaged");
     let file = machine.path(&format!("config/profiles/{SAMPLE}.json"));
     fs::write(&file, r#"{"version": 1, "url": "http://a:1", "later": []}"#).unwrap();
