@@ -15,9 +15,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Mutex;
 
-pico_sim::on_each_platform!(without_descriptors_nobody_is_accepted_and_nobody_is_lost);
+pico_sim::on_each_platform!(pending_connections_are_accepted_after_descriptor_exhaustion_ends);
 
-fn without_descriptors_nobody_is_accepted_and_nobody_is_lost<P: Platform>() {
+fn pending_connections_are_accepted_after_descriptor_exhaustion_ends<P: Platform>() {
     let _alone = ALONE.lock();
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let mut first = echo.client();

@@ -14,13 +14,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 pico_sim::on_each_platform!(
-    a_datagram_comes_back_whole,
-    one_that_is_too_long_is_not_heard_and_the_next_one_is,
-    one_that_is_too_long_is_not_sent_and_the_next_one_is,
-    a_flood_is_taken_in_several_turns_and_none_of_it_is_forgotten,
+    datagrams_up_to_the_maximum_size_are_echoed_intact,
+    oversized_incoming_datagram_is_dropped_and_the_next_is_received,
+    oversized_outgoing_datagram_is_dropped_and_the_next_is_sent,
+    datagram_burst_is_read_in_batches_without_loss,
 );
 
-fn a_datagram_comes_back_whole<P: Platform>() {
+fn datagrams_up_to_the_maximum_size_are_echoed_intact<P: Platform>() {
     let (host, peer, _) = start::<P>(&[]);
     for length in [0, 1, 100, DATAGRAM_MAX] {
         let sent: Vec<u8> = (0..length).map(|at| u8::try_from(at % 251).unwrap()).collect();
@@ -29,21 +29,21 @@ fn a_datagram_comes_back_whole<P: Platform>() {
     }
 }
 
-fn one_that_is_too_long_is_not_heard_and_the_next_one_is<P: Platform>() {
+fn oversized_incoming_datagram_is_dropped_and_the_next_is_received<P: Platform>() {
     let (host, peer, _) = start::<P>(&[]);
     peer.send_to(&[1; DATAGRAM_MAX + 1], host.address).unwrap();
     peer.send_to(&[2], host.address).unwrap();
     assert_eq!(receive(&peer), [2]);
 }
 
-fn one_that_is_too_long_is_not_sent_and_the_next_one_is<P: Platform>() {
+fn oversized_outgoing_datagram_is_dropped_and_the_next_is_sent<P: Platform>() {
     let (host, peer, _) = start::<P>(&[]);
     peer.send_to(&[DOUBLE; DATAGRAM_MAX / 2 + 1], host.address).unwrap();
     peer.send_to(&[DOUBLE], host.address).unwrap();
     assert_eq!(receive(&peer), [DOUBLE, DOUBLE]);
 }
 
-fn a_flood_is_taken_in_several_turns_and_none_of_it_is_forgotten<P: Platform>() {
+fn datagram_burst_is_read_in_batches_without_loss<P: Platform>() {
     let flood: Vec<u8> = (0..150).collect();
     let (host, peer, turns) = start::<P>(&flood);
     let back: Vec<u8> = flood.iter().flat_map(|_| receive(&peer)).collect();

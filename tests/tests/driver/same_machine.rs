@@ -14,8 +14,8 @@ use std::mem;
 use std::sync::OnceLock;
 
 pico_sim::on_each_pair_of_platforms!(
-    machines_hear_and_do_the_same_on_every_runtime,
-    a_recording_played_to_fresh_machines_has_them_do_the_same,
+    state_machine_inputs_and_actions_match_on_every_runtime,
+    replaying_recorded_inputs_reproduces_the_actions,
 );
 
 /// Returns the reference recording, made on tokio, with which the other recordings are compared.
@@ -29,14 +29,14 @@ fn first(shape: Shape) -> &'static Recording {
     place.get_or_init(|| record::<Tokio, Tokio>(shape, 1))
 }
 
-fn machines_hear_and_do_the_same_on_every_runtime<S: Platform, A: Platform>() {
+fn state_machine_inputs_and_actions_match_on_every_runtime<S: Platform, A: Platform>() {
     for shape in [Shape::Together, Shape::Apart] {
         let found = difference(first(shape), &record::<S, A>(shape, 1));
         assert!(found.is_none(), "{shape:?}: {}", found.unwrap_or_default());
     }
 }
 
-fn a_recording_played_to_fresh_machines_has_them_do_the_same<S: Platform, A: Platform>() {
+fn replaying_recorded_inputs_reproduces_the_actions<S: Platform, A: Platform>() {
     for shape in [Shape::Together, Shape::Apart] {
         let differs = record::<S, A>(shape, 2).replay().err();
         assert!(differs.is_none(), "{shape:?}: {}", differs.unwrap_or_default());
@@ -44,14 +44,14 @@ fn a_recording_played_to_fresh_machines_has_them_do_the_same<S: Platform, A: Pla
 }
 
 #[test]
-fn machines_with_another_seed_are_told_apart() {
+fn recordings_with_different_seeds_differ() {
     let found = difference(first(Shape::Together), &record::<Tokio, Tokio>(Shape::Together, 9));
     assert!(found.is_some());
 }
 
 /// Removes each mandatory step from a recording in turn, and checks that the comparison detects it.
 #[test]
-fn a_step_that_is_missing_is_found() {
+fn recording_comparison_detects_a_missing_step() {
     for shape in [Shape::Together, Shape::Apart] {
         let Recording { mut workers, mut agent, names, .. } = record::<Tokio, Tokio>(shape, 1);
         let mut found = 0;
@@ -82,7 +82,7 @@ fn a_step_that_is_missing_is_found() {
 }
 
 #[test]
-fn a_fin_instead_of_a_reset_and_one_other_byte_are_found() {
+fn recording_comparison_detects_a_changed_byte_or_a_reset_instead_of_a_fin() {
     let Recording { mut workers, names, .. } = record::<Tokio, Tokio>(Shape::Together, 1);
     let steps = &mut workers[0];
     let whole = seen(steps, &names);
@@ -110,7 +110,7 @@ fn a_fin_instead_of_a_reset_and_one_other_byte_are_found() {
 }
 
 #[test]
-fn a_recording_that_was_changed_does_not_replay() {
+fn replay_fails_if_a_recorded_input_is_removed() {
     let mut recording = record::<Tokio, Tokio>(Shape::Together, 1);
     recording.replay().expect("as it was");
     for at in 0..recording.agent.len() {

@@ -14,30 +14,30 @@ use std::sync::mpsc::channel;
 use std::thread;
 
 pico_sim::on_each_platform!(
-    what_is_sent_comes_back,
-    a_peer_that_says_nothing_is_asked_whether_it_is_there,
-    a_hundred_megabytes_pass_a_relay_and_every_byte_is_right,
+    bytes_are_echoed_intact,
+    accepted_connections_have_tcp_keepalive_enabled,
+    relay_forwards_100_mib_intact,
     a_slow_reader_gets_every_byte,
     many_connections_at_once_are_all_served,
-    a_fin_passes_after_the_last_byte_and_the_other_way_stays_open,
-    a_reset_is_a_lost_connection_and_the_next_one_is_served,
-    one_who_comes_as_another_is_lost_is_served,
-    a_connection_that_is_closed_unfinished_is_seen_as_cut,
-    what_a_peer_said_before_it_broke_the_connection_is_read,
-    what_a_tick_produces_is_written_though_nothing_else_happens,
+    half_close_follows_the_last_byte_and_keeps_the_other_direction_open,
+    reset_is_reported_and_the_next_connection_is_served,
+    connection_accepted_in_the_same_poll_as_a_reset_is_served,
+    closing_without_a_half_close_sends_a_reset,
+    data_received_before_a_reset_is_delivered,
+    output_from_a_timer_is_written_without_other_io,
     a_dial_to_a_closed_port_is_refused,
     names_and_literal_addresses_are_resolved,
-    letters_cross_between_workers_and_to_oneself,
-    alarms_go_off_in_order_also_when_an_earlier_one_is_set_later,
-    an_alarm_at_the_end_of_time_or_in_the_past_harms_no_other,
-    either_end_of_a_relay_may_finish_first,
-    who_waits_when_a_port_is_closed_is_let_in_and_who_comes_later_is_refused,
-    a_rush_at_one_port_keeps_nobody_waiting_at_another,
+    workers_can_message_each_other_and_themselves,
+    timers_fire_in_deadline_order,
+    past_and_far_future_timers_do_not_disturb_other_timers,
+    either_end_of_a_relay_can_half_close_first,
+    closing_a_listener_accepts_its_backlog_and_refuses_new_connections,
+    connection_burst_on_one_port_does_not_starve_another_port,
     a_port_in_use_is_an_error,
-    an_ended_worker_drops_its_connections,
+    stopped_worker_closes_its_connections,
 );
 
-fn what_is_sent_comes_back<P: Platform>() {
+fn bytes_are_echoed_intact<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let mut client = echo.client();
     for length in [1, 100, 70_000] {
@@ -51,7 +51,7 @@ fn what_is_sent_comes_back<P: Platform>() {
 
 /// Checks that TCP keepalive is enabled. The check needs `/proc/net/tcp`, but the socket option is
 /// set the same way on other systems.
-fn a_peer_that_says_nothing_is_asked_whether_it_is_there<P: Platform>() {
+fn accepted_connections_have_tcp_keepalive_enabled<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let mut client = echo.client();
     client.write_all(b"x").unwrap();
@@ -68,7 +68,7 @@ fn a_peer_that_says_nothing_is_asked_whether_it_is_there<P: Platform>() {
     assert!(row[5].starts_with("02:"), "the timer that runs is the one for silence: {row:?}");
 }
 
-fn a_hundred_megabytes_pass_a_relay_and_every_byte_is_right<P: Platform>() {
+fn relay_forwards_100_mib_intact<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let (relay, _) = movers::<P>(&[Way::Relay(echo.address)]);
     bulk(&relay.client(), 100 * 1024 * 1024, 64 * 1024);
@@ -94,7 +94,7 @@ fn many_connections_at_once_are_all_served<P: Platform>() {
     }
 }
 
-fn a_fin_passes_after_the_last_byte_and_the_other_way_stays_open<P: Platform>() {
+fn half_close_follows_the_last_byte_and_keeps_the_other_direction_open<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let (relay, _) = movers::<P>(&[Way::Relay(echo.address)]);
     let mut client = relay.client();
@@ -113,7 +113,7 @@ fn a_fin_passes_after_the_last_byte_and_the_other_way_stays_open<P: Platform>() 
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
 }
 
-fn a_reset_is_a_lost_connection_and_the_next_one_is_served<P: Platform>() {
+fn reset_is_reported_and_the_next_connection_is_served<P: Platform>() {
     let (echo, seen) = movers::<P>(&[Way::Echo]);
     let mut first = echo.client();
     first.write_all(b"x").unwrap();
@@ -126,7 +126,7 @@ fn a_reset_is_a_lost_connection_and_the_next_one_is_served<P: Platform>() {
     second.read_exact(&mut [0]).unwrap();
 }
 
-fn one_who_comes_as_another_is_lost_is_served<P: Platform>() {
+fn connection_accepted_in_the_same_poll_as_a_reset_is_served<P: Platform>() {
     let (host, saw) = script::<P>(b"hi", End::Not);
     let first = host.client();
     assert_eq!(saw.recv_timeout(PATIENCE).unwrap(), Saw::Accepted(Port::Proxy));
@@ -144,7 +144,7 @@ fn one_who_comes_as_another_is_lost_is_served<P: Platform>() {
     second.read_exact(&mut [0; 2]).unwrap();
 }
 
-fn a_connection_that_is_closed_unfinished_is_seen_as_cut<P: Platform>() {
+fn closing_without_a_half_close_sends_a_reset<P: Platform>() {
     for (end, cut) in [(End::Close, true), (End::FinishAndClose, false)] {
         let (host, _saw) = script::<P>(b"half", end);
         let mut client = host.client();
@@ -155,7 +155,7 @@ fn a_connection_that_is_closed_unfinished_is_seen_as_cut<P: Platform>() {
     }
 }
 
-fn what_a_peer_said_before_it_broke_the_connection_is_read<P: Platform>() {
+fn data_received_before_a_reset_is_delivered<P: Platform>() {
     let service = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let (host, saw) = script::<P>(b"", End::Not);
     let (order, halted) = halt(Some(service.local_addr().unwrap()), 1);
@@ -177,7 +177,7 @@ fn what_a_peer_said_before_it_broke_the_connection_is_read<P: Platform>() {
     assert_eq!(last, [Saw::Bytes(b"413".to_vec()), Saw::Lost(Fault::Reset)]);
 }
 
-fn what_a_tick_produces_is_written_though_nothing_else_happens<P: Platform>() {
+fn output_from_a_timer_is_written_without_other_io<P: Platform>() {
     let alarms = drive::<P, _, _>(vec![|_| Alarms::default()], || ());
     for ms in [20, 30, 10] {
         let mut client = alarms.client();
@@ -212,7 +212,7 @@ fn names_and_literal_addresses_are_resolved<P: Platform>() {
     }
 }
 
-fn letters_cross_between_workers_and_to_oneself<P: Platform>() {
+fn workers_can_message_each_other_and_themselves<P: Platform>() {
     let (me, other) = (WorkerId(0), WorkerId(1));
     let ways = [Way::Mail { me, other }, Way::Mail { me: other, other: me }];
     let alone = [Way::Mail { me, other: me }];
@@ -229,7 +229,7 @@ fn letters_cross_between_workers_and_to_oneself<P: Platform>() {
     }
 }
 
-fn alarms_go_off_in_order_also_when_an_earlier_one_is_set_later<P: Platform>() {
+fn timers_fire_in_deadline_order<P: Platform>() {
     let alarms = drive::<P, _, _>(vec![|_| Alarms::default()], || ());
     let mut client = alarms.client();
     client.write_all(&[90, 30, 60, 1]).unwrap();
@@ -238,7 +238,7 @@ fn alarms_go_off_in_order_also_when_an_earlier_one_is_set_later<P: Platform>() {
     assert_eq!(order, [1, 30, 60, 90]);
 }
 
-fn an_alarm_at_the_end_of_time_or_in_the_past_harms_no_other<P: Platform>() {
+fn past_and_far_future_timers_do_not_disturb_other_timers<P: Platform>() {
     for bytes in [&[NEVER, 30, PAST][..], &[PAST, NEVER, 20], &[40, NEVER, PAST]] {
         let alarms = drive::<P, _, _>(vec![|_| Alarms::default()], || ());
         let mut client = alarms.client();
@@ -259,7 +259,7 @@ fn an_alarm_at_the_end_of_time_or_in_the_past_harms_no_other<P: Platform>() {
     }
 }
 
-fn either_end_of_a_relay_may_finish_first<P: Platform>() {
+fn either_end_of_a_relay_can_half_close_first<P: Platform>() {
     for first in [0, 1] {
         let service = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let (relay, _) = movers::<P>(&[Way::Relay(service.local_addr().unwrap())]);
@@ -289,7 +289,7 @@ fn either_end_of_a_relay_may_finish_first<P: Platform>() {
     }
 }
 
-fn who_waits_when_a_port_is_closed_is_let_in_and_who_comes_later_is_refused<P: Platform>() {
+fn closing_a_listener_accepts_its_backlog_and_refuses_new_connections<P: Platform>() {
     let (host, saw) = script::<P>(b"hi", End::Not);
     let (order, halted) = unlisten();
     host.tell(order);
@@ -306,7 +306,7 @@ fn who_waits_when_a_port_is_closed_is_let_in_and_who_comes_later_is_refused<P: P
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
 }
 
-fn a_rush_at_one_port_keeps_nobody_waiting_at_another<P: Platform>() {
+fn connection_burst_on_one_port_does_not_starve_another_port<P: Platform>() {
     let bind = || pico_shell::listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let ports = [(Port::Upstream, bind()), (Port::Proxy, bind())];
     let at = |place: usize| client(ports[place].1.local_addr().unwrap());
@@ -331,7 +331,7 @@ fn a_port_in_use_is_an_error<P: Platform>() {
     assert_eq!(error.kind(), ErrorKind::AddrInUse);
 }
 
-fn an_ended_worker_drops_its_connections<P: Platform>() {
+fn stopped_worker_closes_its_connections<P: Platform>() {
     let (echo, _) = movers::<P>(&[Way::Echo]);
     let address = echo.address;
     let mut client = client(address);

@@ -87,7 +87,7 @@ fn an_untrusted_certificate_is_a_tls_error() {
 }
 
 #[test]
-fn a_server_reads_its_file_each_time_and_reports_a_port_in_use() {
+fn server_rereads_its_config_on_each_start_and_reports_a_port_in_use() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
         let file = File::new("proxy:\n  unknown: 1\n");

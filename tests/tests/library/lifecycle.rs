@@ -98,7 +98,7 @@ fn replacing_an_instance_runs_each_request_once() {
 }
 
 #[test]
-fn a_request_in_flight_outlives_its_listener_and_events_follow_each_step() {
+fn request_in_flight_outlives_its_listener_and_lifecycle_events_are_emitted() {
     run(async {
         let mut cluster = Cluster::start(1).await.unwrap();
         let client = cluster.client().build().unwrap();

@@ -25,7 +25,7 @@ fn axum_serves_large_bodies_at_the_public_url() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn each_request_has_its_own_clients_address() {
+fn service_sees_the_real_client_address_of_each_request() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
         for protocol in ["http1", "h2c"] {

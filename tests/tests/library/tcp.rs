@@ -22,7 +22,7 @@ impl Wake for Woken {
 }
 
 #[test]
-fn each_direction_ends_separately_and_streams_outlive_their_client() {
+fn streams_support_half_close_and_outlive_their_client() {
     run(async {
         let cluster = Cluster::start(1).await.unwrap();
         let client = cluster.client().build().unwrap();

@@ -23,7 +23,7 @@ fn a_replaced_token_file_is_used_at_once() {
 }
 
 #[test]
-fn the_callback_is_called_after_a_failure_a_rejection_and_before_the_expiry() {
+fn token_callback_runs_after_a_failure_after_a_rejection_and_before_expiry() {
     run(async {
         let (cluster, _keys) = guarded().await;
         let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
