@@ -6,17 +6,17 @@ use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
 use pico_sim::laws::passwords::{ANN, basic};
 
 pico_sim::once!(
-    a_host_that_is_an_endpoints_own_stands_above_its_first_label,
-    a_rule_says_who_may_ask_for_what,
-    no_field_leads_around_a_rule,
-    a_client_behind_a_trusted_proxy_is_where_that_says,
-    a_password_lets_in_and_does_not_reach_the_service,
-    rules_change_while_the_node_runs_and_a_mistake_changes_nothing,
+    custom_domain_takes_precedence_over_subdomain_routing,
+    rules_restrict_methods_paths_networks_and_authentication,
+    url_and_method_override_headers_are_stripped,
+    network_rules_use_x_forwarded_for_from_trusted_proxies,
+    basic_auth_is_enforced_and_credentials_are_not_forwarded,
+    rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules,
     a_node_and_an_agent_accept_htpasswd_files,
-    an_error_in_one_file_keeps_no_password_of_another_valid,
+    removed_password_is_rejected_even_if_another_file_fails_to_reload,
 );
 
-fn a_host_that_is_an_endpoints_own_stands_above_its_first_label(on: &Runtime) {
+fn custom_domain_takes_precedence_over_subdomain_routing(on: &Runtime) {
     let (folder, shop, api) = (Folder::new(), Service::start("shop"), Service::start("api"));
     let rules =
         folder.write("rules", "- endpoint: shop\n  hosts: [api.one.test, \"*.two.test\"]\n");
@@ -41,7 +41,7 @@ fn a_host_that_is_an_endpoints_own_stands_above_its_first_label(on: &Runtime) {
     assert_eq!(client.response("GET").text(), "shop");
 }
 
-fn no_field_leads_around_a_rule(on: &Runtime) {
+fn url_and_method_override_headers_are_stripped(on: &Runtime) {
     let (folder, shop) = (Folder::new(), Service::start("shop"));
     let rules = folder.write("rules", "- endpoint: shop\n  paths: [/head]\n");
     let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
@@ -54,7 +54,7 @@ fn no_field_leads_around_a_rule(on: &Runtime) {
     assert!(!seen.contains("x-original-url") && !seen.contains("override"), "{seen}");
 }
 
-fn a_rule_says_who_may_ask_for_what(on: &Runtime) {
+fn rules_restrict_methods_paths_networks_and_authentication(on: &Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let rules = "- endpoint: hooks-*\n  access: public\n  methods: [post, GET]\n  \
@@ -96,7 +96,7 @@ fn a_rule_says_who_may_ask_for_what(on: &Runtime) {
     server.process.wait_for("the request's line", names("\"refused_by\":\"rule hooks-*\""));
 }
 
-fn a_client_behind_a_trusted_proxy_is_where_that_says(on: &Runtime) {
+fn network_rules_use_x_forwarded_for_from_trusted_proxies(on: &Runtime) {
     let folder = Folder::new();
     let rules = folder.write("rules", "- endpoint: a\n  networks: [\"192.0.2.0/24\"]\n");
     let trusted = ["--proxy.trusted-proxies", "127.0.0.1,10.0.0.0/8"];
@@ -114,7 +114,7 @@ fn a_client_behind_a_trusted_proxy_is_where_that_says(on: &Runtime) {
     }
 }
 
-fn a_password_lets_in_and_does_not_reach_the_service(on: &Runtime) {
+fn basic_auth_is_enforced_and_credentials_are_not_forwarded(on: &Runtime) {
     let (folder, service) = (Folder::new(), Service::start("mirror"));
     folder.write("users", "# the team\nann:open:sesame\nbob:b\u{fc}cher\n");
     let rules = "- endpoint: preview-*\n  access: basic\n  users-file: users\n";
@@ -156,7 +156,7 @@ fn a_password_lets_in_and_does_not_reach_the_service(on: &Runtime) {
     assert!(!said.contains(right.trim_start_matches("Basic ")), "{said}");
 }
 
-fn rules_change_while_the_node_runs_and_a_mistake_changes_nothing(on: &Runtime) {
+fn rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules(on: &Runtime) {
     let folder = Folder::new();
     folder.write("users", "ann:one\n");
     let basic = "- endpoint: a\n  access: basic\n  users-file: users\n";
@@ -205,7 +205,7 @@ fn a_node_and_an_agent_accept_htpasswd_files(on: &Runtime) {
     }
 }
 
-fn an_error_in_one_file_keeps_no_password_of_another_valid(on: &Runtime) {
+fn removed_password_is_rejected_even_if_another_file_fails_to_reload(on: &Runtime) {
     let folder = Folder::new();
     let rule = |name| format!("- {{endpoint: {name}, access: basic, users-file: {name}}}\n");
     let [a, ..] = ["a", "b", "c"].map(|name| folder.write(name, "ann:one\n"));

@@ -16,10 +16,10 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 pico_sim::once!(
-    one_node_serves_domains_rule_hosts_and_files,
+    single_node_serves_acme_certificates_alongside_certificate_files,
     a_command_publishes_dns_challenges_and_its_failure_is_reported,
-    a_cluster_orders_once_despite_a_crash_restarts_and_a_new_node,
-    a_cluster_renews_without_a_failed_request,
+    cluster_obtains_each_certificate_once_despite_crashes_restarts_and_joins,
+    cluster_renews_certificates_without_a_failed_request,
 );
 
 const DAY: Duration = Duration::from_hours(24);
@@ -126,7 +126,7 @@ fn targets(nodes: &[Node]) -> (Vec<SocketAddr>, Vec<SocketAddr>) {
     (nodes.iter().map(|node| node.redirect).collect(), nodes.iter().filter_map(|n| n.dns).collect())
 }
 
-fn one_node_serves_domains_rule_hosts_and_files(on: &'static Runtime) {
+fn single_node_serves_acme_certificates_alongside_certificate_files(on: &'static Runtime) {
     let Some(site) = Site::start(on, "one", DAY) else { return };
     let (pebble, client) = (&site.pebble, site.pebble.client());
     let ca = Authority::new("files");
@@ -198,7 +198,7 @@ fn a_command_publishes_dns_challenges_and_its_failure_is_reported(on: &'static R
     until("the expiry metric", || node.admin("/metrics").contains(expiry));
 }
 
-fn a_cluster_orders_once_despite_a_crash_restarts_and_a_new_node(on: &'static Runtime) {
+fn cluster_obtains_each_certificate_once_despite_crashes_restarts_and_joins(on: &'static Runtime) {
     let Some(site) = Site::start(on, "cluster", DAY) else { return };
     let (pebble, client) = (&site.pebble, site.pebble.client());
     let mut nodes = site.cluster();
@@ -236,7 +236,7 @@ fn a_cluster_orders_once_despite_a_crash_restarts_and_a_new_node(on: &'static Ru
     assert_eq!((pebble.orders(), pebble.issued()), (orders, 2));
 }
 
-fn a_cluster_renews_without_a_failed_request(on: &'static Runtime) {
+fn cluster_renews_certificates_without_a_failed_request(on: &'static Runtime) {
     let Some(site) = Site::start(on, "renewal", Duration::from_secs(40)) else { return };
     let (pebble, client) = (&site.pebble, site.pebble.client());
     let nodes = site.cluster();

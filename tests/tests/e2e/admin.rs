@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 pico_sim::once!(
-    a_scrape_of_a_node_has_every_metric_and_adds_up,
-    a_node_asks_another_for_what_its_operator_wants_to_know,
-    each_request_is_one_line_of_the_log_that_hides_what_may_be_secret,
+    scrape_contains_every_metric_and_the_counters_are_consistent,
+    status_query_for_another_node_is_forwarded_to_that_node,
+    access_log_has_one_line_per_request_and_no_secrets,
     status_is_a_table_or_json_and_fits_eighty_columns,
-    status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2,
+    status_errors_print_one_line_and_exit_with_1_or_2,
 );
 
 /// Starts a node that joins the nodes in `join`, and waits until it is ready.
@@ -37,7 +37,7 @@ fn json(at: SocketAddr, path: &str) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{path}: {error}: {text}"))
 }
 
-fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
+fn scrape_contains_every_metric_and_the_counters_are_consistent(on: Pair) {
     let service = Service::start("one");
     let server = node(on.server, "n1", &[]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
@@ -77,7 +77,7 @@ fn a_scrape_of_a_node_has_every_metric_and_adds_up(on: Pair) {
     assert!(samples["pico_request_duration_seconds_count"] >= 23);
 }
 
-fn a_node_asks_another_for_what_its_operator_wants_to_know(on: Pair) {
+fn status_query_for_another_node_is_forwarded_to_that_node(on: Pair) {
     let service = Service::start("far");
     let mut first = node(on.server, "n1", &[]);
     let mut second = node(on.agent, "n2", &[&first]);
@@ -120,7 +120,7 @@ fn a_node_asks_another_for_what_its_operator_wants_to_know(on: Pair) {
     until("404 for the dead node", || get(first.admin, "/status/nodes?node=n2").0 == 404);
 }
 
-fn each_request_is_one_line_of_the_log_that_hides_what_may_be_secret(on: Pair) {
+fn access_log_has_one_line_per_request_and_no_secrets(on: Pair) {
     let service = Service::start("one");
     let mut server = node(on.server, "n1", &[]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
@@ -184,7 +184,7 @@ fn status_is_a_table_or_json_and_fits_eighty_columns(on: &'static Runtime) {
     }
 }
 
-fn status_that_cannot_be_had_is_one_line_and_1_and_a_wrong_flag_is_2(on: &'static Runtime) {
+fn status_errors_print_one_line_and_exit_with_1_or_2(on: &'static Runtime) {
     let server = node(on, "n1", &[]);
     let dead = dead_address();
     let cases: [(Ended, i32, &str); 6] = [

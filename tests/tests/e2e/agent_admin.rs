@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 
 pico_sim::once!(
-    probes_and_metrics_follow_an_agent_with_two_workers,
+    probes_and_metrics_cover_all_workers_of_an_agent,
     an_admin_port_that_is_in_use_is_an_error,
 );
 
@@ -22,7 +22,7 @@ fn get(admin: SocketAddr, path: &str) -> (u16, String) {
     (response.status, response.text())
 }
 
-fn probes_and_metrics_follow_an_agent_with_two_workers(on: &'static Runtime) {
+fn probes_and_metrics_cover_all_workers_of_an_agent(on: &'static Runtime) {
     let (server, service, folder) = (Server::start(on, &[]), Service::start("one"), Folder::new());
     let (upstream, target, dead) = (server.upstream, service.target(), dead_address());
     let config = format!(

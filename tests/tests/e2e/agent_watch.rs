@@ -12,8 +12,8 @@ use std::path::Path;
 
 pico_sim::once!(
     listeners_change_without_losing_requests,
-    an_invalid_file_keeps_the_configuration_and_a_fixed_key_is_named,
-    users_files_and_the_token_follow_the_configuration,
+    invalid_file_is_ignored_and_settings_that_need_a_restart_are_logged,
+    reload_applies_new_token_and_users_files,
 );
 
 fn config(server: &Server, more: &str, listeners: &[(&str, &str)]) -> String {
@@ -88,7 +88,7 @@ fn listeners_change_without_losing_requests(on: &'static Runtime) {
     assert!(ended.status.success(), "{ended:?}");
 }
 
-fn an_invalid_file_keeps_the_configuration_and_a_fixed_key_is_named(on: &'static Runtime) {
+fn invalid_file_is_ignored_and_settings_that_need_a_restart_are_logged(on: &'static Runtime) {
     let (server, service, folder) = (Server::start(on, &[]), Service::start("one"), Folder::new());
     let target = service.target();
     let file = folder.write("agent.yaml", &config(&server, "", &[("a", &target)]));
@@ -110,7 +110,7 @@ fn an_invalid_file_keeps_the_configuration_and_a_fixed_key_is_named(on: &'static
     until("the new listener", || get(&server, "b") == "one");
 }
 
-fn users_files_and_the_token_follow_the_configuration(on: &'static Runtime) {
+fn reload_applies_new_token_and_users_files(on: &'static Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", &on.run(&["keygen"]).wait().stdout.concat());
     let create = ["token", "create", "a", "--keys-file", &keys];

@@ -8,13 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 pico_sim::on_each_pair!(
-    a_service_that_breaks_off_or_says_nonsense_is_a_502_or_a_broken_response,
-    a_service_beyond_a_link_that_breaks_off_is_a_502_or_a_broken_response,
-    a_client_that_leaves_at_any_moment_is_gone_for_the_service,
-    a_client_that_leaves_is_gone_for_the_service_beyond_a_link,
-    an_early_answer_arrives_whole,
-    an_early_answer_from_beyond_a_link_arrives_whole,
-    whoever_takes_too_long_is_told_so_and_let_go,
+    truncated_or_malformed_response_causes_a_502_or_an_abort,
+    truncated_or_malformed_response_causes_a_502_or_an_abort_across_nodes,
+    client_disconnect_at_any_stage_closes_the_service_connection,
+    client_disconnect_closes_the_service_connection_across_nodes,
+    early_response_during_an_upload_arrives_intact,
+    early_response_during_an_upload_arrives_intact_across_nodes,
+    slow_clients_and_services_time_out_at_every_stage,
 );
 
 /// What a peer does with its connection after sending its data.
@@ -84,12 +84,12 @@ const ROWS: [(&str, Then, Sees); 27] = [
     ("\r\n\r\n\r\nSSH-2.0-x\r\n", Then::Wait, Sees::BadResponse),
 ];
 
-fn a_service_that_breaks_off_or_says_nonsense_is_a_502_or_a_broken_response(on: Pair) {
+fn truncated_or_malformed_response_causes_a_502_or_an_abort(on: Pair) {
     let node = Server::start(on.server, &[]);
     break_off(on, &node, &node);
 }
 
-fn a_service_beyond_a_link_that_breaks_off_is_a_502_or_a_broken_response(on: Pair) {
+fn truncated_or_malformed_response_causes_a_502_or_an_abort_across_nodes(on: Pair) {
     let far = Server::start(on.server, &[]);
     let near = Server::start(on.server, &["--cluster.join", &far.gossip.to_string()]);
     break_off(on, &near, &far);
@@ -146,12 +146,12 @@ fn break_off(on: Pair, near: &Server, far: &Server) {
     }
 }
 
-fn a_client_that_leaves_at_any_moment_is_gone_for_the_service(on: Pair) {
+fn client_disconnect_at_any_stage_closes_the_service_connection(on: Pair) {
     let node = Server::start(on.server, &[]);
     leave(on, &node, &node);
 }
 
-fn a_client_that_leaves_is_gone_for_the_service_beyond_a_link(on: Pair) {
+fn client_disconnect_closes_the_service_connection_across_nodes(on: Pair) {
     let far = Server::start(on.server, &[]);
     let near = Server::start(on.server, &["--cluster.join", &far.gossip.to_string()]);
     leave(on, &near, &far);
@@ -202,12 +202,12 @@ fn leave(on: Pair, near: &Server, far: &Server) {
     }
 }
 
-fn an_early_answer_arrives_whole(on: Pair) {
+fn early_response_during_an_upload_arrives_intact(on: Pair) {
     let node = Server::start(on.server, &[]);
     answer_early(on, &node, &node);
 }
 
-fn an_early_answer_from_beyond_a_link_arrives_whole(on: Pair) {
+fn early_response_during_an_upload_arrives_intact_across_nodes(on: Pair) {
     let far = Server::start(on.server, &[]);
     let near = Server::start(on.server, &["--cluster.join", &far.gossip.to_string()]);
     answer_early(on, &near, &far);
@@ -248,7 +248,7 @@ fn answer_early(on: Pair, near: &Server, far: &Server) {
     }
 }
 
-fn whoever_takes_too_long_is_told_so_and_let_go(on: Pair) {
+fn slow_clients_and_services_time_out_at_every_stage(on: Pair) {
     let service = Service::start("slow");
     let times = ["head", "response", "body", "write", "idle"];
     let times = times.map(|what| format!("--proxy.timeout.{what}=2s"));

@@ -7,10 +7,10 @@ use std::io::Read as _;
 use std::net::SocketAddr;
 
 pico_sim::on_each_pair!(
-    a_request_finds_its_node_by_any_other,
-    when_a_node_is_killed_its_requests_go_elsewhere,
-    when_a_node_drains_no_request_is_lost,
-    of_two_nodes_of_one_name_the_older_one_ends,
+    any_node_routes_requests_to_the_node_with_the_agent,
+    requests_fail_over_when_a_node_is_killed,
+    draining_a_node_loses_no_request,
+    older_node_exits_when_two_nodes_have_the_same_id,
 );
 
 /// Starts a node that joins the nodes in `join`, and waits until it is ready.
@@ -33,7 +33,7 @@ pub(crate) fn wait_until_served(at: SocketAddr, endpoint: &str) {
     });
 }
 
-fn a_request_finds_its_node_by_any_other(on: Pair) {
+fn any_node_routes_requests_to_the_node_with_the_agent(on: Pair) {
     let service = Service::start("far");
     let first = node(on.server, "n1", &[]);
     let second = node(on.agent, "n2", &[&first]);
@@ -58,7 +58,7 @@ fn a_request_finds_its_node_by_any_other(on: Pair) {
     }
 }
 
-fn when_a_node_is_killed_its_requests_go_elsewhere(on: Pair) {
+fn requests_fail_over_when_a_node_is_killed(on: Pair) {
     let (one, two) = (Service::start("one"), Service::start("two"));
     let entry = node(on.server, "n1", &[]);
     let mut dies = node(on.agent, "n2", &[&entry]);
@@ -80,7 +80,7 @@ fn when_a_node_is_killed_its_requests_go_elsewhere(on: Pair) {
     }
 }
 
-fn when_a_node_drains_no_request_is_lost(on: Pair) {
+fn draining_a_node_loses_no_request(on: Pair) {
     let (one, two) = (Service::start("one"), Service::start("two"));
     let entry = node(on.server, "n1", &[]);
     let mut drains = node(on.agent, "n2", &[&entry]);
@@ -103,7 +103,7 @@ fn when_a_node_drains_no_request_is_lost(on: Pair) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
 }
 
-fn of_two_nodes_of_one_name_the_older_one_ends(on: Pair) {
+fn older_node_exits_when_two_nodes_have_the_same_id(on: Pair) {
     let mut entry = node(on.server, "n1", &[]);
     let older = node(on.agent, "twin", &[&entry]);
     // A generation is a start time in milliseconds, so this node's generation is higher.

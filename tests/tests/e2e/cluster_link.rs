@@ -6,11 +6,11 @@ use std::net::TcpStream;
 use std::thread;
 
 pico_sim::once!(
-    bodies_cross_a_link_both_ways_at_once,
-    an_event_crosses_a_link_before_the_next_one_is_produced,
-    messages_cross_a_link_on_an_upgraded_connection,
-    a_client_that_leaves_ends_its_call_beyond_the_link,
-    a_slow_reader_beyond_a_link_stops_nobody,
+    bodies_stream_in_both_directions_at_once_across_nodes,
+    server_sent_events_are_not_buffered_across_nodes,
+    websocket_messages_are_forwarded_across_nodes,
+    client_disconnect_cancels_the_request_across_nodes,
+    slow_reader_does_not_block_other_requests_between_nodes,
 );
 
 /// Two nodes: one holds the agent's tunnel, and clients connect to the other.
@@ -33,7 +33,7 @@ fn two(on: Pair, target: &str) -> Two {
     Two { _holder: holder, entry, _agent: agent }
 }
 
-fn bodies_cross_a_link_both_ways_at_once(on: Pair) {
+fn bodies_stream_in_both_directions_at_once_across_nodes(on: Pair) {
     let service = Service::start("duplex");
     let nodes = two(on, &service.target());
     let len = 20_000_000;
@@ -48,7 +48,7 @@ fn bodies_cross_a_link_both_ways_at_once(on: Pair) {
     assert_eq!(sender.join().expect("no panic").expect("all is taken"), len);
 }
 
-fn an_event_crosses_a_link_before_the_next_one_is_produced(on: Pair) {
+fn server_sent_events_are_not_buffered_across_nodes(on: Pair) {
     let service = Service::start("events");
     let nodes = two(on, &service.target());
     let mut client = nodes.entry.client();
@@ -64,7 +64,7 @@ fn an_event_crosses_a_link_before_the_next_one_is_produced(on: Pair) {
     assert_eq!(rest, "data: two\n\n");
 }
 
-fn messages_cross_a_link_on_an_upgraded_connection(on: Pair) {
+fn websocket_messages_are_forwarded_across_nodes(on: Pair) {
     let service = Upgrades::start();
     let nodes = two(on, &service.address.to_string());
     let stream = TcpStream::connect(nodes.entry.proxy).expect("it is listening");
@@ -84,7 +84,7 @@ fn messages_cross_a_link_on_an_upgraded_connection(on: Pair) {
     }
 }
 
-fn a_client_that_leaves_ends_its_call_beyond_the_link(on: Pair) {
+fn client_disconnect_cancels_the_request_across_nodes(on: Pair) {
     let service = Service::start("left");
     let nodes = two(on, &service.target());
     for at in 0..3 {
@@ -98,7 +98,7 @@ fn a_client_that_leaves_ends_its_call_beyond_the_link(on: Pair) {
     }
 }
 
-fn a_slow_reader_beyond_a_link_stops_nobody(on: Pair) {
+fn slow_reader_does_not_block_other_requests_between_nodes(on: Pair) {
     let service = Service::start("slow");
     let nodes = two(on, &service.target());
     let len = 50_000_000;

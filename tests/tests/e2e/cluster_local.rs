@@ -12,15 +12,15 @@ use std::path::PathBuf;
 
 pico_sim::once!(
     a_rolling_restart_under_load_loses_no_request,
-    an_agent_that_moves_is_found_by_every_node_and_loses_no_request,
-    a_killed_node_costs_no_request_by_the_others_and_its_agents_come_back,
+    agent_leaves_a_draining_node_without_losing_requests,
+    killing_a_node_fails_no_get_on_other_nodes_and_its_agents_reconnect,
     an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed,
-    a_node_that_was_paused_comes_back_and_no_answer_was_wrong,
+    paused_node_rejoins_and_no_request_fails,
     a_node_that_is_down_keeps_its_ports,
-    of_ten_nodes_three_are_killed_and_the_rest_serves,
-    what_is_typed_wrongly_is_one_line_and_changes_nothing,
-    nodes_end_with_the_process_that_holds_them,
-    what_the_environment_says_to_the_cluster_is_not_for_its_nodes,
+    cluster_keeps_serving_after_three_of_ten_nodes_are_killed,
+    invalid_console_command_prints_an_error_and_changes_nothing,
+    nodes_exit_when_the_parent_process_is_killed,
+    nodes_do_not_inherit_pico_environment_variables,
 );
 
 /// Starts a load of 500 requests per second, half of them non-idempotent POSTs.
@@ -63,7 +63,7 @@ fn a_rolling_restart_under_load_loses_no_request(on: Pair) {
     assert!(tally.failed.is_empty(), "{tally:?}");
 }
 
-fn an_agent_that_moves_is_found_by_every_node_and_loses_no_request(on: Pair) {
+fn agent_leaves_a_draining_node_without_losing_requests(on: Pair) {
     let mut local = Local::start(on.server, 3);
     let service = Service::start("only");
     let mut agent = agent(on.agent, &local, &service);
@@ -91,7 +91,7 @@ fn an_agent_that_moves_is_found_by_every_node_and_loses_no_request(on: Pair) {
     assert_ne!(agent.node(), node);
 }
 
-fn a_killed_node_costs_no_request_by_the_others_and_its_agents_come_back(on: Pair) {
+fn killing_a_node_fails_no_get_on_other_nodes_and_its_agents_reconnect(on: Pair) {
     let mut local = Local::start(on.server, 3);
     let names = ["one", "two", "three"];
     let services = names.map(Service::start);
@@ -153,7 +153,7 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     assert!(tally.failed.len() <= 4 && tally.failed.iter().all(lost), "{tally:?}");
 }
 
-fn a_node_that_was_paused_comes_back_and_no_answer_was_wrong(on: Pair) {
+fn paused_node_rejoins_and_no_request_fails(on: Pair) {
     let mut local = Local::start(on.server, 3);
     let names = ["one", "two", "three"];
     let services = names.map(Service::start);
@@ -195,7 +195,7 @@ fn a_node_that_is_down_keeps_its_ports(on: &'static Runtime) {
     assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").code(), "no_upstream");
 }
 
-fn of_ten_nodes_three_are_killed_and_the_rest_serves(on: &'static Runtime) {
+fn cluster_keeps_serving_after_three_of_ten_nodes_are_killed(on: &'static Runtime) {
     let mut local = Local::start(on, 10);
     let names = ["one", "two", "three", "four"];
     let services = names.map(Service::start);
@@ -218,7 +218,7 @@ fn of_ten_nodes_three_are_killed_and_the_rest_serves(on: &'static Runtime) {
     assert!(tally.failed.is_empty(), "{tally:?}");
 }
 
-fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
+fn invalid_console_command_prints_an_error_and_changes_nothing(on: &'static Runtime) {
     let mut local = Local::start(on, 2);
     let before = local.row(1);
     for (line, told) in [
@@ -249,7 +249,7 @@ fn what_is_typed_wrongly_is_one_line_and_changes_nothing(on: &'static Runtime) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
 }
 
-fn nodes_end_with_the_process_that_holds_them(on: &'static Runtime) {
+fn nodes_exit_when_the_parent_process_is_killed(on: &'static Runtime) {
     let mut local = Local::start(on, 2);
     let rows = [local.row(1), local.row(2)];
     // A paused node must exit too.
@@ -267,7 +267,7 @@ fn nodes_end_with_the_process_that_holds_them(on: &'static Runtime) {
     }
 }
 
-fn what_the_environment_says_to_the_cluster_is_not_for_its_nodes(on: &'static Runtime) {
+fn nodes_do_not_inherit_pico_environment_variables(on: &'static Runtime) {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
     let file = folder.join(format!("{}-cluster.yaml", on.name));
     fs::write(&file, "nodes: 2\n").expect("the folder is there");

@@ -7,8 +7,8 @@ use pico_sim::e2e::{Process, Runtime, Service, behind_time};
 use std::path::PathBuf;
 
 pico_sim::once!(
-    what_a_cluster_by_tls_says_to_try_works,
-    a_cluster_whose_nodes_nobody_can_ask_says_why_it_does_not_start,
+    commands_suggested_by_a_tls_cluster_work,
+    local_cluster_refuses_to_start_with_tls_on_the_admin_port,
 );
 
 fn file(on: &Runtime, name: &str, text: &str) -> String {
@@ -32,7 +32,7 @@ fn cluster(on: &Runtime, ports: &[&str]) -> (Process, Authority) {
     (Process::start_with_input("cluster", &mut command), ca)
 }
 
-fn what_a_cluster_by_tls_says_to_try_works(on: &'static Runtime) {
+fn commands_suggested_by_a_tls_cluster_work(on: &'static Runtime) {
     let (mut cluster, ca) = cluster(on, &["proxy", "upstream"]);
     let mut told = |what: &str| {
         cluster.wait_for_next(what, |line| {
@@ -64,7 +64,7 @@ fn what_a_cluster_by_tls_says_to_try_works(on: &'static Runtime) {
     assert!(cluster.wait().status.success());
 }
 
-fn a_cluster_whose_nodes_nobody_can_ask_says_why_it_does_not_start(on: &'static Runtime) {
+fn local_cluster_refuses_to_start_with_tls_on_the_admin_port(on: &'static Runtime) {
     let ended = cluster(on, &["admin"]).0.wait();
     assert_eq!(ended.status.code(), Some(2));
     assert!(ended.stderr.iter().any(|line| line.contains("admin.tls.cert")), "{ended:?}");

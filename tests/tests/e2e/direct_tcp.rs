@@ -17,9 +17,9 @@ use std::sync::Arc;
 use std::thread;
 
 pico_sim::once!(
-    a_fixed_port_reaches_its_endpoint_and_closes_in_a_drain,
-    a_fixed_port_applies_rules_and_quotas_to_the_address_from_a_proxy,
-    a_reloaded_rule_passes_tls_through_and_misdirects_terminated_connections,
+    fixed_port_forwards_to_its_endpoint_and_stops_listening_on_drain,
+    fixed_port_applies_rules_and_quotas_to_the_proxy_protocol_address,
+    reload_enables_tls_passthrough_and_existing_connections_get_421,
     passthrough_needs_no_certificate_on_the_node,
 );
 
@@ -32,7 +32,7 @@ fn agent(on: &Runtime, server: &Server, service: &Scripted, more: &[&str]) -> Pr
     agent
 }
 
-fn a_fixed_port_reaches_its_endpoint_and_closes_in_a_drain(on: &Runtime) {
+fn fixed_port_forwards_to_its_endpoint_and_stops_listening_on_drain(on: &Runtime) {
     let (folder, service) = (Folder::new(), Scripted::start());
     let [db, other] = [(); 2].map(|()| reserved_address());
     let config = format!(
@@ -67,7 +67,7 @@ fn a_fixed_port_reaches_its_endpoint_and_closes_in_a_drain(on: &Runtime) {
     assert_eq!(server.process.wait().status.code(), Some(0));
 }
 
-fn a_fixed_port_applies_rules_and_quotas_to_the_address_from_a_proxy(on: &Runtime) {
+fn fixed_port_applies_rules_and_quotas_to_the_proxy_protocol_address(on: &Runtime) {
     let (folder, service) = (Folder::new(), Scripted::start());
     let rules = folder.write("rules", "- {endpoint: db, access: public, networks: 192.0.2.0/24}");
     let [db, private] = [(); 2].map(|()| reserved_address());
@@ -125,7 +125,7 @@ fn assert_passes_through(proxy: SocketAddr, service: &Scripted) {
     assert_eq!(&client.join().unwrap().unwrap(), b"hello");
 }
 
-fn a_reloaded_rule_passes_tls_through_and_misdirects_terminated_connections(on: &Runtime) {
+fn reload_enables_tls_passthrough_and_existing_connections_get_421(on: &Runtime) {
     let (folder, service, ca) = (Folder::new(), Scripted::start(), Authority::new("node"));
     let pair = ca.issue(&["localhost"]);
     let (cert, rules) =

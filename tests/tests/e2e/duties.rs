@@ -4,12 +4,12 @@
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Scripted, Server, Service};
 
 pico_sim::once!(
-    an_expectation_is_answered_by_the_service,
-    interim_responses_cross_as_they_come,
-    nonsense_from_a_service_is_a_502_and_the_next_request_has_another_connection,
-    a_response_without_a_date_is_dated,
-    a_client_that_resets_is_gone_for_the_service_too,
-    a_request_that_may_go_no_further_is_answered_by_the_node,
+    expect_100_continue_is_answered_by_the_service,
+    interim_responses_are_forwarded_immediately,
+    malformed_response_causes_a_502_and_closes_the_service_connection,
+    date_header_is_added_if_missing,
+    client_reset_closes_the_service_connection,
+    max_forwards_zero_is_answered_by_the_node,
 );
 
 const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
@@ -22,7 +22,7 @@ fn stage(on: Pair) -> (Scripted, Server, Agent) {
     (service, server, agent)
 }
 
-fn an_expectation_is_answered_by_the_service(on: Pair) {
+fn expect_100_continue_is_answered_by_the_service(on: Pair) {
     let (service, server, _agent) = stage(on);
     let ask = |client: &mut Client| {
         client.head("POST", "/", "a", "content-length: 5\r\nexpect: 100-continue\r\n");
@@ -49,7 +49,7 @@ fn an_expectation_is_answered_by_the_service(on: Pair) {
     assert!(local.until_closed().is_empty());
 }
 
-fn interim_responses_cross_as_they_come(on: Pair) {
+fn interim_responses_are_forwarded_immediately(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
@@ -64,7 +64,7 @@ fn interim_responses_cross_as_they_come(on: Pair) {
     assert_eq!(client.response("GET").text(), "ok");
 }
 
-fn nonsense_from_a_service_is_a_502_and_the_next_request_has_another_connection(on: Pair) {
+fn malformed_response_causes_a_502_and_closes_the_service_connection(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     for nonsense in [
@@ -88,7 +88,7 @@ fn nonsense_from_a_service_is_a_502_and_the_next_request_has_another_connection(
     assert_eq!(client.response("GET").text(), "ok");
 }
 
-fn a_response_without_a_date_is_dated(on: Pair) {
+fn date_header_is_added_if_missing(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
@@ -106,7 +106,7 @@ fn a_response_without_a_date_is_dated(on: Pair) {
     assert_eq!(client.response("GET").head.all("date"), ["x"]);
 }
 
-fn a_client_that_resets_is_gone_for_the_service_too(on: Pair) {
+fn client_reset_closes_the_service_connection(on: Pair) {
     let (service, server, _agent) = stage(on);
     for begun in [false, true] {
         let mut client = server.client();
@@ -125,7 +125,7 @@ fn a_client_that_resets_is_gone_for_the_service_too(on: Pair) {
     }
 }
 
-fn a_request_that_may_go_no_further_is_answered_by_the_node(on: &'static Runtime) {
+fn max_forwards_zero_is_answered_by_the_node(on: &'static Runtime) {
     let service = Service::start("far");
     let server = Server::start(on, &[]);
     let _agent = Agent::start(on, &server, "a", &service.target());

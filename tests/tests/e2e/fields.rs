@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 pico_sim::once!(
-    a_trusted_proxy_tells_of_its_client_and_nobody_else_does,
-    a_service_sees_what_the_client_said_and_nothing_of_pico,
-    a_loop_ends_with_via_and_without,
-    trusted_proxies_are_named_in_a_file_by_a_variable_or_by_flags,
-    a_trusted_proxy_that_is_no_network_is_refused,
+    forwarded_headers_are_accepted_only_from_trusted_proxies,
+    service_receives_client_headers_without_hop_by_hop_or_pico_headers,
+    forwarding_loop_is_detected_with_and_without_via,
+    trusted_proxies_are_set_by_file_and_overridden_by_flags,
+    invalid_trusted_proxy_network_is_a_config_error,
 );
 
-fn a_trusted_proxy_tells_of_its_client_and_nobody_else_does(on: Pair) {
+fn forwarded_headers_are_accepted_only_from_trusted_proxies(on: Pair) {
     const TOLD: &str = "X-Forwarded-For: 198.51.100.9\r\nX-Forwarded-Proto: https\r\n\
                         X-Forwarded-Host: shop.example\r\nForwarded: for=198.51.100.9\r\n\
                         X-Forwarded-User: anna\r\nX-Forwarded-Prefix: /shop\r\n";
@@ -42,7 +42,7 @@ fn a_trusted_proxy_tells_of_its_client_and_nobody_else_does(on: Pair) {
     }
 }
 
-fn a_service_sees_what_the_client_said_and_nothing_of_pico(on: Pair) {
+fn service_receives_client_headers_without_hop_by_hop_or_pico_headers(on: Pair) {
     let service = Service::start("seen");
     let server = Server::start(on.server, &["--cluster.node-id", "n"]);
     let _agent = Agent::start(on.agent, &server, "seen", &service.target());
@@ -59,7 +59,7 @@ fn a_service_sees_what_the_client_said_and_nothing_of_pico(on: Pair) {
     assert_eq!(got, expected);
 }
 
-fn a_loop_ends_with_via_and_without(on: Pair) {
+fn forwarding_loop_is_detected_with_and_without_via(on: Pair) {
     for (via, said) in [("yes", Some("1.1 n")), ("no", None)] {
         let server = Server::start(on.server, &["--cluster.node-id", "n", "--proxy.via", via]);
         let _agent = Agent::start(on.agent, &server, "round", &server.proxy.to_string());
@@ -77,7 +77,7 @@ fn file(on: &Runtime, name: &str, list: &str) -> String {
     path.to_str().expect("a plain path").to_owned()
 }
 
-fn trusted_proxies_are_named_in_a_file_by_a_variable_or_by_flags(on: &'static Runtime) {
+fn trusted_proxies_are_set_by_file_and_overridden_by_flags(on: &'static Runtime) {
     let service = Service::start("named");
     let trusts = |args: &[&str]| {
         let server = Server::start(on, args);
@@ -95,7 +95,7 @@ fn trusted_proxies_are_named_in_a_file_by_a_variable_or_by_flags(on: &'static Ru
     assert!(!trusts(&["--config", &here, flag, ""]), "an empty one empties the list");
 }
 
-fn a_trusted_proxy_that_is_no_network_is_refused(on: &'static Runtime) {
+fn invalid_trusted_proxy_network_is_a_config_error(on: &'static Runtime) {
     let wrong = file(on, "wrong-proxy.yaml", "[10.0.0.0/8, 10.1.0.0/8]");
     let expected = "expected a network like 10.0.0.0/8, fd00::/8 or an address, not \"x\"";
     for (args, variable, told) in [

@@ -14,8 +14,8 @@ pico_sim::once!(
     files_index_pages_and_listings_are_served,
     hidden_special_and_outside_files_are_not_served,
     a_stalled_download_blocks_nothing_and_a_truncated_file_fails,
-    a_watched_file_adds_a_folder_with_a_password,
-    a_path_that_is_no_folder_is_an_error,
+    config_reload_adds_a_password_protected_folder,
+    invalid_folder_path_or_option_is_an_error,
 );
 
 /// A folder named `public`, next to a file named `secret`, and an agent that serves it as `a`.
@@ -125,7 +125,7 @@ fn a_stalled_download_blocks_nothing_and_a_truncated_file_fails(on: &'static Run
     assert!(copied.is_err(), "{copied:?}");
 }
 
-fn a_watched_file_adds_a_folder_with_a_password(on: &'static Runtime) {
+fn config_reload_adds_a_password_protected_folder(on: &'static Runtime) {
     let (server, one, two) = (Server::start(on, &[]), Folder::new(), Folder::new());
     let (first, second) = (one.write("f", "one"), two.write("f", "two"));
     let users = one.write(".users", "ann:one\n");
@@ -151,7 +151,7 @@ fn a_watched_file_adds_a_folder_with_a_password(on: &'static Runtime) {
     assert!(page.head.get("www-authenticate").is_some_and(|value| value.starts_with("Basic")));
 }
 
-fn a_path_that_is_no_folder_is_an_error(on: &'static Runtime) {
+fn invalid_folder_path_or_option_is_an_error(on: &'static Runtime) {
     let folder = Folder::new();
     let file = folder.write("file", "");
     let item = "listeners:\n- {endpoint: a, addr: ., host-header: rewrite}\n";

@@ -14,17 +14,19 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 mod sockets {
-    use super::{a_port_carries_data_half_closes_and_resets, stdio_carries_data_and_half_closes};
+    use super::{
+        local_port_forwards_data_half_closes_and_resets, stdio_carries_data_and_half_closes,
+    };
 
     pico_sim::on_each_runtime!(
-        a_port_carries_data_half_closes_and_resets,
+        local_port_forwards_data_half_closes_and_resets,
         stdio_carries_data_and_half_closes,
     );
 }
 
 pico_sim::once!(
     stdio_reports_failures_only_on_standard_error,
-    a_file_lists_ports_that_use_tls_a_proxy_and_the_current_token,
+    ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
     invalid_arguments_are_usage_errors,
 );
 
@@ -88,7 +90,7 @@ fn stdio(on: &Runtime, endpoint: &str, server: SocketAddr) -> Child {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-fn a_port_carries_data_half_closes_and_resets(on: &'static Runtime) {
+fn local_port_forwards_data_half_closes_and_resets(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let (_agent, service) = agent(on, &server, "db");
     let mut forward = on.run(&["forward", "db", "0", "--url", &format!("http://{}", server.proxy)]);
@@ -150,7 +152,7 @@ fn stdio_reports_failures_only_on_standard_error(on: &'static Runtime) {
     fails(child, "reset");
 }
 
-fn a_file_lists_ports_that_use_tls_a_proxy_and_the_current_token(on: &'static Runtime) {
+fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'static Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let dir = keys.strip_suffix("keys").unwrap();

@@ -5,7 +5,7 @@ use pico_sim::e2e::{Check, Client, Service, Upgrades};
 use std::io::{self, Read};
 
 #[test]
-fn the_client_and_the_service_understand_each_other() {
+fn test_client_and_test_service_work_without_pico() {
     let service = Service::start("direct");
     let mut client = Client::connect(service.address);
     assert_eq!(client.call("GET", "/", "x", "").text(), "direct");
@@ -25,7 +25,7 @@ fn the_client_and_the_service_understand_each_other() {
 }
 
 #[test]
-fn the_second_event_waits_for_its_release() {
+fn test_service_sends_the_second_event_after_release() {
     let service = Service::start("events");
     let mut client = Client::connect(service.address);
     client.head("GET", "/events", "x", "");

@@ -3,13 +3,13 @@
 use crate::cluster::node;
 use pico_sim::e2e::{Agent, Client, Runtime, Server, Service, until};
 
-pico_sim::once!(an_unhealthy_agent_is_logged_shown_and_avoided);
+pico_sim::once!(unhealthy_agent_is_reported_and_excluded_from_routing);
 
 fn admin(server: &Server, path: &str) -> String {
     Client::connect(server.admin).call("GET", path, "-", "").text()
 }
 
-fn an_unhealthy_agent_is_logged_shown_and_avoided(on: &'static Runtime) {
+fn unhealthy_agent_is_reported_and_excluded_from_routing(on: &'static Runtime) {
     let near = node(on, "n1", &[]);
     let far = node(on, "n2", &[&near]);
     let (sick, well) = (Service::start("sick"), Service::start("well"));

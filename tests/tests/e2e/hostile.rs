@@ -4,11 +4,11 @@
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, closing_answer};
 
 pico_sim::once!(
-    garbage_on_either_port_is_refused_and_harms_nobody,
-    a_request_cut_anywhere_is_never_taken_for_a_whole_one,
-    an_endpoint_id_that_is_none_reaches_nobody,
-    a_handshake_cut_anywhere_registers_nothing,
-    garbage_inside_a_tunnel_ends_it,
+    malformed_requests_are_rejected_on_the_proxy_and_upstream_ports,
+    truncated_request_is_never_treated_as_complete,
+    invalid_endpoint_id_is_rejected_with_400,
+    truncated_handshake_registers_no_tunnel,
+    malformed_frame_closes_the_tunnel,
     the_upstream_port_serves_one_path_and_one_subprotocol,
 );
 
@@ -31,7 +31,7 @@ const GARBAGE: [&[u8]; 9] = [
     b"POST / HTTP/1.1\r\nhost: a.b\r\ncontent-length: 1\r\ncontent-length: 2\r\n\r\nab",
 ];
 
-fn garbage_on_either_port_is_refused_and_harms_nobody(on: Pair) {
+fn malformed_requests_are_rejected_on_the_proxy_and_upstream_ports(on: Pair) {
     let service = Service::start("calm");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
@@ -50,7 +50,7 @@ fn garbage_on_either_port_is_refused_and_harms_nobody(on: Pair) {
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "calm");
 }
 
-fn a_request_cut_anywhere_is_never_taken_for_a_whole_one(on: Pair) {
+fn truncated_request_is_never_treated_as_complete(on: Pair) {
     let service = Service::start("whole");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
@@ -67,7 +67,7 @@ fn a_request_cut_anywhere_is_never_taken_for_a_whole_one(on: Pair) {
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "whole");
 }
 
-fn a_handshake_cut_anywhere_registers_nothing(on: &'static Runtime) {
+fn truncated_handshake_registers_no_tunnel(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let handshake = handshake("/pico/v1/listener/cut", "pico.rpc.v1");
     for cut in 0..handshake.len() {
@@ -78,7 +78,7 @@ fn a_handshake_cut_anywhere_registers_nothing(on: &'static Runtime) {
     assert_eq!((got.status, got.code()), (502, "no_upstream".to_owned()));
 }
 
-fn garbage_inside_a_tunnel_ends_it(on: &'static Runtime) {
+fn malformed_frame_closes_the_tunnel(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let handshake = handshake("/pico/v1/listener/garbage", "pico.rpc.v1");
     let wrong: [&[u8]; 3] = [
@@ -129,7 +129,7 @@ fn the_upstream_port_serves_one_path_and_one_subprotocol(on: &'static Runtime) {
     }
 }
 
-fn an_endpoint_id_that_is_none_reaches_nobody(on: Pair) {
+fn invalid_endpoint_id_is_rejected_with_400(on: Pair) {
     let service = Service::start("nobody");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());

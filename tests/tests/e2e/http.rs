@@ -8,16 +8,16 @@ use tungstenite::Message;
 use tungstenite::client::IntoClientRequest;
 
 pico_sim::on_each_pair!(
-    a_python_file_server_is_reached_as_if_it_were_dialled,
-    a_posted_body_comes_back_and_the_connection_is_kept,
+    python_file_server_works_through_the_tunnel,
+    post_bodies_are_echoed_on_one_keep_alive_connection,
     pipelined_requests_are_answered_in_order,
-    the_host_names_the_endpoint_if_the_header_does_not,
+    host_header_selects_the_endpoint_without_x_pico_endpoint,
     web_socket_messages_cross_the_tunnel_both_ways,
 );
 
-pico_sim::once!(an_endpoint_that_nobody_serves_is_a_502);
+pico_sim::once!(endpoint_without_an_agent_returns_502);
 
-fn a_python_file_server_is_reached_as_if_it_were_dialled(on: Pair) {
+fn python_file_server_works_through_the_tunnel(on: Pair) {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec");
     if Command::new("python3").arg("--version").output().is_err() {
         return skip_without("python3");
@@ -44,7 +44,7 @@ fn a_python_file_server_is_reached_as_if_it_were_dialled(on: Pair) {
     assert_eq!(missing.code(), "", "and not one of Pico's");
 }
 
-fn a_posted_body_comes_back_and_the_connection_is_kept(on: Pair) {
+fn post_bodies_are_echoed_on_one_keep_alive_connection(on: Pair) {
     let service = Service::start("echo");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "echo", &service.target());
@@ -73,7 +73,7 @@ fn pipelined_requests_are_answered_in_order(on: Pair) {
     }
 }
 
-fn the_host_names_the_endpoint_if_the_header_does_not(on: Pair) {
+fn host_header_selects_the_endpoint_without_x_pico_endpoint(on: Pair) {
     let service = Service::start("by-host");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "by-host", &service.target());
@@ -83,7 +83,7 @@ fn the_host_names_the_endpoint_if_the_header_does_not(on: Pair) {
     assert_eq!((got.status, got.text()), (200, "by-host".to_owned()));
 }
 
-fn an_endpoint_that_nobody_serves_is_a_502(on: &'static Runtime) {
+fn endpoint_without_an_agent_returns_502(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let got = server.client().call("GET", "/", "nobody", "");
     assert_eq!((got.status, got.code()), (502, "no_upstream".to_owned()));

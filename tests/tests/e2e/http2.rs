@@ -22,18 +22,18 @@ use std::process::Command;
 use std::time::Duration;
 
 pico_sim::once!(
-    a_stream_is_a_call_like_any_other,
-    a_stalled_stream_holds_up_no_other,
-    a_hundred_megabytes_pass_each_way,
+    http2_requests_are_proxied_to_an_http1_service,
+    stalled_stream_does_not_block_other_streams,
+    bodies_of_100_mb_arrive_intact_in_both_directions,
     trailers_pass_both_ways_and_between_nodes,
-    a_websocket_is_a_stream_among_others,
+    websocket_works_over_extended_connect,
     a_drain_loses_no_stream,
-    an_offer_to_sign_in_a_connection_is_passed_on,
-    a_token_allows_what_it_covers_for_as_long_as_its_key_is_there,
-    who_calls_by_grpc_is_answered_so,
-    a_client_is_told_how_many_requests_it_may_have,
-    programs_of_others_speak_it,
-    a_service_that_vanishes_is_missed,
+    ntlm_challenge_is_forwarded_to_the_client,
+    token_is_checked_per_stream_and_rejected_after_key_removal,
+    grpc_clients_receive_errors_as_grpc_status,
+    stream_limit_is_advertised_as_max_concurrent_streams,
+    curl_and_h2load_interoperate,
+    unresponsive_h2c_connection_is_replaced_for_new_requests,
 );
 
 /// An HTTP/2 client connection.
@@ -146,7 +146,7 @@ async fn send(stream: &mut SendStream<Bytes>, count: usize) {
     }
 }
 
-fn a_stream_is_a_call_like_any_other(on: Pair) {
+fn http2_requests_are_proxied_to_an_http1_service(on: Pair) {
     let service = Service::start("service");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
@@ -168,7 +168,7 @@ fn a_stream_is_a_call_like_any_other(on: Pair) {
     });
 }
 
-fn a_stalled_stream_holds_up_no_other(on: Pair) {
+fn stalled_stream_does_not_block_other_streams(on: Pair) {
     let service = Service::start("service");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
@@ -190,7 +190,7 @@ fn a_stalled_stream_holds_up_no_other(on: Pair) {
     });
 }
 
-fn a_client_is_told_how_many_requests_it_may_have(on: &'static Runtime) {
+fn stream_limit_is_advertised_as_max_concurrent_streams(on: &'static Runtime) {
     let server = Server::start(on, &["--proxy.limit.streams", "7"]);
     run(async {
         let client = Client::connect(server.proxy).await;
@@ -199,7 +199,7 @@ fn a_client_is_told_how_many_requests_it_may_have(on: &'static Runtime) {
     });
 }
 
-fn a_hundred_megabytes_pass_each_way(on: Pair) {
+fn bodies_of_100_mb_arrive_intact_in_both_directions(on: Pair) {
     let service = Service::start("service");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
@@ -253,7 +253,7 @@ fn trailers_pass_both_ways_and_between_nodes(on: Pair) {
     served.join().unwrap();
 }
 
-fn a_websocket_is_a_stream_among_others(on: Pair) {
+fn websocket_works_over_extended_connect(on: Pair) {
     let service = Upgrades::start();
     let page = Service::start("page");
     let server = Server::start(on.server, &[]);
@@ -284,7 +284,7 @@ fn a_websocket_is_a_stream_among_others(on: Pair) {
     });
 }
 
-fn a_token_allows_what_it_covers_for_as_long_as_its_key_is_there(on: Pair) {
+fn token_is_checked_per_stream_and_rejected_after_key_removal(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--proxy.auth.keys-file", &keys]);
@@ -338,7 +338,7 @@ fn a_drain_loses_no_stream(on: Pair) {
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
 }
 
-fn who_calls_by_grpc_is_answered_so(on: &'static Runtime) {
+fn grpc_clients_receive_errors_as_grpc_status(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     run(async {
         let client = Client::connect(server.proxy).await;
@@ -377,7 +377,7 @@ fn h2c() -> SocketAddr {
     address
 }
 
-fn a_service_that_vanishes_is_missed(on: &'static Runtime) {
+fn unresponsive_h2c_connection_is_replaced_for_new_requests(on: &'static Runtime) {
     let way = Relay::start(h2c());
     let server = Server::start(on, &[]);
     let _agent = Agent::start(on, &server, "web", &way.address.to_string());
@@ -411,7 +411,7 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
     Some(String::from_utf8(output.stdout).unwrap())
 }
 
-fn programs_of_others_speak_it(on: &'static Runtime) {
+fn curl_and_h2load_interoperate(on: &'static Runtime) {
     let (ca, service) = (Authority::new("http2"), Service::start("service"));
     let pair = ca.issue(&["localhost"]);
     let name = |what: &str| {
@@ -452,7 +452,7 @@ fn programs_of_others_speak_it(on: &'static Runtime) {
 
 /// An NTLM challenge is forwarded to HTTP/2 clients, because browsers and curl then retry over
 /// HTTP/1.
-fn an_offer_to_sign_in_a_connection_is_passed_on(on: Pair) {
+fn ntlm_challenge_is_forwarded_to_the_client(on: Pair) {
     let (service, server, _agent) = crate::wire::stage(on);
     std::thread::spawn(move || {
         let mut local = service.accept();

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
-fn what_passes_between_versions_reads_the_same_to_others() {
+fn messages_translated_between_http1_and_http2_parse_identically() {
     // Install the packages before isolating the test, because installation needs network access.
     let Some(python) = python_with("h2") else { return skip_without("python3") };
     isolated(|| play_exchanges(Pair::from(&TOKIO), &python));

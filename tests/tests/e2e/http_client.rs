@@ -21,7 +21,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-pico_sim::once!(keys_are_discovered_through_a_proxy_unless_the_issuer_is_local);
+pico_sim::once!(jwks_discovery_uses_the_http_proxy_except_for_loopback_hosts);
 
 /// A server that answers each connection with the next of its responses.
 struct Mock {
@@ -214,7 +214,7 @@ fn dead_and_silent_servers_are_errors() {
     assert!(matches!(error, Error::TimedOut | Error::Connect(Fault::TimedOut)), "{error}");
 }
 
-fn keys_are_discovered_through_a_proxy_unless_the_issuer_is_local(on: &'static Runtime) {
+fn jwks_discovery_uses_the_http_proxy_except_for_loopback_hosts(on: &'static Runtime) {
     let (ca, signer) = (Authority::new("issuer"), Signer::new("one", Algorithm::ES256));
     let issuer = "https://issuer.test";
     let local = Mock::start(Some(&ca), &[redirect(301, "/moved"), ok(&signer.set())]);

@@ -14,7 +14,7 @@ use std::process::Command;
 pico_sim::once!(
     requests_of_all_workers_are_shown_and_replayed,
     the_inspector_cannot_be_reached_through_any_agent,
-    a_curl_command_repeats_a_hostile_request_exactly,
+    exported_curl_command_reproduces_a_hostile_request_exactly,
     the_page_shows_hostile_requests_as_text_and_replays_them,
 );
 
@@ -103,7 +103,7 @@ fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
     }
 }
 
-fn a_curl_command_repeats_a_hostile_request_exactly(on: &'static Runtime) {
+fn exported_curl_command_reproduces_a_hostile_request_exactly(on: &'static Runtime) {
     if Command::new("curl").arg("--version").output().is_err() {
         return skip_without("curl");
     }

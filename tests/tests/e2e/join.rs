@@ -3,12 +3,12 @@
 use pico_sim::e2e::{Agent, Client, Pair, Runtime, Server, Service, dead_address, until};
 
 pico_sim::once!(
-    a_node_that_is_to_end_without_others_says_why_and_ends_with_1,
-    a_node_that_stays_alone_says_why,
-    nodes_find_each_other_by_ipv6,
+    abort_if_join_fails_logs_the_cause_and_exits_with_1,
+    node_logs_why_each_seed_cannot_be_joined,
+    nodes_join_over_ipv6,
 );
 
-fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Runtime) {
+fn abort_if_join_fails_logs_the_cause_and_exits_with_1(on: &'static Runtime) {
     let join = dead_address().to_string();
     // The timeout must exceed one second, because the first attempt can come at any time within it.
     let args = ["--cluster.abort-if-join-fails", "true", "--cluster.join-timeout", "4s"];
@@ -20,7 +20,7 @@ fn a_node_that_is_to_end_without_others_says_why_and_ends_with_1(on: &'static Ru
     assert!(says("connection refused") > 0 && says(&join) > 0, "{ended:?}");
 }
 
-fn a_node_that_stays_alone_says_why(on: &'static Runtime) {
+fn node_logs_why_each_seed_cannot_be_joined(on: &'static Runtime) {
     let other = Server::start(on, &["--cluster.name", "another"]);
     let join = format!("{},{},no-such-name.invalid:8004", dead_address(), other.gossip);
     let mut server = Server::start(on, &["--cluster.join", &join]);
@@ -33,7 +33,7 @@ fn a_node_that_stays_alone_says_why(on: &'static Runtime) {
     }
 }
 
-fn nodes_find_each_other_by_ipv6(on: Pair) {
+fn nodes_join_over_ipv6(on: Pair) {
     let service = Service::start("far");
     let first = Server::start_at(on.server, "[::1]:0", &[]);
     let join = first.gossip.to_string();

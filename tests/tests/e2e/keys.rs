@@ -14,12 +14,12 @@ use std::thread;
 pico_sim::on_each_pair!(requests_cross_encrypted_links);
 
 pico_sim::once!(
-    an_agent_at_the_port_for_clients_is_told_so,
-    a_node_with_another_key_does_not_join_and_says_why,
-    a_node_without_keys_does_not_join_one_that_has_some,
+    agent_that_connects_to_the_wrong_port_prints_a_hint,
+    node_with_a_different_key_cannot_join_and_logs_why,
+    nodes_with_and_without_keys_cannot_join_each_other,
     keys_are_rotated_and_no_request_is_lost,
     a_reloaded_keys_file_applies_to_gossip_and_links,
-    who_does_not_have_the_keys_gets_no_word,
+    peer_without_the_cluster_key_gets_no_response,
 );
 
 const ONE: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
@@ -73,7 +73,7 @@ fn requests_cross_encrypted_links(on: Pair) {
     }
 }
 
-fn a_node_with_another_key_does_not_join_and_says_why(on: Pair) {
+fn node_with_a_different_key_cannot_join_and_logs_why(on: Pair) {
     let service = Service::start("secret");
     let mut first = node(on.server, "n1", &[ONE], &[]);
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
@@ -85,7 +85,7 @@ fn a_node_with_another_key_does_not_join_and_says_why(on: Pair) {
     assert_eq!((got.status, got.code()), (502, "no_upstream".into()));
 }
 
-fn a_node_without_keys_does_not_join_one_that_has_some(on: Pair) {
+fn nodes_with_and_without_keys_cannot_join_each_other(on: Pair) {
     let service = Service::start("secret");
     let mut first = node(on.server, "n1", &[ONE], &[]);
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
@@ -184,7 +184,7 @@ fn a_reloaded_keys_file_applies_to_gossip_and_links(on: &'static Runtime) {
     distrusts(&mut old.process, "the peer aborted the handshake");
 }
 
-fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {
+fn peer_without_the_cluster_key_gets_no_response(on: &'static Runtime) {
     let mut server = node(on, "n1", &[ONE], &[]);
     let gossip = server.gossip;
     let say = |words: &[u8]| {
@@ -207,7 +207,7 @@ fn who_does_not_have_the_keys_gets_no_word(on: &'static Runtime) {
     assert_eq!((none.status, none.code()), (502, "no_upstream".into()));
 }
 
-fn an_agent_at_the_port_for_clients_is_told_so(on: Pair) {
+fn agent_that_connects_to_the_wrong_port_prints_a_hint(on: Pair) {
     let server = Server::start(on.server, &[]);
     let url = format!("http://{}", server.proxy);
     let agent = on.agent.run(&["agent", "http", "a", "1", "--connect.url", &url]);

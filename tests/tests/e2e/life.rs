@@ -9,18 +9,18 @@ use std::path::PathBuf;
 
 pico_sim::on_each_pair!(
     two_agents_of_one_endpoint_share_its_requests,
-    the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere,
-    an_agent_dials_again_when_the_server_is_back,
-    a_dead_local_port_is_a_502_and_not_the_end_of_the_agent,
-    a_response_that_is_cut_does_not_look_complete,
-    what_a_drain_cuts_has_its_line_in_the_log,
+    killing_an_agent_fails_requests_in_flight_and_reroutes_new_requests,
+    agent_reconnects_after_a_server_restart,
+    unreachable_service_returns_502_and_the_agent_keeps_running,
+    truncated_response_does_not_look_complete,
+    request_aborted_after_the_grace_period_is_logged,
 );
 
 pico_sim::once!(
-    a_port_in_use_is_one_line_and_status_2,
-    an_unknown_configuration_key_is_refused_with_the_nearest_one,
+    port_in_use_prints_one_line_and_exits_with_2,
+    unknown_config_key_is_rejected_with_a_suggestion,
     an_unknown_flag_or_command_is_a_usage_error,
-    every_key_in_the_table_of_limits_is_in_the_help,
+    help_lists_the_flag_of_every_limit_in_the_spec,
     help_and_version_are_not_errors,
 );
 
@@ -44,7 +44,7 @@ fn two_agents_of_one_endpoint_share_its_requests(on: Pair) {
     assert!(counts.len() == 2 && counts.values().all(|count| *count >= 50), "{counts:?}");
 }
 
-fn the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere(on: Pair) {
+fn killing_an_agent_fails_requests_in_flight_and_reroutes_new_requests(on: Pair) {
     let (dies, stays) = (Service::start("dies"), Service::start("stays"));
     let server = Server::start(on.server, &[]);
     let mut agent = Agent::start(on.agent, &server, "pair", &dies.target());
@@ -72,7 +72,7 @@ fn the_calls_of_a_killed_agent_end_at_once_and_the_next_go_elsewhere(on: Pair) {
     assert_eq!(stays.requests(), 20, "none of the calls was made twice");
 }
 
-fn an_agent_dials_again_when_the_server_is_back(on: Pair) {
+fn agent_reconnects_after_a_server_restart(on: Pair) {
     let service = Service::start("patient");
     // These ports stay reserved, so no other test can take them while the server is down.
     let (proxy, upstream) = (dead_address(), dead_address());
@@ -97,7 +97,7 @@ fn an_agent_dials_again_when_the_server_is_back(on: Pair) {
     assert!(!told(&ended.stderr), "who sees both reads it once: {ended:?}");
 }
 
-fn what_a_drain_cuts_has_its_line_in_the_log(on: Pair) {
+fn request_aborted_after_the_grace_period_is_logged(on: Pair) {
     let service = Service::start("slow");
     let server = Server::start(on.server, &["--drain-delay", "0s", "--grace-period", "1s"]);
     let _agent = Agent::start(on.agent, &server, "slow", &service.target());
@@ -113,7 +113,7 @@ fn what_a_drain_cuts_has_its_line_in_the_log(on: Pair) {
     assert_eq!(line(["\"message\":\"drained\"", "\"cut\":1"]), 1, "{ended:?}");
 }
 
-fn a_dead_local_port_is_a_502_and_not_the_end_of_the_agent(on: Pair) {
+fn unreachable_service_returns_502_and_the_agent_keeps_running(on: Pair) {
     let server = Server::start(on.server, &[]);
     let agent = Agent::start(on.agent, &server, "dead", &dead_address().to_string());
     for _ in 0..3 {
@@ -124,7 +124,7 @@ fn a_dead_local_port_is_a_502_and_not_the_end_of_the_agent(on: Pair) {
     assert_eq!(agent.process.wait().status.code(), Some(0), "a signal is how an agent ends");
 }
 
-fn a_response_that_is_cut_does_not_look_complete(on: Pair) {
+fn truncated_response_does_not_look_complete(on: Pair) {
     let service = Service::start("cut");
     let server = Server::start(on.server, &[]);
     let mut agent = Agent::start(on.agent, &server, "cut", &service.target());
@@ -139,7 +139,7 @@ fn a_response_that_is_cut_does_not_look_complete(on: Pair) {
     assert!(rest.is_err(), "the end is missing, and seen to be: {rest:?}");
 }
 
-fn a_port_in_use_is_one_line_and_status_2(on: &'static Runtime) {
+fn port_in_use_prints_one_line_and_exits_with_2(on: &'static Runtime) {
     let holder = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
     let taken = holder.local_addr().expect("it is bound").to_string();
     let ports = ["proxy", "upstream", "admin", "gossip"];
@@ -156,7 +156,7 @@ fn a_port_in_use_is_one_line_and_status_2(on: &'static Runtime) {
     }
 }
 
-fn an_unknown_configuration_key_is_refused_with_the_nearest_one(on: &'static Runtime) {
+fn unknown_config_key_is_rejected_with_a_suggestion(on: &'static Runtime) {
     let path =
         PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("unknown-key-{}.yaml", on.name));
     std::fs::write(&path, "proxy:\n  bind-adr: 127.0.0.1:0\n").expect("a file can be written");
@@ -177,7 +177,7 @@ fn an_unknown_flag_or_command_is_a_usage_error(on: &'static Runtime) {
     }
 }
 
-fn every_key_in_the_table_of_limits_is_in_the_help(on: &'static Runtime) {
+fn help_lists_the_flag_of_every_limit_in_the_spec(on: &'static Runtime) {
     let help = |args: &[&str]| on.run(args).wait().stdout.join("\n");
     let help = help(&["server", "--help"]) + &help(&["agent", "http", "--help"]);
     for row in table::rows(&table::page("limits.md"), "limit") {

@@ -9,16 +9,16 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 
 pico_sim::once!(
-    connections_beyond_the_limit_are_refused_and_the_others_go_on,
-    a_client_that_has_stalled_makes_room,
-    all_workers_take_their_share_and_reach_a_tunnel_of_any,
-    calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere,
-    a_head_beyond_the_limits_is_refused_in_either_direction,
-    the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_direction,
-    calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_end,
+    connection_limit_rejects_new_clients_and_evicts_idle_clients,
+    stalled_client_is_evicted_at_the_connection_limit,
+    connections_are_spread_over_workers_and_every_worker_reaches_the_tunnel,
+    requests_over_the_tunnel_stream_limit_get_503_or_use_another_tunnel,
+    oversized_request_and_response_headers_are_rejected,
+    headers_of_the_maximum_configurable_size_pass_in_both_directions,
+    stalled_responses_share_the_tunnel_window_and_complete_later,
 );
 
-fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
+fn connection_limit_rejects_new_clients_and_evicts_idle_clients(on: Pair) {
     let service = Service::start("one");
     // The agent's tunnel counts as one of the eight connections.
     let server = Server::start(on.server, &["--workers", "1", "--proxy.limit.connections", "8"]);
@@ -49,7 +49,7 @@ fn connections_beyond_the_limit_are_refused_and_the_others_go_on(on: Pair) {
     assert!(idle.until_closed().is_empty());
 }
 
-fn all_workers_take_their_share_and_reach_a_tunnel_of_any(on: Pair) {
+fn connections_are_spread_over_workers_and_every_worker_reaches_the_tunnel(on: Pair) {
     let service = Service::start("one");
     let flags = ["--workers", "4", "--proxy.limit.connections", "32"];
     let server = Server::start(on.server, &flags);
@@ -73,7 +73,7 @@ fn all_workers_take_their_share_and_reach_a_tunnel_of_any(on: Pair) {
     until("room", || said(server.upstream, b"GET / HTTP/1.0\r\n\r\n").starts_with(b"HTTP/1.1 404"));
 }
 
-fn a_client_that_has_stalled_makes_room(on: Pair) {
+fn stalled_client_is_evicted_at_the_connection_limit(on: Pair) {
     let service = Service::start("one");
     let server = Server::start(on.server, &["--workers", "1", "--proxy.limit.connections", "2"]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
@@ -99,7 +99,7 @@ fn said(port: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     answer
 }
 
-fn calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere(on: Pair) {
+fn requests_over_the_tunnel_stream_limit_get_503_or_use_another_tunnel(on: Pair) {
     let (full, free) = (Service::start("full"), Service::start("free"));
     let server = Server::start(on.server, &["--upstream.limit.streams", "4"]);
     let _agent = Agent::start(on.agent, &server, "a", &full.target());
@@ -128,7 +128,7 @@ fn calls_beyond_what_a_tunnel_takes_are_refused_or_go_elsewhere(on: Pair) {
     until("room", || client.call("POST", "/", "a", "").text() == "full");
 }
 
-fn a_head_beyond_the_limits_is_refused_in_either_direction(on: Pair) {
+fn oversized_request_and_response_headers_are_rejected(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
@@ -164,7 +164,7 @@ fn a_head_beyond_the_limits_is_refused_in_either_direction(on: Pair) {
     assert_eq!(client.response("GET").text(), "ok");
 }
 
-fn the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_direction(on: Pair) {
+fn headers_of_the_maximum_configurable_size_pass_in_both_directions(on: Pair) {
     let most = ["--proxy.limit.head", "1M", "--proxy.limit.headers", "10000"];
     let (service, server, _agent) = crate::wire::stage_with(on, &most);
     let fields = format!("x-many: {}\r\n", "x".repeat(94)).repeat(9_990);
@@ -177,7 +177,7 @@ fn the_largest_head_that_a_node_can_be_set_to_passes_its_agent_in_either_directi
 }
 
 /// Uses the smallest allowed tunnel window, and lets calls whose clients do not read use it up.
-fn calls_that_nobody_reads_share_what_a_tunnel_may_hold_and_arrive_whole_in_the_end(on: Pair) {
+fn stalled_responses_share_the_tunnel_window_and_complete_later(on: Pair) {
     let service = Service::start("one");
     let limits = ["--upstream.limit.streams", "16", "--upstream.limit.tunnel-window", "2MiB"];
     let server = Server::start(on.server, &limits);

@@ -16,18 +16,18 @@ use std::thread;
 use std::time::Duration;
 
 pico_sim::on_each_pair!(
-    a_tunnel_that_falls_silent_is_missed_by_both_sides,
-    a_link_that_falls_silent_is_missed_and_replaced,
-    an_agent_that_stands_still_is_missed_and_comes_back,
-    a_node_that_stands_still_is_missed_and_found_again,
-    a_local_port_that_dies_is_a_502_until_it_is_back,
-    an_agent_that_is_killed_under_load_costs_what_may_not_run_twice_and_nothing_else,
-    an_agent_that_is_told_to_end_under_load_loses_nothing_and_counts,
-    a_node_that_is_told_to_end_under_load_loses_nothing_and_counts,
-    an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers,
+    heartbeat_detects_a_dead_tunnel_on_both_sides,
+    dead_connection_between_nodes_is_detected_and_replaced,
+    frozen_agent_times_out_and_reconnects_when_resumed,
+    agent_detects_a_frozen_node_and_reconnects_when_it_resumes,
+    service_outage_returns_502_until_the_service_is_back,
+    killing_an_agent_under_load_fails_only_posts_in_flight,
+    agent_shutdown_under_load_loses_and_duplicates_no_request,
+    node_shutdown_under_load_loses_and_duplicates_no_request,
+    agent_out_of_file_descriptors_returns_502_and_recovers,
 );
 
-fn a_tunnel_that_falls_silent_is_missed_by_both_sides(on: Pair) {
+fn heartbeat_detects_a_dead_tunnel_on_both_sides(on: Pair) {
     let service = Service::start("far");
     let mut server = Server::start(on.server, &["--upstream.heartbeat", "1s"]);
     let relay = Relay::start(server.upstream);
@@ -52,7 +52,7 @@ fn a_tunnel_that_falls_silent_is_missed_by_both_sides(on: Pair) {
     assert_eq!(service.requests(), 2, "nothing was made twice");
 }
 
-fn a_link_that_falls_silent_is_missed_and_replaced(on: Pair) {
+fn dead_connection_between_nodes_is_detected_and_replaced(on: Pair) {
     let service = Service::start("far");
     let gossip = dead_address();
     let relay = Relay::start(gossip);
@@ -76,7 +76,7 @@ fn a_link_that_falls_silent_is_missed_and_replaced(on: Pair) {
     assert_eq!(service.arrival(), "/", "the call that was lost was not made again");
 }
 
-fn an_agent_that_stands_still_is_missed_and_comes_back(on: Pair) {
+fn frozen_agent_times_out_and_reconnects_when_resumed(on: Pair) {
     let (still, other) = (Service::start("still"), Service::start("other"));
     let server = Server::start(on.server, &["--upstream.heartbeat", "1s"]);
     let mut agent = Agent::start(on.agent, &server, "a", &still.target());
@@ -97,7 +97,7 @@ fn an_agent_that_stands_still_is_missed_and_comes_back(on: Pair) {
     assert_eq!(other.requests(), 20);
 }
 
-fn a_node_that_stands_still_is_missed_and_found_again(on: Pair) {
+fn agent_detects_a_frozen_node_and_reconnects_when_it_resumes(on: Pair) {
     let service = Service::start("patient");
     let server = Server::start(on.server, &[]);
     let url = format!("http://{}", server.upstream);
@@ -111,7 +111,7 @@ fn a_node_that_stands_still_is_missed_and_found_again(on: Pair) {
     answered(&mut server.client(), "patient");
 }
 
-fn a_local_port_that_dies_is_a_502_until_it_is_back(on: Pair) {
+fn service_outage_returns_502_until_the_service_is_back(on: Pair) {
     let address = dead_address();
     let server = Server::start(on.server, &[]);
     let agent = Agent::start(on.agent, &server, "a", &address.to_string());
@@ -141,7 +141,7 @@ fn a_local_port_that_dies_is_a_502_until_it_is_back(on: Pair) {
     assert_eq!(outages, 3, "each outage is said once: {said:?}");
 }
 
-fn an_agent_that_is_killed_under_load_costs_what_may_not_run_twice_and_nothing_else(on: Pair) {
+fn killing_an_agent_under_load_fails_only_posts_in_flight(on: Pair) {
     let (dies, stays) = (Service::start("dies"), Service::start("stays"));
     let server = Server::start(on.server, &[]);
     let _other = Agent::start(on.agent, &server, "a", &stays.target());
@@ -168,7 +168,7 @@ fn an_agent_that_is_killed_under_load_costs_what_may_not_run_twice_and_nothing_e
     }
 }
 
-fn an_agent_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
+fn agent_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
     let (ends, stays) = (Service::start("ends"), Service::start("stays"));
     let server = Server::start(on.server, &[]);
     let agent = Agent::start(on.agent, &server, "a", &ends.target());
@@ -189,7 +189,7 @@ fn an_agent_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
     assert_eq!(ends.requests() + stays.requests(), tally.answered);
 }
 
-fn a_node_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
+fn node_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
     let (gone, there) = (Service::start("gone"), Service::start("there"));
     let ends = Server::start(on.server, &["--drain-delay", "2s"]);
     let join = ends.gossip.to_string();
@@ -214,7 +214,7 @@ fn a_node_that_is_told_to_end_under_load_loses_nothing_and_counts(on: Pair) {
     assert_eq!(gone.requests() + there.requests() - before, tally.answered);
 }
 
-fn an_agent_that_lacks_descriptors_says_so_to_whom_it_concerns_and_recovers(on: Pair) {
+fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {
     let service = Service::start("one");
     let server = Server::start(on.server, &[]);
     let script = format!(

@@ -19,16 +19,16 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 pico_sim::on_each_runtime!(
-    an_agent_finds_a_server_whose_name_fails_and_changes,
-    a_service_whose_name_fails_and_changes_is_found,
-    of_addresses_of_both_families_one_that_answers_is_taken,
-    a_node_joins_by_a_name_that_failed_at_first,
-    a_node_joins_by_a_service_that_failed_at_first,
-    agents_begin_at_any_address_of_a_name,
-    a_port_at_a_name_without_an_address_is_told_so,
+    agent_resolves_the_server_name_again_after_dns_failures_and_changes,
+    agent_resolves_the_service_name_again_after_dns_failures_and_changes,
+    dual_stack_name_falls_back_to_the_reachable_address,
+    node_joins_once_the_seed_host_name_resolves,
+    node_joins_once_the_srv_record_resolves,
+    agents_spread_over_all_addresses_of_the_server_name,
+    unresolvable_bind_address_is_an_error,
 );
 
-fn an_agent_finds_a_server_whose_name_fails_and_changes(on: Pair) {
+fn agent_resolves_the_server_name_again_after_dns_failures_and_changes(on: Pair) {
     let Some(hosts) = Hosts::new(&format!("{}-{}-server", on.server.name, on.agent.name)) else {
         return;
     };
@@ -46,7 +46,7 @@ fn an_agent_finds_a_server_whose_name_fails_and_changes(on: Pair) {
     answered(&mut server.client(), "one");
 }
 
-fn a_service_whose_name_fails_and_changes_is_found(on: Pair) {
+fn agent_resolves_the_service_name_again_after_dns_failures_and_changes(on: Pair) {
     let Some(hosts) = Hosts::new(&format!("{}-{}-service", on.server.name, on.agent.name)) else {
         return;
     };
@@ -71,7 +71,7 @@ fn a_service_whose_name_fails_and_changes_is_found(on: Pair) {
     answered(&mut client, "new");
 }
 
-fn of_addresses_of_both_families_one_that_answers_is_taken(on: Pair) {
+fn dual_stack_name_falls_back_to_the_reachable_address(on: Pair) {
     let Some(hosts) = Hosts::new(&format!("{}-{}-both", on.server.name, on.agent.name)) else {
         return;
     };
@@ -102,7 +102,7 @@ fn of_addresses_of_both_families_one_that_answers_is_taken(on: Pair) {
     }
 }
 
-fn agents_begin_at_any_address_of_a_name(on: &'static Runtime) {
+fn agents_spread_over_all_addresses_of_the_server_name(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-lot", on.name)) else { return };
     let first = dead_address();
     let second = SocketAddr::new(dead_address().ip(), first.port());
@@ -124,7 +124,7 @@ fn agents_begin_at_any_address_of_a_name(on: &'static Runtime) {
     });
 }
 
-fn a_port_at_a_name_without_an_address_is_told_so(on: &'static Runtime) {
+fn unresolvable_bind_address_is_an_error(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-bind", on.name)) else { return };
     let ended = hosts.run(on, &["server", "--proxy.bind-addr", "none.test:0"]).wait();
     assert_eq!(
@@ -135,7 +135,7 @@ fn a_port_at_a_name_without_an_address_is_told_so(on: &'static Runtime) {
     );
 }
 
-fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {
+fn node_joins_once_the_seed_host_name_resolves(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-join", on.name)) else { return };
     let service = Service::start("one");
     let first = Server::start_at(on, "127.0.0.1:0", &[]);
@@ -152,7 +152,7 @@ fn a_node_joins_by_a_name_that_failed_at_first(on: &'static Runtime) {
 }
 
 /// The node looks up the SRV records on a DNS server that the test runs.
-fn a_node_joins_by_a_service_that_failed_at_first(on: &'static Runtime) {
+fn node_joins_once_the_srv_record_resolves(on: &'static Runtime) {
     let Some(hosts) = Hosts::new(&format!("{}-srv", on.name)) else { return };
     let ip = if on.name == "tokio" { "127.0.0.95" } else { "127.0.0.96" };
     let Some(ports) = name_server(ip) else { return };

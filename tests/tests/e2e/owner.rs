@@ -8,17 +8,17 @@ use serde_json::Value;
 use std::fs;
 
 pico_sim::once!(
-    a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel,
-    what_its_owner_does_not_let_through_reaches_no_service,
-    a_client_of_a_service_is_where_the_first_node_says,
-    names_and_passwords_that_have_changed_hold,
-    operator_and_owner_can_both_ask_for_a_password,
-    requests_stand_in_a_file_without_their_query_unless_it_is_asked_for,
-    a_log_that_was_renamed_goes_on_in_a_new_file,
-    an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same,
+    paused_endpoint_returns_503_and_keeps_its_tunnel,
+    requests_denied_by_agent_rules_do_not_reach_the_service,
+    agent_network_rules_use_the_client_address_reported_by_the_node,
+    agent_reloads_a_changed_users_file,
+    node_and_agent_can_both_require_basic_auth,
+    access_log_file_omits_the_query_by_default,
+    access_log_is_reopened_after_rotation,
+    agent_error_includes_the_request_id_when_request_logging_is_off,
 );
 
-fn a_paused_endpoint_says_so_to_clients_and_keeps_its_tunnel(on: Pair) {
+fn paused_endpoint_returns_503_and_keeps_its_tunnel(on: Pair) {
     let (server, service) = (Server::start(on.server, &[]), Service::start("one"));
     let mut agent = Agent::start(on.agent, &server, "shop", &service.target());
     let mut client = server.client();
@@ -76,7 +76,7 @@ fn agent_in(
     agent
 }
 
-fn what_its_owner_does_not_let_through_reaches_no_service(on: Pair) {
+fn requests_denied_by_agent_rules_do_not_reach_the_service(on: Pair) {
     let (server, service) = (Server::start(on.server, &[]), Service::start("mirror"));
     let access = "methods: [get, post], paths: [/head, /a/*], users-file: \"USERS\"";
     let agent = agent(on.agent, &server, &service, &[("shop", access), ("open", "paths: [/*]")]);
@@ -110,7 +110,7 @@ fn what_its_owner_does_not_let_through_reaches_no_service(on: Pair) {
     assert!(!said.contains("sesame"), "{said}");
 }
 
-fn names_and_passwords_that_have_changed_hold(on: Pair) {
+fn agent_reloads_a_changed_users_file(on: Pair) {
     let (server, service, folder) =
         (Server::start(on.server, &[]), Service::start("one"), Folder::new());
     // The two listeners run on different workers.
@@ -133,7 +133,7 @@ fn names_and_passwords_that_have_changed_hold(on: Pair) {
     assert_eq!(asked(b"ann:open sesame"), [401, 401]);
 }
 
-fn operator_and_owner_can_both_ask_for_a_password(on: Pair) {
+fn node_and_agent_can_both_require_basic_auth(on: Pair) {
     let folder = Folder::new();
     folder.write("operator", "eve:plugh\n");
     let rules = "- endpoint: shop\n  access: basic\n  users-file: operator\n";
@@ -151,7 +151,7 @@ fn operator_and_owner_can_both_ask_for_a_password(on: Pair) {
     }
 }
 
-fn a_client_of_a_service_is_where_the_first_node_says(on: Pair) {
+fn agent_network_rules_use_the_client_address_reported_by_the_node(on: Pair) {
     let server = Server::start(on.server, &["--proxy.trusted-proxies", "127.0.0.1,10.0.0.0/8"]);
     let service = Service::start("one");
     let both = [("near", "networks: [127.0.0.1]"), ("far", "networks: [192.0.2.0/24]")];
@@ -174,7 +174,7 @@ fn a_client_of_a_service_is_where_the_first_node_says(on: Pair) {
     }
 }
 
-fn requests_stand_in_a_file_without_their_query_unless_it_is_asked_for(on: &Runtime) {
+fn access_log_file_omits_the_query_by_default(on: &Runtime) {
     let (server, service, folder) = (Server::start(on, &[]), Service::start("one"), Folder::new());
     let line = |more: &[&str]| {
         let (target, url) = (service.target(), format!("http://{}", server.upstream));
@@ -195,7 +195,7 @@ fn requests_stand_in_a_file_without_their_query_unless_it_is_asked_for(on: &Runt
     assert_eq!((&json["path"], &json["status"]), (&"/".into(), &200.into()));
 }
 
-fn an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same(on: &Runtime) {
+fn agent_error_includes_the_request_id_when_request_logging_is_off(on: &Runtime) {
     let (server, folder) = (Server::start(on, &[]), Folder::new());
     let url = format!("connect: {{url: \"http://{}\"}}\n", server.upstream);
     let listeners = "listeners: [{endpoint: shop, addr: 1, access: {methods: [POST]}}]\n";
@@ -209,7 +209,7 @@ fn an_agent_that_logs_no_requests_tells_whom_it_refuses_the_id_all_the_same(on: 
     assert_eq!(refusal["request_id"], "mine", "{refusal}");
 }
 
-fn a_log_that_was_renamed_goes_on_in_a_new_file(on: &Runtime) {
+fn access_log_is_reopened_after_rotation(on: &Runtime) {
     let (server, service, folder) = (Server::start(on, &[]), Service::start("one"), Folder::new());
     let (target, url) = (service.target(), format!("http://{}", server.upstream));
     let file = folder.write("requests.log", "");

@@ -7,16 +7,16 @@ use std::io;
 use std::thread;
 
 pico_sim::once!(
-    with_every_time_out_off_all_goes_on,
-    who_is_not_answered_in_time_hears_which_key_says_so,
-    a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal,
-    a_service_that_accepts_first_may_pause_while_it_reads,
+    requests_succeed_with_all_timeouts_disabled,
+    response_timeout_error_names_the_config_key,
+    client_that_reads_only_after_uploading_receives_an_early_413,
+    service_can_pause_reading_the_upload_after_an_early_202,
 );
 
 /// A body size larger than all flow-control windows and socket buffers on the path combined.
 const BODY: u64 = 60_000_000;
 
-fn with_every_time_out_off_all_goes_on(on: Pair) {
+fn requests_succeed_with_all_timeouts_disabled(on: Pair) {
     let service = Service::start("patient");
     let off = ["head", "response", "body", "write", "idle", "discard"];
     let off = off.map(|what| format!("--proxy.timeout.{what}=off"));
@@ -33,7 +33,7 @@ fn with_every_time_out_off_all_goes_on(on: Pair) {
     assert_eq!(client.call("GET", "/bytes/5000000", "a", "").body.len(), 5_000_000);
 }
 
-fn who_is_not_answered_in_time_hears_which_key_says_so(on: Pair) {
+fn response_timeout_error_names_the_config_key(on: Pair) {
     let told = wait(on, "100ms");
     assert!(told.contains("proxy.timeout.response"), "{told}");
 }
@@ -49,7 +49,7 @@ fn wait(on: Pair, time: &str) -> String {
     got.text()
 }
 
-fn a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal(on: Pair) {
+fn client_that_reads_only_after_uploading_receives_an_early_413(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("PUT", "/", "a", &format!("content-length: {BODY}\r\n"));
@@ -62,7 +62,7 @@ fn a_client_that_reads_only_when_it_has_sent_all_hears_its_refusal(on: Pair) {
     assert_eq!(client.response("PUT").status, 413);
 }
 
-fn a_service_that_accepts_first_may_pause_while_it_reads(on: Pair) {
+fn service_can_pause_reading_the_upload_after_an_early_202(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("PUT", "/", "a", &format!("content-length: {BODY}\r\n"));

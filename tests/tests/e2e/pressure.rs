@@ -11,12 +11,12 @@ use std::process::Command;
 use std::thread;
 
 pico_sim::on_each_runtime!(
-    a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory,
-    a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory,
-    an_agent_that_grants_much_and_reads_nothing_fills_no_memory,
-    a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers,
-    all_goes_over_ipv6_as_well,
-    memory_that_a_burst_took_goes_back,
+    stalled_client_blocks_no_requests_and_uses_bounded_memory,
+    stalled_service_blocks_no_requests_and_uses_bounded_memory,
+    stalled_agent_with_a_huge_window_uses_bounded_memory,
+    node_at_the_file_descriptor_limit_keeps_accepting_connections,
+    requests_are_proxied_over_ipv6,
+    memory_is_returned_to_the_os_after_a_burst,
 );
 
 /// A body size far larger than all flow-control windows and socket buffers on the path combined.
@@ -24,7 +24,7 @@ const HUGE: u64 = 1_000_000_000;
 /// Maximum memory that one stalled call may add to a process, including its 16 MiB window.
 const ROOM_KIB: u64 = 48 * 1024;
 
-fn a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
+fn stalled_client_blocks_no_requests_and_uses_bounded_memory(on: Pair) {
     let service = Service::start("bulk");
     let server = Server::start(on.server, &[]);
     let agent = Agent::start(on.agent, &server, "bulk", &service.target());
@@ -36,7 +36,7 @@ fn a_client_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
     within(&before, [&server.process, &agent.process]);
 }
 
-fn a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
+fn stalled_service_blocks_no_requests_and_uses_bounded_memory(on: Pair) {
     let service = Service::start("small");
     // This service accepts connections but never reads from them.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -69,7 +69,7 @@ fn a_service_that_stops_reading_holds_up_nobody_and_fills_no_memory(on: Pair) {
     assert!(end.is_err() || stalled.response("PUT").status == 502);
 }
 
-fn an_agent_that_grants_much_and_reads_nothing_fills_no_memory(on: Pair) {
+fn stalled_agent_with_a_huge_window_uses_bounded_memory(on: Pair) {
     let service = Service::start("small");
     let server = Server::start(on.server, &[]);
     let other = Agent::start(on.agent, &server, "small", &service.target());
@@ -84,7 +84,7 @@ fn an_agent_that_grants_much_and_reads_nothing_fills_no_memory(on: Pair) {
     within(&before, [&server.process, &other.process]);
 }
 
-fn memory_that_a_burst_took_goes_back(on: &'static Runtime) {
+fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
     if !cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
         return skip_without("jemalloc");
     }
@@ -104,7 +104,7 @@ fn memory_that_a_burst_took_goes_back(on: &'static Runtime) {
     until("return of memory", || held() < before + ROOM_KIB / 2);
 }
 
-fn a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers(on: Pair) {
+fn node_at_the_file_descriptor_limit_keeps_accepting_connections(on: Pair) {
     let service = Service::start("one");
     let pico = on.server.path();
     let ports = ["proxy", "upstream", "admin", "gossip"]
@@ -129,7 +129,7 @@ fn a_node_that_lacks_descriptors_goes_on_with_those_it_has_and_recovers(on: Pair
     assert_eq!(Client::connect(proxy).call("GET", "/", "web", "").text(), "one");
 }
 
-fn all_goes_over_ipv6_as_well(on: Pair) {
+fn requests_are_proxied_over_ipv6(on: Pair) {
     let Ok(listener) = TcpListener::bind("[::1]:0") else {
         return skip_without("IPv6");
     };

@@ -10,13 +10,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pico_sim::once!(
-    a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls,
-    a_server_is_reached_without_tls_and_services_without_the_proxy,
-    what_a_proxy_answers_is_said_and_nothing_of_the_password,
-    a_proxy_that_was_away_or_cuts_everything_is_used_again,
-    what_comes_together_with_the_proxys_answer_is_the_servers,
-    a_variable_that_names_another_kind_of_proxy_is_said_and_left_aside,
-    a_proxy_is_shown_without_its_password,
+    agent_connects_over_tls_to_a_host_that_only_the_proxy_resolves,
+    plaintext_tunnel_uses_the_proxy_and_service_connections_bypass_it,
+    proxy_errors_are_reported_without_the_password,
+    agent_reconnects_after_a_proxy_outage,
+    bytes_after_the_connect_response_are_treated_as_server_data,
+    socks_proxy_is_a_warning_in_a_variable_and_an_error_as_a_flag,
+    config_show_hides_the_proxy_password,
 );
 
 /// All environment variables that configure proxies.
@@ -90,7 +90,7 @@ fn file(on: &Runtime, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-fn a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls(on: &'static Runtime) {
+fn agent_connects_over_tls_to_a_host_that_only_the_proxy_resolves(on: &'static Runtime) {
     let ca = Authority::new("the server's");
     let pair = ca.issue(&["pico.test"]);
     let both = file(on, "proxied", &format!("{}{}", pair.cert, pair.key));
@@ -115,7 +115,7 @@ fn a_server_whose_name_the_proxy_alone_knows_is_reached_by_tls(on: &'static Runt
     wait_for(&mut agent, &["offline", &via, "certificate has an unknown issuer"]);
 }
 
-fn a_server_is_reached_without_tls_and_services_without_the_proxy(on: &'static Runtime) {
+fn plaintext_tunnel_uses_the_proxy_and_service_connections_bypass_it(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let proxy = proxy_to("[2001:db8::7]:8002", server.upstream);
     let service = Service::start("beside");
@@ -133,7 +133,7 @@ fn a_server_is_reached_without_tls_and_services_without_the_proxy(on: &'static R
     told_no_secret(agent);
 }
 
-fn what_a_proxy_answers_is_said_and_nothing_of_the_password(on: &'static Runtime) {
+fn proxy_errors_are_reported_without_the_password(on: &'static Runtime) {
     let proxy = proxy_to("pico.test:8002", dead_address());
     let service = dead_address().to_string();
     let says = |answer: &'static str| {
@@ -178,7 +178,7 @@ fn what_a_proxy_answers_is_said_and_nothing_of_the_password(on: &'static Runtime
     }
 }
 
-fn a_proxy_that_was_away_or_cuts_everything_is_used_again(on: &'static Runtime) {
+fn agent_reconnects_after_a_proxy_outage(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let (address, to) = (dead_address(), server.upstream);
     let url = format!("http://me:secret@{address}");
@@ -193,7 +193,7 @@ fn a_proxy_that_was_away_or_cuts_everything_is_used_again(on: &'static Runtime) 
     assert_eq!(server.client().call("GET", "/", "a", "").status, 200);
 }
 
-fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtime) {
+fn bytes_after_the_connect_response_are_treated_as_server_data(on: &'static Runtime) {
     let roots = file(on, "early-roots", &Authority::new("somebody's").pem);
     let server = dead_address().to_string();
     // The early data is a 503 from an overloaded server, or a TLS `handshake_failure` alert.
@@ -213,7 +213,7 @@ fn what_comes_together_with_the_proxys_answer_is_the_servers(on: &'static Runtim
     }
 }
 
-fn a_variable_that_names_another_kind_of_proxy_is_said_and_left_aside(on: &'static Runtime) {
+fn socks_proxy_is_a_warning_in_a_variable_and_an_error_as_a_flag(on: &'static Runtime) {
     // A label of 64 bytes is invalid in DNS, so the lookup fails without sending a query.
     let url = format!("https://{}.test:8002", "a".repeat(64));
     let args = ["--connect.url", &url, "--connect.tls.server-name", "pico.test"];
@@ -231,7 +231,7 @@ fn a_variable_that_names_another_kind_of_proxy_is_said_and_left_aside(on: &'stat
     assert_eq!(ended.stderr, [why]);
 }
 
-fn a_proxy_is_shown_without_its_password(on: &'static Runtime) {
+fn config_show_hides_the_proxy_password(on: &'static Runtime) {
     let shown = |args: &[&str], set: &[(&str, &str)]| {
         let mut command = on.command();
         without_variables(&mut command);

@@ -12,10 +12,10 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 pico_sim::once!(
-    the_headers_address_applies_to_rules_quotas_logs_and_forwarding,
+    proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding,
     rejections_are_logged_once_and_health_checks_never,
     only_trusted_proxies_can_connect,
-    haproxy_sends_both_versions_before_tls,
+    v1_and_v2_headers_from_haproxy_are_accepted_before_tls,
 );
 
 const ENABLED: [&str; 4] =
@@ -29,7 +29,7 @@ fn connect(to: SocketAddr, encode: fn(SocketAddr, SocketAddr) -> Vec<u8>, from: 
     client
 }
 
-fn the_headers_address_applies_to_rules_quotas_logs_and_forwarding(on: &Runtime) {
+fn proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding(on: &Runtime) {
     let (folder, service) = (Folder::new(), Service::start("app"));
     let rules = "- endpoint: app\n  networks: [192.0.2.0/24, \"2001:db8::/32\"]\n";
     let rules = folder.write("rules", rules);
@@ -85,7 +85,7 @@ fn only_trusted_proxies_can_connect(on: &Runtime) {
     }
 }
 
-fn haproxy_sends_both_versions_before_tls(on: &Runtime) {
+fn v1_and_v2_headers_from_haproxy_are_accepted_before_tls(on: &Runtime) {
     if Command::new("haproxy").arg("-v").output().is_err() {
         return skip_without("haproxy");
     }

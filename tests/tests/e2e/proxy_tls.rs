@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 pico_sim::once!(
-    a_server_is_reached_within_the_tls_of_a_proxy_by_tls_or_not,
-    what_is_wrong_with_the_tls_of_a_proxy_is_said,
+    agent_reaches_tls_and_plaintext_servers_through_an_https_proxy,
+    tls_errors_of_an_https_proxy_are_reported,
 );
 
 /// Starts a relay that terminates TLS and forwards the plaintext to `to`. Returns the relay's
@@ -120,7 +120,7 @@ fn file(on: &Runtime, name: &str, text: &str) -> String {
     path.to_str().unwrap().to_owned()
 }
 
-fn a_server_is_reached_within_the_tls_of_a_proxy_by_tls_or_not(on: &'static Runtime) {
+fn agent_reaches_tls_and_plaintext_servers_through_an_https_proxy(on: &'static Runtime) {
     let ca = Authority::new("of both");
     let pair = ca.issue(&["pico.test"]);
     let both = file(on, "within", &format!("{}{}", pair.cert, pair.key));
@@ -148,7 +148,7 @@ fn a_server_is_reached_within_the_tls_of_a_proxy_by_tls_or_not(on: &'static Runt
     }
 }
 
-fn what_is_wrong_with_the_tls_of_a_proxy_is_said(on: &'static Runtime) {
+fn tls_errors_of_an_https_proxy_are_reported(on: &'static Runtime) {
     let (ca, other) = (Authority::new("a proxy's"), Authority::new("another's"));
     let roots = file(on, "wrong-roots", &ca.pem);
     let plain = TcpListener::bind("127.0.0.1:0").unwrap();

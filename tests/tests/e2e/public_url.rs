@@ -5,11 +5,11 @@ use pico_sim::e2e::{Pair, Server, Service, behind_time};
 use serde_json::{Value, json};
 
 pico_sim::once!(
-    an_agent_says_by_which_url_clients_reach_its_endpoint,
-    who_names_no_endpoint_is_given_one_and_keeps_it,
+    agent_prints_the_public_urls_of_its_endpoint,
+    generated_endpoint_name_is_kept_across_reconnects,
 );
 
-fn an_agent_says_by_which_url_clients_reach_its_endpoint(on: Pair) {
+fn agent_prints_the_public_urls_of_its_endpoint(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let hosts = folder.write("hosts.yaml", "- endpoint: shop\n  hosts: [a.com]\n");
     let to =
@@ -37,7 +37,7 @@ fn closing(server: &Server, head: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-fn who_names_no_endpoint_is_given_one_and_keeps_it(on: Pair) {
+fn generated_endpoint_name_is_kept_across_reconnects(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--admin.auth.keys-file", &keys]);

@@ -5,15 +5,15 @@ use super::tokens::{Folder, KEY, own};
 use pico_sim::e2e::{Client, Response, Runtime, Server, until, until_some};
 
 pico_sim::once!(
-    whoever_asks_for_too_much_is_told_when_to_ask_again,
-    guesses_count_like_other_requests,
-    a_trusted_proxy_has_each_client_counted_for_itself,
-    an_address_has_so_many_connections,
-    a_token_serves_so_many_endpoints,
-    what_no_token_can_reach_is_a_mistake,
+    rate_limited_client_gets_429_with_retry_after,
+    failed_authentication_counts_toward_the_rate_limit,
+    clients_behind_a_trusted_proxy_have_separate_rate_limits,
+    connections_per_address_are_limited,
+    endpoints_and_tunnels_per_token_subject_are_limited,
+    per_token_limit_without_authentication_is_a_config_error,
 );
 
-fn whoever_asks_for_too_much_is_told_when_to_ask_again(on: &Runtime) {
+fn rate_limited_client_gets_429_with_retry_after(on: &Runtime) {
     let mut server = Server::start(on, &["--proxy.quota.address.requests", "5"]);
     let mut client = server.client();
     let exceeded = ask_until(&mut client, "", 429);
@@ -33,7 +33,7 @@ fn whoever_asks_for_too_much_is_told_when_to_ask_again(on: &Runtime) {
     assert!(counted.is_some_and(|line| !line.ends_with(" 0")), "{metrics}");
 }
 
-fn guesses_count_like_other_requests(on: &Runtime) {
+fn failed_authentication_counts_toward_the_rate_limit(on: &Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let quota = ["--proxy.quota.address.requests", "5"];
@@ -43,7 +43,7 @@ fn guesses_count_like_other_requests(on: &Runtime) {
     ask_until(&mut client, "authorization: Bearer x\r\n", 429);
 }
 
-fn a_trusted_proxy_has_each_client_counted_for_itself(on: &Runtime) {
+fn clients_behind_a_trusted_proxy_have_separate_rate_limits(on: &Runtime) {
     let trusted = ["--proxy.trusted-proxies", "127.0.0.1"];
     let quotas = ["--proxy.quota.address.requests", "5", "--proxy.quota.address.connections", "1"];
     let server = Server::start(on, &[&trusted[..], &quotas].concat());
@@ -56,7 +56,7 @@ fn a_trusted_proxy_has_each_client_counted_for_itself(on: &Runtime) {
     }
 }
 
-fn an_address_has_so_many_connections(on: &Runtime) {
+fn connections_per_address_are_limited(on: &Runtime) {
     let server = Server::start(on, &["--proxy.quota.address.connections", "2"]);
     let mut first = [(); 2].map(|()| server.client());
     assert_eq!(first.each_mut().map(|client| ask(client, "").status), [502; 2]);
@@ -67,7 +67,7 @@ fn an_address_has_so_many_connections(on: &Runtime) {
     until("room", || ask(&mut server.client(), "").status == 502);
 }
 
-fn a_token_serves_so_many_endpoints(on: &Runtime) {
+fn endpoints_and_tunnels_per_token_subject_are_limited(on: &Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let quotas = ["--upstream.quota.token.endpoints", "2", "--upstream.quota.token.tunnels", "3"];
@@ -91,7 +91,7 @@ fn a_token_serves_so_many_endpoints(on: &Runtime) {
     assert_eq!(statuses, ["101", "101", "429", "101", "429"]);
 }
 
-fn what_no_token_can_reach_is_a_mistake(on: &Runtime) {
+fn per_token_limit_without_authentication_is_a_config_error(on: &Runtime) {
     let process = on.run(&["server", "--proxy.quota.token.requests", "5"]);
     let ended = process.wait();
     let said = ended.stderr.join("\n");

@@ -6,8 +6,8 @@ use pico_sim::e2e::{Client, Runtime, Server, dead_address, listening, reserved_a
 use std::path::PathBuf;
 
 pico_sim::once!(
-    who_comes_by_http_is_sent_to_the_port_with_tls,
-    an_address_that_clients_have_already_is_told_by_the_key_of_the_redirects,
+    http_requests_are_redirected_to_https,
+    redirect_address_equal_to_the_proxy_address_is_an_error,
 );
 
 /// Writes a certificate for `localhost` and its key to one file, and returns the path.
@@ -18,7 +18,7 @@ fn certificate(on: &Runtime, test: &str) -> String {
     both.to_str().unwrap().to_owned()
 }
 
-fn who_comes_by_http_is_sent_to_the_port_with_tls(on: &'static Runtime) {
+fn http_requests_are_redirected_to_https(on: &'static Runtime) {
     let both = certificate(on, "redirects");
     let address = reserved_address().to_string();
     let redirect = ["--proxy.redirect-addr", &address, "--drain-delay", "0s"];
@@ -33,7 +33,7 @@ fn who_comes_by_http_is_sent_to_the_port_with_tls(on: &'static Runtime) {
     assert!(std::net::TcpStream::connect(port).is_err());
 }
 
-fn an_address_that_clients_have_already_is_told_by_the_key_of_the_redirects(on: &'static Runtime) {
+fn redirect_address_equal_to_the_proxy_address_is_an_error(on: &'static Runtime) {
     let (both, address) = (certificate(on, "redirect-in-use"), dead_address().to_string());
     let ports = ["--proxy.bind-addr", &address, "--proxy.redirect-addr", &address];
     let others = ["--upstream.bind-addr", "127.0.0.1:0", "--admin.bind-addr", "127.0.0.1:0"];

@@ -11,11 +11,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 pico_sim::once!(
-    when_an_upstream_is_lost_only_what_may_run_twice_is_tried_again,
-    when_an_upstream_beyond_a_link_is_lost_only_what_may_run_twice_is_tried_again,
-    what_a_dead_service_never_had_goes_to_the_other_upstream_whatever_the_method,
-    when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again,
-    what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept,
+    only_idempotent_requests_are_retried_after_an_agent_is_lost,
+    only_idempotent_requests_are_retried_after_an_agent_on_another_node_is_lost,
+    any_method_is_retried_on_another_agent_if_the_service_is_unreachable,
+    only_idempotent_requests_are_retried_after_a_service_connection_breaks,
+    post_runs_exactly_once_when_the_service_closes_idle_connections,
 );
 
 /// The stage that a request has reached when its upstream is lost.
@@ -66,12 +66,12 @@ const ROWS: [(&str, Moment, bool); 26] = [
     ("POST", Moment::Begun, false),
 ];
 
-fn when_an_upstream_is_lost_only_what_may_run_twice_is_tried_again(on: Pair) {
+fn only_idempotent_requests_are_retried_after_an_agent_is_lost(on: Pair) {
     let server = Server::start(on.server, &[]);
     lose_all(on, &server, &server);
 }
 
-fn when_an_upstream_beyond_a_link_is_lost_only_what_may_run_twice_is_tried_again(on: Pair) {
+fn only_idempotent_requests_are_retried_after_an_agent_on_another_node_is_lost(on: Pair) {
     let far = Server::start(on.server, &["--workers", "1"]);
     let join = far.gossip.to_string();
     let near = Server::start(on.server, &["--workers", "1", "--cluster.join", &join]);
@@ -166,7 +166,7 @@ fn answer_again(lives: &Scripted) {
     }
 }
 
-fn what_a_dead_service_never_had_goes_to_the_other_upstream_whatever_the_method(on: Pair) {
+fn any_method_is_retried_on_another_agent_if_the_service_is_unreachable(on: Pair) {
     let lives = Scripted::start();
     let server = Server::start(on.server, &[]);
     let _dead = Agent::start(on.agent, &server, "a", &dead_address().to_string());
@@ -191,7 +191,7 @@ fn what_a_dead_service_never_had_goes_to_the_other_upstream_whatever_the_method(
     }
 }
 
-fn when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again(on: Pair) {
+fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.address.to_string());
@@ -230,7 +230,7 @@ fn when_a_kept_connection_breaks_only_what_may_run_twice_is_tried_again(on: Pair
 
 /// The service closes each connection after one response without sending `Connection: close`, so
 /// the close races with the next request.
-fn what_may_run_once_runs_once_however_often_a_service_closes_what_it_kept(on: Pair) {
+fn post_runs_exactly_once_when_the_service_closes_idle_connections(on: Pair) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it is bound").to_string();
     let ran: Arc<Mutex<BTreeMap<String, usize>>> = Arc::default();

@@ -6,15 +6,15 @@ use pico_sim::e2e::{Ended, Pair, Process, Runtime, Server, Service, closing_answ
 use serde_json::{Value, json};
 
 pico_sim::on_each_pair!(
-    what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not,
-    closed_tunnels_are_opened_anew,
+    revocation_propagates_to_all_nodes_and_spares_newer_tokens,
+    agent_reconnects_after_the_disconnect_command,
 );
 
 pico_sim::once!(
-    what_was_revoked_is_refused_after_a_restart,
+    revocations_file_persists_revocations_across_a_restart,
     revocations_survive_a_restart_of_all_nodes_with_a_state_dir,
-    whoever_has_no_token_ends_nothing,
-    a_token_can_stand_for_its_id_and_its_revocation_can_be_removed,
+    revoking_requires_admin_authentication,
+    token_can_be_revoked_by_value_and_the_revocation_removed,
 );
 
 /// Returns a token for the endpoint `a` whose issue time is `issued` seconds from now.
@@ -46,7 +46,7 @@ fn wait_for(process: &mut Process, word: &str) {
     process.wait_for_next(word, |line| line.contains(word).then_some(()));
 }
 
-fn what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not(on: Pair) {
+fn revocation_propagates_to_all_nodes_and_spares_newer_tokens(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let auth = ["--upstream.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
@@ -74,7 +74,7 @@ fn what_was_revoked_at_one_node_is_ended_at_all_and_a_new_token_is_not(on: Pair)
     assert!(ended.stdout[1].contains("1 tunnel "), "{ended:?}");
 }
 
-fn closed_tunnels_are_opened_anew(on: Pair) {
+fn agent_reconnects_after_the_disconnect_command(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let args = ["--upstream.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
@@ -90,7 +90,7 @@ fn closed_tunnels_are_opened_anew(on: Pair) {
     wait_for(&mut agent, " online ");
 }
 
-fn what_was_revoked_is_refused_after_a_restart(on: &Runtime) {
+fn revocations_file_persists_revocations_across_a_restart(on: &Runtime) {
     let folder = Folder::new();
     let (keys, kept) = (folder.write("keys", KEY), folder.write("revoked", ""));
     let args = [
@@ -160,7 +160,7 @@ fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {
     }
 }
 
-fn whoever_has_no_token_ends_nothing(on: &Runtime) {
+fn revoking_requires_admin_authentication(on: &Runtime) {
     let folder = Folder::new();
     // Without authentication, the admin port allows anyone to read the status, but not to revoke.
     let server = Server::start(on, &[]);
@@ -172,7 +172,7 @@ fn whoever_has_no_token_ends_nothing(on: &Runtime) {
     assert!(said.contains("has no authentication") && said.contains("unauthenticated"), "{said}");
 }
 
-fn a_token_can_stand_for_its_id_and_its_revocation_can_be_removed(on: &Runtime) {
+fn token_can_be_revoked_by_value_and_the_revocation_removed(on: &Runtime) {
     let folder = Folder::new();
     let (keys, kept) = (folder.write("keys", KEY), folder.write("revoked", ""));
     let auth = ["--proxy.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];

@@ -8,9 +8,9 @@ use pico_sim::e2e::{
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-pico_sim::once!(a_thousand_tunnels_that_come_back_cost_no_request);
+pico_sim::once!(reconnect_storm_of_a_thousand_tunnels_fails_no_request);
 
-fn a_thousand_tunnels_that_come_back_cost_no_request(on: Pair) {
+fn reconnect_storm_of_a_thousand_tunnels_fails_no_request(on: Pair) {
     let (here, there, many) =
         (Service::start("here"), Service::start("there"), Service::start("many"));
     let other = Server::start(on.server, &[]);

@@ -7,11 +7,9 @@ use pico_sim::e2e::{Agent, Check, Client, Pair, Pattern, Server, Service, until}
 use serde_json::json;
 use std::{io, thread};
 
-pico_sim::on_each_pair!(
-    a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent
-);
+pico_sim::on_each_pair!(busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent);
 
-fn a_busy_endpoint_gets_a_shortcut_that_carries_bodies_and_ends_with_its_agent(on: Pair) {
+fn busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("busy"));
     let (keys, secret) = (folder.write("keys", KEY), "5a".repeat(32));
     let args = [

@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pico_sim::on_each_runtime!(
-    a_second_signal_ends_a_process_that_waits_for_a_call,
-    a_hangup_ends_no_call_before_a_drain_or_during_one,
-    a_name_that_is_looked_up_does_not_keep_an_agent,
-    a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that,
+    second_sigterm_aborts_the_drain,
+    sighup_before_or_during_a_drain_aborts_no_request,
+    pending_dns_lookup_does_not_delay_agent_shutdown,
+    sighup_starts_a_drain_unless_the_signal_is_ignored,
 );
 
-fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
+fn second_sigterm_aborts_the_drain(on: Pair) {
     for which in ["server", "agent"] {
         let service = Service::start("slow");
         let server = Server::start(on.server, &["--drain-delay", "0s"]);
@@ -38,7 +38,7 @@ fn a_second_signal_ends_a_process_that_waits_for_a_call(on: Pair) {
     }
 }
 
-fn a_hangup_ends_no_call_before_a_drain_or_during_one(on: Pair) {
+fn sighup_before_or_during_a_drain_aborts_no_request(on: Pair) {
     let service = Service::start("slow");
     // With one worker, as in the agent, the thread that handles signals also carries the call.
     let server = Server::start(on.server, &["--drain-delay", "0s", "--workers", "1"]);
@@ -77,9 +77,7 @@ fn has_pending_signal(process: &Process) -> bool {
     pending.is_some_and(|mask| mask.trim().chars().any(|digit| digit != '0'))
 }
 
-fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
-    on: &'static Runtime,
-) {
+fn sighup_starts_a_drain_unless_the_signal_is_ignored(on: &'static Runtime) {
     let ports = ["proxy", "upstream", "admin", "gossip"];
     let ports = ports.map(|port| format!("--{port}.bind-addr 127.0.0.1:0")).join(" ");
     let run = format!("exec {} server {ports}", on.path().display());
@@ -104,7 +102,7 @@ fn a_terminal_that_closes_has_a_process_drain_unless_it_was_told_to_ignore_that(
 }
 
 /// Runs the agent in a private network namespace whose DNS server never responds.
-fn a_name_that_is_looked_up_does_not_keep_an_agent(on: &'static Runtime) {
+fn pending_dns_lookup_does_not_delay_agent_shutdown(on: &'static Runtime) {
     let network = "ip link set lo up && ip route add 10.9.9.9 dev lo";
     let mut command = Command::new("unshare");
     let able = command.args(["-rmn", "sh", "-c", network]).status();

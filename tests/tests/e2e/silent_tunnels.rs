@@ -4,9 +4,9 @@
 use crate::lost::answered;
 use pico_sim::e2e::{Agent, Client, Pair, Server, Service, until};
 
-pico_sim::once!(a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node);
+pico_sim::once!(dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node);
 
-fn a_tunnel_that_is_silent_gets_no_calls_once_its_agent_is_back_by_another_node(on: Pair) {
+fn dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node(on: Pair) {
     let service = Service::start("back");
     // Use a heartbeat interval too long to detect the dead tunnel.
     let old = Server::start(on.server, &["--upstream.heartbeat", "1h"]);

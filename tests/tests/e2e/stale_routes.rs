@@ -11,12 +11,12 @@ use std::thread;
 use std::time::Duration;
 
 pico_sim::once!(
-    a_node_that_drains_serves_for_as_long_as_new_clients_come,
-    an_agent_that_is_online_is_reached_by_another_node_at_the_first_try,
-    a_node_that_stood_still_refuses_nothing_that_another_serves,
+    draining_node_keeps_serving_while_new_clients_arrive,
+    new_endpoint_is_reachable_through_another_node_on_the_first_request,
+    resumed_node_forwards_requests_that_arrived_while_it_was_frozen,
 );
 
-fn an_agent_that_is_online_is_reached_by_another_node_at_the_first_try(on: &'static Runtime) {
+fn new_endpoint_is_reachable_through_another_node_on_the_first_request(on: &'static Runtime) {
     let far = node(on, "n1", &[]);
     let near = node(on, "n2", &[&far]);
     // Register several endpoints in a row, because gossip delays an update that follows another.
@@ -31,7 +31,7 @@ fn an_agent_that_is_online_is_reached_by_another_node_at_the_first_try(on: &'sta
     });
 }
 
-fn a_node_that_stood_still_refuses_nothing_that_another_serves(on: &'static Runtime) {
+fn resumed_node_forwards_requests_that_arrived_while_it_was_frozen(on: &'static Runtime) {
     let service = Service::start("well");
     // Use a short heartbeat, so that the link between the nodes times out during the pause.
     let beat = "--upstream.heartbeat=1s";
@@ -51,7 +51,7 @@ fn a_node_that_stood_still_refuses_nothing_that_another_serves(on: &'static Runt
     }
 }
 
-fn a_node_that_drains_serves_for_as_long_as_new_clients_come(on: Pair) {
+fn draining_node_keeps_serving_while_new_clients_arrive(on: Pair) {
     let service = Service::start("late");
     let mut server = Server::start(on.server, &["--drain-delay", "3s"]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());

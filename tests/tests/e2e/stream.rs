@@ -8,8 +8,8 @@ use std::thread;
 pico_sim::on_each_pair!(
     a_hundred_megabytes_arrive_unchanged_in_each_direction,
     a_body_is_echoed_while_it_is_sent,
-    an_event_arrives_before_the_next_one_is_produced,
-    a_thousand_requests_are_under_way_at_once_on_one_tunnel,
+    server_sent_events_are_not_buffered,
+    one_tunnel_carries_a_thousand_concurrent_requests,
 );
 
 const HUNDRED_MB: u64 = 100 * 1000 * 1000;
@@ -49,7 +49,7 @@ fn a_body_is_echoed_while_it_is_sent(on: Pair) {
     assert_eq!(sender.join().expect("no panic").expect("all is taken"), len);
 }
 
-fn an_event_arrives_before_the_next_one_is_produced(on: Pair) {
+fn server_sent_events_are_not_buffered(on: Pair) {
     let service = Service::start("events");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "events", &service.target());
@@ -68,7 +68,7 @@ fn an_event_arrives_before_the_next_one_is_produced(on: Pair) {
     assert_eq!(rest, "data: two\n\n");
 }
 
-fn a_thousand_requests_are_under_way_at_once_on_one_tunnel(on: Pair) {
+fn one_tunnel_carries_a_thousand_concurrent_requests(on: Pair) {
     let service = Service::start("many");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "many", &service.target());

@@ -20,9 +20,9 @@ mod sockets {
 
 pico_sim::once!(
     a_reset_or_a_dead_process_resets_both_ends,
-    one_tunnel_carries_more_connections_than_requests,
+    tcp_connections_are_not_bound_by_the_request_stream_limit,
     revoking_a_token_resets_its_connections,
-    options_of_the_other_protocol_are_errors,
+    http_options_on_tcp_endpoints_and_vice_versa_are_errors,
 );
 
 fn agent(on: &Runtime, server: &Server, more: &[&str]) -> (Process, TcpListener) {
@@ -106,7 +106,7 @@ fn a_reset_or_a_dead_process_resets_both_ends(on: &'static Runtime) {
     ends.iter().for_each(assert_reset);
 }
 
-fn one_tunnel_carries_more_connections_than_requests(on: &'static Runtime) {
+fn tcp_connections_are_not_bound_by_the_request_stream_limit(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let (_agent, service) = agent(on, &server, &["--connect.limit.streams", "8"]);
     let count = affordable(1100);
@@ -140,7 +140,7 @@ fn revoking_a_token_resets_its_connections(on: &'static Runtime) {
     assert_eq!(read(&other[1], 1), "x");
 }
 
-fn options_of_the_other_protocol_are_errors(on: &'static Runtime) {
+fn http_options_on_tcp_endpoints_and_vice_versa_are_errors(on: &'static Runtime) {
     let refused = |args: &[&str], key: &str| {
         let ended = on.run(&[&["agent"], args].concat()).wait();
         assert!(ended.status.code() == Some(2) && ended.stderr.concat().contains(key), "{ended:?}");

@@ -7,8 +7,8 @@ use std::io;
 use std::thread;
 
 pico_sim::on_each_runtime!(
-    silent_clients_and_services_are_asked_whether_they_are_there,
-    the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin,
+    client_and_service_connections_have_tcp_keepalive_enabled,
+    slow_half_closed_client_stays_connected_with_a_small_send_queue,
 );
 
 /// Returns the send queue length and the active TCP timer of Pico's end of a connection.
@@ -28,7 +28,7 @@ const KEEP_ALIVE: u64 = 2;
 /// The code in `/proc/net/tcp` for the persist timer, which probes a zero window.
 const PERSIST: u64 = 4;
 
-fn silent_clients_and_services_are_asked_whether_they_are_there(on: Pair) {
+fn client_and_service_connections_have_tcp_keepalive_enabled(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "connection: upgrade\r\nupgrade: raw\r\n");
@@ -37,7 +37,7 @@ fn silent_clients_and_services_are_asked_whether_they_are_there(on: Pair) {
     }
 }
 
-fn the_system_holds_little_for_a_client_that_reads_slowly_which_is_not_cut_for_its_fin(on: Pair) {
+fn slow_half_closed_client_stays_connected_with_a_small_send_queue(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");

@@ -14,8 +14,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pico_sim::on_each_runtime!(
-    a_server_whose_terminal_is_gone_drains_whether_it_has_certificates_to_look_at_or_not,
-    a_terminal_shows_what_is_typed_again_however_its_agent_ends,
+    server_drains_when_its_terminal_closes_with_or_without_tls,
+    terminal_echo_is_restored_after_sigterm_and_sigquit,
     an_agent_in_the_background_does_not_draw_over_its_terminal,
     only_pico_http_on_a_terminal_starts_the_inspector_by_default,
 );
@@ -40,7 +40,7 @@ fn terminal() -> (OwnedFd, String) {
     (terminal, name.into_string().unwrap())
 }
 
-fn a_terminal_shows_what_is_typed_again_however_its_agent_ends(on: &'static Runtime) {
+fn terminal_echo_is_restored_after_sigterm_and_sigquit(on: &'static Runtime) {
     if !begins_sessions() {
         return skip_without("setsid");
     }
@@ -102,9 +102,7 @@ fn an_agent_in_the_background_does_not_draw_over_its_terminal(on: &'static Runti
     assert!(ends.all(|end| end == Some('m')), "{shown:?}");
 }
 
-fn a_server_whose_terminal_is_gone_drains_whether_it_has_certificates_to_look_at_or_not(
-    on: &'static Runtime,
-) {
+fn server_drains_when_its_terminal_closes_with_or_without_tls(on: &'static Runtime) {
     if !begins_sessions() {
         return skip_without("setsid");
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-pico_sim::once!(tokens_are_verified_anew_when_the_time_of_day_is_set);
+pico_sim::once!(tokens_are_verified_again_after_a_wall_clock_jump);
 
 /// Builds an `LD_PRELOAD` library that shifts a process's wall clock. Returns `None` if compiling
 /// it fails, for example because there is no C compiler.
@@ -19,7 +19,7 @@ fn library(folder: &Path) -> Option<PathBuf> {
     made.is_ok_and(|status| status.success()).then_some(to)
 }
 
-fn tokens_are_verified_anew_when_the_time_of_day_is_set(on: Pair) {
+fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
     let folder = Folder::new();
     let (keys, ahead) = (folder.write("keys", KEY), folder.write("ahead", "0"));
     let near = Path::new(&ahead).parent().expect("it lies in a folder");

@@ -15,18 +15,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pico_sim::once!(
-    a_service_hears_that_its_client_came_by_https,
-    a_hundred_megabytes_come_through_each_way,
-    an_upgraded_connection_comes_through,
-    a_request_is_answered_though_its_client_ends_without_a_word,
-    who_asks_by_plain_http_is_told_to_use_https,
-    each_name_has_its_certificate,
-    new_certificates_are_taken_and_open_connections_stay,
-    certificates_that_cannot_be_used_change_nothing,
-    who_connects_may_have_to_show_a_certificate,
-    who_only_connects_keeps_nobody_out_for_long,
-    a_handshake_under_way_is_finished_before_a_node_drains,
-    what_is_wrong_with_a_file_is_said_and_nothing_of_it,
+    https_request_is_forwarded_with_x_forwarded_proto_https,
+    bodies_of_100_mb_arrive_intact_in_both_directions,
+    websocket_works_over_tls,
+    request_is_answered_after_a_half_close_without_close_notify,
+    plain_http_on_a_tls_port_gets_400_with_an_https_hint,
+    certificate_is_selected_by_sni,
+    certificate_reload_keeps_existing_connections_open,
+    failed_certificate_reload_keeps_the_old_certificate,
+    client_certificates_are_verified_and_forwarded,
+    stalled_handshakes_do_not_lock_out_other_clients,
+    drain_waits_for_a_pending_handshake,
+    certificate_file_errors_are_reported_without_key_material,
 );
 
 type Tls = BufReader<StreamOwned<ClientConnection, TcpStream>>;
@@ -114,7 +114,7 @@ fn call(tls: &mut Tls) -> io::Result<String> {
     answer(tls).map(|(_, body)| body)
 }
 
-fn a_service_hears_that_its_client_came_by_https(on: &'static Runtime) {
+fn https_request_is_forwarded_with_x_forwarded_proto_https(on: &'static Runtime) {
     let rig = Rig::start(on, "hears", &[]);
     let mut tls = rig.connect();
     assert_eq!(tls.get_ref().conn.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_3));
@@ -131,7 +131,7 @@ fn a_service_hears_that_its_client_came_by_https(on: &'static Runtime) {
     assert!(metrics.contains(overdue), "{metrics}");
 }
 
-fn a_hundred_megabytes_come_through_each_way(on: &'static Runtime) {
+fn bodies_of_100_mb_arrive_intact_in_both_directions(on: &'static Runtime) {
     const SIZE: u64 = 100_000_000;
     let rig = Rig::start(on, "megabytes", &[]);
     let mut tls = rig.connect();
@@ -146,7 +146,7 @@ fn a_hundred_megabytes_come_through_each_way(on: &'static Runtime) {
     assert_eq!(call(&mut tls).unwrap(), "service");
 }
 
-fn an_upgraded_connection_comes_through(on: &'static Runtime) {
+fn websocket_works_over_tls(on: &'static Runtime) {
     let rig = Rig::start(on, "upgraded", &[]);
     let echo = Upgrades::start();
     let _agent = Agent::start(on, &rig.server, "echo", &echo.address.to_string());
@@ -160,7 +160,7 @@ fn an_upgraded_connection_comes_through(on: &'static Runtime) {
     while socket.read().is_ok() {}
 }
 
-fn a_request_is_answered_though_its_client_ends_without_a_word(on: &'static Runtime) {
+fn request_is_answered_after_a_half_close_without_close_notify(on: &'static Runtime) {
     let rig = Rig::start(on, "ends", &["--proxy.half-close", "keep"]);
     let mut tls = rig.connect();
     ask(&mut tls, "GET /", "").unwrap();
@@ -168,7 +168,7 @@ fn a_request_is_answered_though_its_client_ends_without_a_word(on: &'static Runt
     assert_eq!(answer(&mut tls).unwrap().1, "service");
 }
 
-fn who_asks_by_plain_http_is_told_to_use_https(on: &'static Runtime) {
+fn plain_http_on_a_tls_port_gets_400_with_an_https_hint(on: &'static Runtime) {
     let mut rig = Rig::start(on, "plain", &[]);
     let answer = rig.server.client().call("POST", "/", "a", &"x".repeat(100_000));
     assert_eq!((answer.status, answer.code().as_str()), (400, "bad_request"));
@@ -176,7 +176,7 @@ fn who_asks_by_plain_http_is_told_to_use_https(on: &'static Runtime) {
     rig.server.process.wait_for("word of it", |line| line.contains("plain HTTP").then_some(()));
 }
 
-fn each_name_has_its_certificate(on: &'static Runtime) {
+fn certificate_is_selected_by_sni(on: &'static Runtime) {
     let ca = Authority::new("names");
     let names: [&[&str]; 3] = [&["first.test", "127.0.0.1"], &["*.a.test"], &["www.a.test"]];
     let pairs = names.map(|names| ca.issue(names));
@@ -201,7 +201,7 @@ fn shown(tls: &Tls) -> Vec<rustls::pki_types::CertificateDer<'static>> {
     tls.get_ref().conn.peer_certificates().unwrap().to_vec()
 }
 
-fn new_certificates_are_taken_and_open_connections_stay(on: &'static Runtime) {
+fn certificate_reload_keeps_existing_connections_open(on: &'static Runtime) {
     let mut rig = Rig::start(on, "renewed", &[]);
     let mut old = rig.connect();
     // Send a request now, because a connection that has sent none times out sooner.
@@ -216,7 +216,7 @@ fn new_certificates_are_taken_and_open_connections_stay(on: &'static Runtime) {
     assert_eq!(call(&mut old).unwrap(), "service");
 }
 
-fn certificates_that_cannot_be_used_change_nothing(on: &'static Runtime) {
+fn failed_certificate_reload_keeps_the_old_certificate(on: &'static Runtime) {
     let mut rig = Rig::start(on, "unusable", &[]);
     let before = shown(&rig.connect());
     std::fs::write(&rig.cert, rig.ca.issue(&["localhost"]).cert).unwrap();
@@ -227,7 +227,7 @@ fn certificates_that_cannot_be_used_change_nothing(on: &'static Runtime) {
     assert_eq!(shown(&rig.connect()), before);
 }
 
-fn who_connects_may_have_to_show_a_certificate(on: &'static Runtime) {
+fn client_certificates_are_verified_and_forwarded(on: &'static Runtime) {
     let clients = Authority::new("clients");
     let (good, revoked) = (clients.issue(&["good"]), clients.issue(&["revoked"]));
     let stranger = Authority::new("strangers").issue(&["good"]);
@@ -264,7 +264,7 @@ fn who_connects_may_have_to_show_a_certificate(on: &'static Runtime) {
     }
 }
 
-fn who_only_connects_keeps_nobody_out_for_long(on: &'static Runtime) {
+fn stalled_handshakes_do_not_lock_out_other_clients(on: &'static Runtime) {
     let rig = Rig::start(on, "silent", &["--proxy.limit.connections", "16", "--workers", "1"]);
     // Half of these connections are accepted, and the rest wait in the accept queue ahead of the
     // real client. Some disconnect, and others reach the handshake timeout.
@@ -273,7 +273,7 @@ fn who_only_connects_keeps_nobody_out_for_long(on: &'static Runtime) {
     assert_eq!(call(&mut rig.connect()).unwrap(), "service");
 }
 
-fn a_handshake_under_way_is_finished_before_a_node_drains(on: &'static Runtime) {
+fn drain_waits_for_a_pending_handshake(on: &'static Runtime) {
     let mut rig = Rig::start(on, "drains", &["--drain-delay", "0s"]);
     let stream = TcpStream::connect(rig.server.proxy).unwrap();
     // Once a later connection has been served, the first one must have been accepted too.
@@ -285,7 +285,7 @@ fn a_handshake_under_way_is_finished_before_a_node_drains(on: &'static Runtime) 
     assert!(rig.server.process.wait().status.success());
 }
 
-fn what_is_wrong_with_a_file_is_said_and_nothing_of_it(on: &'static Runtime) {
+fn certificate_file_errors_are_reported_without_key_material(on: &'static Runtime) {
     let ca = Authority::new("wrong");
     let (good, old) = (ca.issue(&["a"]), ca.issue_until(&["a"], 2020));
     let joined = good.key.replace('\n', " ");

@@ -11,14 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
-pico_sim::on_each_pair!(an_agent_reaches_its_server_and_a_service_by_tls);
+pico_sim::on_each_pair!(agent_connects_to_the_server_and_the_service_over_tls);
 
 pico_sim::once!(
     clients_and_agents_share_one_port,
     a_fixed_host_header_is_the_default_for_sni,
     a_service_may_close_without_close_notify_unless_the_body_is_incomplete,
-    whom_an_agent_cannot_trust_is_said_with_the_reason,
-    a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name,
+    agent_reports_why_a_certificate_is_untrusted,
+    self_signed_certificate_needs_explicit_trust_and_a_matching_host_name,
 );
 
 /// Writes `text` to a temporary PEM file and returns its path.
@@ -94,7 +94,7 @@ fn wait_for(agent: &mut Process, words: &[&str]) {
     });
 }
 
-fn an_agent_reaches_its_server_and_a_service_by_tls(on: Pair) {
+fn agent_connects_to_the_server_and_the_service_over_tls(on: Pair) {
     let ca = Authority::new("an agent's");
     let (server, roots) = (server(on, "reaches", &ca), file(on, "roots", &ca.pem));
     let service = format!("https://localhost:{}", https_service(&ca.issue(&["localhost"])).port());
@@ -182,7 +182,7 @@ fn clients_and_agents_share_one_port(on: Pair) {
     assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains("by TLS"), "{answer}");
 }
 
-fn a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name(on: Pair) {
+fn self_signed_certificate_needs_explicit_trust_and_a_matching_host_name(on: Pair) {
     let ca = Authority::new("the server's");
     let (server, roots) = (server(on, "named", &ca), file(on, "named", &ca.pem));
     let own = kit::Pair::self_signed("localhost");
@@ -201,7 +201,7 @@ fn a_self_signed_certificate_is_taken_where_it_is_named_and_under_its_name(on: P
     wait_for(&mut agent, &["Service", "certificate has an unknown issuer"]);
 }
 
-fn whom_an_agent_cannot_trust_is_said_with_the_reason(on: Pair) {
+fn agent_reports_why_a_certificate_is_untrusted(on: Pair) {
     let (ca, other) = (Authority::new("known"), Authority::new("unknown"));
     let (server, roots) = (server(on, "trusts", &ca), file(on, "known", &ca.pem));
     let plain = Service::start("plain");

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command};
 
 pico_sim::once!(
-    clients_of_others_speak_with_it,
-    nginx_stands_in_front_and_behind,
-    haproxy_stands_in_front_and_behind,
+    curl_python_node_and_openssl_clients_interoperate,
+    nginx_works_as_front_proxy_and_as_service,
+    haproxy_works_as_front_proxy_and_as_service,
 );
 
 /// A node that serves clients and an agent on one TLS port as `localhost`, and a directory with its
@@ -73,7 +73,7 @@ fn output(program: &str, arguments: &[&str]) -> Option<String> {
     Some(String::from_utf8(output.stdout).unwrap())
 }
 
-fn clients_of_others_speak_with_it(on: &'static Runtime) {
+fn curl_python_node_and_openssl_clients_interoperate(on: &'static Runtime) {
     let (mut rig, service) = (Rig::start(on, "clients"), Service::start("service"));
     rig.serve(on, &service.target());
     let (ca, port) = (rig.file("ca.pem"), rig.server.proxy.port().to_string());
@@ -156,7 +156,7 @@ fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig,
     }
 }
 
-fn nginx_stands_in_front_and_behind(on: &'static Runtime) {
+fn nginx_works_as_front_proxy_and_as_service(on: &'static Runtime) {
     around(on, "nginx", &["-e", "stderr", "-c"], |rig, port| {
         let (folder, both, ca) = (rig.folder.display(), rig.file("both.pem"), rig.file("ca.pem"));
         format!(
@@ -180,7 +180,7 @@ fn nginx_stands_in_front_and_behind(on: &'static Runtime) {
     });
 }
 
-fn haproxy_stands_in_front_and_behind(on: &'static Runtime) {
+fn haproxy_works_as_front_proxy_and_as_service(on: &'static Runtime) {
     around(on, "haproxy", &["-db", "-f"], |rig, port| {
         let (both, ca, node) = (rig.file("both.pem"), rig.file("ca.pem"), rig.server.proxy);
         format!(

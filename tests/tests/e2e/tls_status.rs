@@ -6,8 +6,8 @@ use pico_sim::e2e::{Ended, Runtime, Server};
 use std::path::PathBuf;
 
 pico_sim::once!(
-    an_admin_port_with_tls_is_asked_by_who_trusts_it_and_shows_a_certificate,
-    status_that_cannot_be_trusted_is_one_line_with_the_reason,
+    status_command_connects_to_the_admin_port_with_mtls,
+    status_command_reports_tls_errors_in_one_line,
 );
 
 fn file(on: &Runtime, name: &str, text: &str) -> String {
@@ -21,7 +21,7 @@ fn status(on: &Runtime, url: &str, more: &[&str]) -> Ended {
     on.run(&[&["status", "nodes", "--url", url], more].concat()).wait()
 }
 
-fn an_admin_port_with_tls_is_asked_by_who_trusts_it_and_shows_a_certificate(on: &'static Runtime) {
+fn status_command_connects_to_the_admin_port_with_mtls(on: &'static Runtime) {
     let ca = Authority::new("operators");
     let roots = file(on, "roots", &ca.pem);
     let [server, client] = [&["pico.test"], &["operator"]].map(|names| {
@@ -40,7 +40,7 @@ fn an_admin_port_with_tls_is_asked_by_who_trusts_it_and_shows_a_certificate(on: 
     assert!(ended.stderr.join("\n").contains("a client certificate is required"), "{ended:?}");
 }
 
-fn status_that_cannot_be_trusted_is_one_line_with_the_reason(on: &'static Runtime) {
+fn status_command_reports_tls_errors_in_one_line(on: &'static Runtime) {
     let (ca, other) = (Authority::new("known"), Authority::new("unknown"));
     let (known, unknown) = (file(on, "known", &ca.pem), file(on, "unknown", &other.pem));
     let pair = ca.issue(&["pico.test"]);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 
-pico_sim::once!(a_cluster_turns_to_tls_node_by_node_and_loses_no_request);
+pico_sim::once!(rolling_switch_to_tls_loses_no_request);
 
 /// Starts a GET load and a POST load on the cluster, with the extra headers `fields`.
 pub(crate) fn loads(local: &Local, fields: &str) -> [Load; 2] {
@@ -21,7 +21,7 @@ pub(crate) fn loads(local: &Local, fields: &str) -> [Load; 2] {
     })
 }
 
-fn a_cluster_turns_to_tls_node_by_node_and_loses_no_request(on: Pair) {
+fn rolling_switch_to_tls_loses_no_request(on: Pair) {
     let ca = Arc::new(Authority::new("a cluster's"));
     let file = |name: &str, text: &str| {
         let name = format!("switch-{}-{}-{name}", on.server.name, on.agent.name);

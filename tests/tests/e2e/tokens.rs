@@ -11,20 +11,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-pico_sim::on_each_pair!(a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back);
+pico_sim::on_each_pair!(tunnel_closes_when_its_token_expires_and_reopens_with_a_new_token);
 
 pico_sim::once!(
-    whoever_has_signed_it_a_token_says_whom_it_is_for_and_until_when,
-    keys_are_fetched_and_rotate,
-    a_source_that_fails_hangs_or_lies_lets_nobody_in,
-    a_token_that_is_for_pico_does_not_reach_the_service,
-    operators_show_a_token_too,
-    it_is_told_what_each_rule_makes_of_a_token,
-    where_nodes_have_no_keys_people_are_told_that_tokens_stop_nobody_there,
-    an_agent_registers_what_its_token_covers,
-    people_are_told_that_a_token_ends_until_there_is_a_fresh_one,
-    a_key_that_is_taken_away_ends_what_it_has_opened,
-    a_key_that_its_issuer_takes_back_does_so_too,
+    jwt_signature_issuer_audience_and_expiry_are_verified,
+    jwks_is_cached_and_refetched_for_an_unknown_key_id,
+    tokens_are_rejected_if_the_jwks_is_unavailable_invalid_or_empty,
+    x_pico_authorization_is_not_forwarded_to_the_service,
+    admin_port_requires_a_token_except_for_health_probes,
+    token_show_prints_the_result_of_each_rule,
+    token_authentication_without_cluster_keys_logs_a_warning,
+    agent_can_register_only_endpoints_that_its_token_allows,
+    expiring_token_is_reported_and_renewed_without_a_reconnect,
+    removing_a_signing_key_closes_the_tunnels_it_authorized,
+    removing_a_key_from_the_jwks_closes_the_tunnels_it_authorized,
 );
 
 const ISSUER: &str = "https://issuer.test";
@@ -32,7 +32,7 @@ const ISSUER: &str = "https://issuer.test";
 const IN: (u16, &str) = (502, "no_upstream");
 const OUT: (u16, &str) = (401, "unauthenticated");
 
-fn whoever_has_signed_it_a_token_says_whom_it_is_for_and_until_when(on: &Runtime) {
+fn jwt_signature_issuer_audience_and_expiry_are_verified(on: &Runtime) {
     let folder = Folder::new();
     let keys = [
         Signer::new("p256", Algorithm::ES256),
@@ -104,7 +104,7 @@ fn whoever_has_signed_it_a_token_says_whom_it_is_for_and_until_when(on: &Runtime
     assert_eq!((refused.status, refused.head.get("www-authenticate")), (401, Some("Bearer")));
 }
 
-fn keys_are_fetched_and_rotate(on: &Runtime) {
+fn jwks_is_cached_and_refetched_for_an_unknown_key_id(on: &Runtime) {
     let folder = Folder::new();
     let (first, second) =
         (Signer::new("one", Algorithm::ES256), Signer::new("two", Algorithm::ES256));
@@ -135,7 +135,7 @@ fn keys_are_fetched_and_rotate(on: &Runtime) {
     assert_eq!(tried(&second).0, 502);
 }
 
-fn a_source_that_fails_hangs_or_lies_lets_nobody_in(on: &Runtime) {
+fn tokens_are_rejected_if_the_jwks_is_unavailable_invalid_or_empty(on: &Runtime) {
     let key = Signer::new("one", Algorithm::ES256);
     for (status, says) in [(500, "{}"), (200, "<html>"), (0, "")] {
         let folder = Folder::new();
@@ -153,7 +153,7 @@ fn a_source_that_fails_hangs_or_lies_lets_nobody_in(on: &Runtime) {
     assert_eq!(ask(&mut server.client(), "team-a", &token), OUT, "there is no key any more");
 }
 
-fn a_token_that_is_for_pico_does_not_reach_the_service(on: &Runtime) {
+fn x_pico_authorization_is_not_forwarded_to_the_service(on: &Runtime) {
     let (folder, service) = (Folder::new(), Service::start("mirror"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on, &["--proxy.auth.keys-file", &keys]);
@@ -168,7 +168,7 @@ fn a_token_that_is_for_pico_does_not_reach_the_service(on: &Runtime) {
     assert!(client.response("GET").text().to_lowercase().contains("bearer"));
 }
 
-fn operators_show_a_token_too(on: &Runtime) {
+fn admin_port_requires_a_token_except_for_health_probes(on: &Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let server = Server::start(on, &["--admin.auth.keys-file", &keys]);
@@ -192,7 +192,7 @@ fn operators_show_a_token_too(on: &Runtime) {
     assert!(status(&["--token-file", &token]) && !status(&[]));
 }
 
-fn where_nodes_have_no_keys_people_are_told_that_tokens_stop_nobody_there(on: &Runtime) {
+fn token_authentication_without_cluster_keys_logs_a_warning(on: &Runtime) {
     let folder = Folder::new();
     let keys = folder.write("keys", KEY);
     let args = ["--proxy.auth.keys-file", &keys, "--cluster.insecure", "true"];
@@ -201,7 +201,7 @@ fn where_nodes_have_no_keys_people_are_told_that_tokens_stop_nobody_there(on: &R
     server.process.wait_for("a warning", told);
 }
 
-fn an_agent_registers_what_its_token_covers(on: Pair) {
+fn agent_can_register_only_endpoints_that_its_token_allows(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let mut server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
@@ -222,7 +222,7 @@ fn an_agent_registers_what_its_token_covers(on: Pair) {
     assert_eq!(server.client().call("GET", "/", "team-a", "").text(), "one");
 }
 
-fn a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back(on: Pair) {
+fn tunnel_closes_when_its_token_expires_and_reopens_with_a_new_token(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
@@ -236,7 +236,7 @@ fn a_tunnel_ends_with_its_token_and_a_new_one_brings_it_back(on: Pair) {
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "one");
 }
 
-fn people_are_told_that_a_token_ends_until_there_is_a_fresh_one(on: Pair) {
+fn expiring_token_is_reported_and_renewed_without_a_reconnect(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let mut server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
@@ -265,7 +265,7 @@ fn people_are_told_that_a_token_ends_until_there_is_a_fresh_one(on: Pair) {
     assert!(!ended.stdout.iter().any(moved), "the tunnel stays: {ended:?}");
 }
 
-fn it_is_told_what_each_rule_makes_of_a_token(on: &Runtime) {
+fn token_show_prints_the_result_of_each_rule(on: &Runtime) {
     let (folder, key) = (Folder::new(), Signer::new("one", Algorithm::ES256));
     folder.write("keys.json", &key.set());
     let others = rule("keys.json").replace("audience: pico", "audience: other\n  name: others");
@@ -289,7 +289,7 @@ fn it_is_told_what_each_rule_makes_of_a_token(on: &Runtime) {
     assert!(refused.stdout.join("\n").contains("claim \"team\" does not match"), "{refused:?}");
 }
 
-fn a_key_that_is_taken_away_ends_what_it_has_opened(on: Pair) {
+fn removing_a_signing_key_closes_the_tunnels_it_authorized(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = folder.write("keys", KEY);
     let server = Server::start(on.server, &["--upstream.auth.keys-file", &keys]);
@@ -301,7 +301,7 @@ fn a_key_that_is_taken_away_ends_what_it_has_opened(on: Pair) {
     wait_for(&mut agent, " offline ");
 }
 
-fn a_key_that_its_issuer_takes_back_does_so_too(on: Pair) {
+fn removing_a_key_from_the_jwks_closes_the_tunnels_it_authorized(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("one"));
     let keys = ["one", "two"].map(|id| Signer::new(id, Algorithm::ES256));
     let source = Source::start(200, &keys[0].set());

@@ -6,9 +6,9 @@ use crate::tls_switch::{loads, restart_all};
 use crate::tokens::{Folder, KEY, own};
 use pico_sim::e2e::{Client, Local, Pair, Service};
 
-pico_sim::once!(a_cluster_turns_tokens_on_node_by_node_and_loses_no_request);
+pico_sim::once!(rolling_switch_to_token_authentication_loses_no_request);
 
-fn a_cluster_turns_tokens_on_node_by_node_and_loses_no_request(on: Pair) {
+fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
     let (folder, service) = (Folder::new(), Service::start("service"));
     let keys = folder.write("keys", KEY);
     let config = folder.write("nodes.yaml", "# nothing yet\n");

@@ -10,18 +10,18 @@ use pico_sim::e2e::{
 use std::net::SocketAddr;
 
 pico_sim::once!(
-    a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it,
-    an_upgrade_by_post_begins_behind_its_body,
-    an_answer_of_an_old_device_arrives,
-    an_answer_that_is_refused_is_told_with_its_line,
-    requests_of_old_and_careless_clients_arrive,
-    posts_go_by_connections_that_a_service_keeps,
-    without_keep_alive_each_request_has_a_connection_of_its_own,
-    a_service_that_accepts_first_and_reads_then_gets_the_whole_body,
-    an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then,
-    a_service_that_hears_its_own_name_sends_clients_where_they_came_from,
-    a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own,
-    an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request,
+    ntlm_authenticated_connection_is_pinned_to_its_client,
+    upgrade_by_post_switches_protocols_after_the_request_body,
+    nonconforming_responses_from_legacy_devices_are_accepted,
+    malformed_response_is_logged_with_the_offending_line,
+    http10_request_without_host_and_with_a_raw_utf8_target_is_forwarded,
+    posts_reuse_connections_once_the_service_is_known_to_keep_them_alive,
+    service_connection_closes_after_the_response_if_keep_alive_is_off,
+    service_receives_the_whole_upload_after_an_early_200,
+    complete_upload_reaches_a_slow_service_after_the_client_disconnects,
+    host_rewrite_also_rewrites_origin_referer_location_and_cookies,
+    listener_host_header_overrides_the_global_setting,
+    upgrade_with_a_body_becomes_a_plain_request_if_the_agent_lacks_support,
     a_malformed_head_request_is_refused_without_a_body,
 );
 
@@ -35,7 +35,7 @@ fn answered(client: &mut Client, fields: &str, local: &mut Client) {
     assert_eq!(client.response("GET").text(), "ok");
 }
 
-fn a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it(on: Pair) {
+fn ntlm_authenticated_connection_is_pinned_to_its_client(on: Pair) {
     let (service, server, _agent) = stage(on);
     let (mut one, mut other) = (server.client(), server.client());
     one.head("GET", "/", "a", "authorization: NTLM abcd\r\n");
@@ -63,7 +63,7 @@ fn a_client_that_signs_in_a_connection_keeps_it_and_nobody_else_gets_it(on: Pair
     service.accept().next_head();
 }
 
-fn an_upgrade_by_post_begins_behind_its_body(on: Pair) {
+fn upgrade_by_post_switches_protocols_after_the_request_body(on: Pair) {
     let (service, server, _agent) = stage(on);
     for (framing, body, answer) in [
         ("content-length: 2", "{}", "HTTP/1.1 101 Raw\r\nconnection: upgrade"),
@@ -85,7 +85,7 @@ fn an_upgrade_by_post_begins_behind_its_body(on: Pair) {
     }
 }
 
-fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
+fn service_receives_the_whole_upload_after_an_early_200(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("PUT", "/", "a", "content-length: 4\r\n");
@@ -98,7 +98,7 @@ fn a_service_that_accepts_first_and_reads_then_gets_the_whole_body(on: Pair) {
     assert_eq!(client.bytes(2), b"ok");
 }
 
-fn an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then(on: Pair) {
+fn complete_upload_reaches_a_slow_service_after_the_client_disconnects(on: Pair) {
     let (service, server, _agent) = stage(on);
     let [mut upload, mut given_up] = [200_000, 0].map(|length| {
         let mut client = server.client();
@@ -113,7 +113,7 @@ fn an_upload_whose_client_has_left_reaches_a_busy_service_which_is_told_then(on:
     upload.until_closed();
 }
 
-fn an_answer_of_an_old_device_arrives(on: Pair) {
+fn nonconforming_responses_from_legacy_devices_are_accepted(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
@@ -132,7 +132,7 @@ fn an_answer_of_an_old_device_arrives(on: Pair) {
     assert_eq!((got.head.get("content-length"), &got.body[..]), (None, &b"ok"[..]));
 }
 
-fn an_answer_that_is_refused_is_told_with_its_line(on: Pair) {
+fn malformed_response_is_logged_with_the_offending_line(on: Pair) {
     let (service, server, mut agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "");
@@ -145,7 +145,7 @@ fn an_answer_that_is_refused_is_told_with_its_line(on: Pair) {
     assert!(told.contains("line 3") && told.contains("Warning"), "{told}");
 }
 
-fn requests_of_old_and_careless_clients_arrive(on: Pair) {
+fn http10_request_without_host_and_with_a_raw_utf8_target_is_forwarded(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.send("GET /suche?q=Müller HTTP/1.0\r\nx-pico-endpoint: a\r\n\r\n").expect("it is taken");
@@ -166,7 +166,7 @@ fn a_malformed_head_request_is_refused_without_a_body(on: &'static Runtime) {
 
 /// POST requests reuse a connection only after the agent has seen the service keep connections
 /// alive. Until then, each POST gets a new connection.
-fn posts_go_by_connections_that_a_service_keeps(on: Pair) {
+fn posts_reuse_connections_once_the_service_is_known_to_keep_them_alive(on: Pair) {
     let service = Service::start("kept");
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
@@ -177,7 +177,7 @@ fn posts_go_by_connections_that_a_service_keeps(on: Pair) {
     until("POST by a connection that was kept", || peer() == peer());
 }
 
-fn an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request(on: &'static Runtime) {
+fn upgrade_with_a_body_becomes_a_plain_request_if_the_agent_lacks_support(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let mut agent = bare_agent(&server, "a");
     let mut client = server.client();
@@ -186,7 +186,7 @@ fn an_agent_that_takes_no_upgrade_with_a_body_gets_an_ordinary_request(on: &'sta
     assert!(!agent.until(b"body").windows(5).any(|word| word == b"other"));
 }
 
-fn without_keep_alive_each_request_has_a_connection_of_its_own(on: Pair) {
+fn service_connection_closes_after_the_response_if_keep_alive_is_off(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let at = service.address.to_string();
@@ -202,7 +202,7 @@ fn without_keep_alive_each_request_has_a_connection_of_its_own(on: Pair) {
     assert!(local.until_closed().is_empty());
 }
 
-fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair) {
+fn host_rewrite_also_rewrites_origin_referer_location_and_cookies(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let (at, url) = (service.address.to_string(), format!("http://{}\r", server.upstream));
@@ -233,7 +233,7 @@ fn a_service_that_hears_its_own_name_sends_clients_where_they_came_from(on: Pair
     assert_eq!(client.response("GET").head.get("location"), Some("http://other.test/"));
 }
 
-fn a_listener_of_a_file_has_the_host_header_of_all_services_unless_it_has_its_own(on: Pair) {
+fn listener_host_header_overrides_the_global_setting(on: Pair) {
     let service = Scripted::start();
     let server = Server::start(on.server, &[]);
     let (at, url) = (service.address, server.upstream);

@@ -7,10 +7,10 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 pico_sim::on_each_pair!(
-    a_fin_arrives_as_a_fin_whoever_sends_it_first,
-    what_was_said_last_arrives_before_the_fin,
+    half_close_is_forwarded_from_either_side,
+    all_data_arrives_before_the_fin,
     a_reset_by_either_end_arrives_as_a_reset,
-    the_end_of_a_process_in_between_is_a_reset_for_both,
+    agent_or_server_crash_resets_the_upgraded_connection,
 );
 
 /// A server, an agent, and both ends of an upgraded stream that passes through them.
@@ -69,7 +69,7 @@ fn end_of(stream: &mut TcpStream) -> Result<usize, ErrorKind> {
     stream.read(&mut [0]).map_err(|error| error.kind())
 }
 
-fn a_fin_arrives_as_a_fin_whoever_sends_it_first(on: Pair) {
+fn half_close_is_forwarded_from_either_side(on: Pair) {
     for client_first in [true, false] {
         let Stream { mut client, mut service, server: _server, agent: _agent } = upgraded(on);
         let (one, two) =
@@ -83,7 +83,7 @@ fn a_fin_arrives_as_a_fin_whoever_sends_it_first(on: Pair) {
     }
 }
 
-fn what_was_said_last_arrives_before_the_fin(on: Pair) {
+fn all_data_arrives_before_the_fin(on: Pair) {
     let all: Vec<u8> = (0..251).cycle().take(3_000_000).collect();
     for by_client in [true, false] {
         let Stream { client, service, server: _server, agent: _agent } = upgraded(on);
@@ -109,7 +109,7 @@ fn a_reset_by_either_end_arrives_as_a_reset(on: Pair) {
     }
 }
 
-fn the_end_of_a_process_in_between_is_a_reset_for_both(on: Pair) {
+fn agent_or_server_crash_resets_the_upgraded_connection(on: Pair) {
     let reset = Err(ErrorKind::ConnectionReset);
     let Stream { mut client, mut agent, server: _server, service: _service } = upgraded(on);
     agent.process.kill();

@@ -7,15 +7,15 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 pico_sim::once!(
-    heads_that_smuggle_are_refused_and_reach_no_service,
-    chunks_that_smuggle_end_the_request_and_its_connection,
-    names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way,
-    an_answer_before_the_end_of_the_upload_arrives_whole,
-    a_body_until_fin_is_whole_and_one_until_a_reset_is_cut,
-    a_kept_connection_that_the_service_closes_costs_no_get_and_repeats_no_post,
-    an_answer_is_whole_though_the_client_finishes_in_its_next_request,
-    raw_bytes_right_behind_an_offer_and_its_answer_arrive,
-    who_keeps_trailers_gets_them_and_the_service_knows,
+    request_smuggling_headers_are_rejected_before_the_service,
+    malformed_chunks_abort_the_request_and_close_the_connection,
+    header_case_and_order_are_preserved_and_pico_headers_are_stripped,
+    early_response_during_an_upload_arrives_intact,
+    close_delimited_body_is_complete_on_fin_and_truncated_on_reset,
+    get_is_retried_and_post_is_not_when_the_service_closes_the_connection,
+    response_completes_when_the_next_pipelined_request_is_truncated,
+    bytes_sent_right_after_the_upgrade_request_and_the_101_are_forwarded,
+    te_header_and_response_trailers_are_forwarded,
 );
 
 const OK: &str = "HTTP/1.1 200 OK\r\nkeep-alive: timeout=600\r\ncontent-length: 2\r\n\r\nok";
@@ -55,7 +55,7 @@ fn answers(heard: &[u8]) -> (u16, usize) {
     (status, text.matches("HTTP/1.1 ").count())
 }
 
-fn heads_that_smuggle_are_refused_and_reach_no_service(on: Pair) {
+fn request_smuggling_headers_are_rejected_before_the_service(on: Pair) {
     let (service, server, _agent) = stage(on);
     let chunked = "transfer-encoding: chunked";
     for fields in [
@@ -96,7 +96,7 @@ fn heads_that_smuggle_are_refused_and_reach_no_service(on: Pair) {
     assert_eq!(client.response("GET").text(), "ok");
 }
 
-fn chunks_that_smuggle_end_the_request_and_its_connection(on: Pair) {
+fn malformed_chunks_abort_the_request_and_close_the_connection(on: Pair) {
     let (service, server, _agent) = stage(on);
     for body in [
         "5\nhello\r\n0\r\n\r\n",
@@ -124,7 +124,7 @@ fn chunks_that_smuggle_end_the_request_and_its_connection(on: Pair) {
     }
 }
 
-fn names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way(on: Pair) {
+fn header_case_and_order_are_preserved_and_pico_headers_are_stripped(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "X-b: 2\r\nx-A: \"q\",  r\r\nX_c: 3\r\nX-PICO_Secret: 1\r\n");
@@ -148,7 +148,7 @@ fn names_keep_their_case_and_order_and_nothing_of_pico_leaks_either_way(on: Pair
     assert_eq!(client.bytes(2), b"ok");
 }
 
-fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
+fn early_response_during_an_upload_arrives_intact(on: Pair) {
     let (service, server, _agent) = patient_stage(on);
     // First case: the client keeps uploading after the response.
     let mut client = server.client();
@@ -179,7 +179,7 @@ fn an_answer_before_the_end_of_the_upload_arrives_whole(on: Pair) {
     assert_eq!((head.word(1), &*body), ("413", "large"));
 }
 
-fn a_body_until_fin_is_whole_and_one_until_a_reset_is_cut(on: Pair) {
+fn close_delimited_body_is_complete_on_fin_and_truncated_on_reset(on: Pair) {
     let (service, server, _agent) = stage(on);
     for whole in [true, false] {
         let mut client = server.client();
@@ -202,7 +202,7 @@ fn a_body_until_fin_is_whole_and_one_until_a_reset_is_cut(on: Pair) {
     }
 }
 
-fn a_kept_connection_that_the_service_closes_costs_no_get_and_repeats_no_post(on: Pair) {
+fn get_is_retried_and_post_is_not_when_the_service_closes_the_connection(on: Pair) {
     let (service, server, _agent) = stage(on);
     for method in ["GET", "POST"] {
         let mut client = server.client();
@@ -238,7 +238,7 @@ fn a_kept_connection_that_the_service_closes_costs_no_get_and_repeats_no_post(on
     }
 }
 
-fn an_answer_is_whole_though_the_client_finishes_in_its_next_request(on: Pair) {
+fn response_completes_when_the_next_pipelined_request_is_truncated(on: Pair) {
     let (service, server, _agent) = patient_stage(on);
     let mut client = server.client();
     client.head("GET", "/first", "a", "");
@@ -256,7 +256,7 @@ fn an_answer_is_whole_though_the_client_finishes_in_its_next_request(on: Pair) {
     assert_eq!(end.map_err(|error| error.kind()), Ok(0));
 }
 
-fn raw_bytes_right_behind_an_offer_and_its_answer_arrive(on: Pair) {
+fn bytes_sent_right_after_the_upgrade_request_and_the_101_are_forwarded(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     let offer = "connection: upgrade\r\nupgrade: raw/2, other\r\n";
@@ -274,7 +274,7 @@ fn raw_bytes_right_behind_an_offer_and_its_answer_arrive(on: Pair) {
     assert_eq!(local.bytes(256), all);
 }
 
-fn who_keeps_trailers_gets_them_and_the_service_knows(on: Pair) {
+fn te_header_and_response_trailers_are_forwarded(on: Pair) {
     let (service, server, _agent) = stage(on);
     let mut client = server.client();
     client.head("GET", "/", "a", "TE: trailers, gzip\r\nConnection: TE\r\n");
