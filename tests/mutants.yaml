@@ -305,7 +305,7 @@
   file: core/src/throttle.rs
   find: self.quiet_until.is_some_and(|until| now < until)
   replace: self.quiet_until.is_some_and(|until| until < now)
-  killed-by: { tests: [server::status::a_flood_of_strangers] }
+  killed-by: { tests: [server::status::refusal_logs_are_rate_limited] }
 - name: who-waits-to-be-asked-for-a-body-is-late
   file: core/src/http1/server/ending.rs
   find: if self.exchange.expects { response_timeout
@@ -352,7 +352,7 @@
   file: core/src/http1/server/writing.rs
   find: self.wall.filter(|_| !dated)
   replace: self.wall.filter(|_| dated || !dated)
-  killed-by: { tests: [server::fields::a_response_is_dated, server::fields::what_a_node_says] }
+  killed-by: { tests: [server::fields::date_header_is_added, server::fields::node_responses_have_a_date] }
 
 # WebSocket
 - name: a-mask-is-never-applied

@@ -12,7 +12,7 @@ fn request(host: &str, token: &str) -> String {
 }
 
 #[test]
-fn the_node_answers_the_challenge_path_of_managed_names_on_both_ports() {
+fn node_answers_acme_challenges_for_managed_names_on_proxy_and_redirect_ports() {
     let mut rig = Rig::with(1, Settings { redirect: Some(443), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "shop");
     let earlier = rig.accept(0, Port::Proxy);

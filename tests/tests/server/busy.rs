@@ -21,7 +21,7 @@ fn is_answered(rig: &mut Rig, client: At, with: &str) -> bool {
 }
 
 #[test]
-fn a_call_waits_until_another_is_over_and_one_that_is_given_up_is_never_made() {
+fn queued_call_starts_when_a_slot_frees_and_canceled_call_is_skipped() {
     let mut rig = narrow();
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients: Vec<_> = (0..=MOST + 1).map(|_| rig.ask(0, GET)).collect();
@@ -33,19 +33,19 @@ fn a_call_waits_until_another_is_over_and_one_that_is_given_up_is_never_made() {
     assert!(is_answered(&mut rig, clients[0], "200"));
     let (next, _) = agent.called(&mut rig);
     agent.respond(&mut rig, next, &[], true);
-    assert!(is_answered(&mut rig, clients[MOST + 1], "200"), "its turn has come");
+    assert!(is_answered(&mut rig, clients[MOST + 1], "200"), "the queued call gets the free slot");
     assert!(agent.called.is_empty());
     agent.respond(&mut rig, first[1], &[], true);
     assert_eq!(rig.calls(), 0);
 }
 
 #[test]
-fn a_call_that_has_waited_for_long_is_refused() {
+fn call_gets_503_when_the_queue_is_full_or_its_wait_times_out() {
     let mut rig = narrow();
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients: Vec<_> = (0..=5 * MOST).map(|_| rig.ask(0, GET)).collect();
     agent.pump(&mut rig);
-    assert!(is_answered(&mut rig, clients[5 * MOST], "503"), "too many wait already");
+    assert!(is_answered(&mut rig, clients[5 * MOST], "503"), "the queue is full");
     rig.pass(Duration::from_secs(4));
     assert_eq!(rig.text(clients[MOST]), "");
     rig.pass(Duration::from_secs(1));
@@ -54,7 +54,7 @@ fn a_call_that_has_waited_for_long_is_refused() {
 }
 
 #[test]
-fn where_another_agent_has_room_a_call_does_not_wait_for_long() {
+fn queued_call_is_served_when_two_full_tunnels_each_free_a_slot() {
     let mut rig = narrow();
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     // When the second tunnel registers, the node pings the first to check that it is alive. Answer
@@ -69,7 +69,7 @@ fn where_another_agent_has_room_a_call_does_not_wait_for_long() {
     assert_eq!(called, [MOST; 2]);
     // Free one slot on each tunnel in turn, because the waiting call may be queued on either.
     for agent in &mut agents {
-        let (stream, _) = agent.called.pop_front().expect("one that came first");
+        let (stream, _) = agent.called.pop_front().expect("an earlier call");
         agent.respond(&mut rig, stream, &[], true);
         rig.pass(Duration::from_millis(100));
         agent.pump(&mut rig);
@@ -78,13 +78,13 @@ fn where_another_agent_has_room_a_call_does_not_wait_for_long() {
         .find_map(|at| {
             (agents[at].called.len() == MOST).then(|| (agents[at].called[MOST - 1].0, at))
         })
-        .expect("one of them was called once more");
+        .expect("one agent received the queued call");
     agents[at].respond(&mut rig, stream, &[], true);
     assert!(is_answered(&mut rig, late, "200"));
 }
 
 #[test]
-fn calls_that_wait_end_with_their_tunnel() {
+fn queued_calls_fail_when_their_tunnel_is_lost() {
     let mut rig = narrow();
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients: Vec<_> = (0..=MOST).map(|_| rig.ask(0, GET)).collect();
@@ -95,7 +95,7 @@ fn calls_that_wait_end_with_their_tunnel() {
 }
 
 #[test]
-fn calls_that_wait_are_made_elsewhere_once_their_agent_leaves() {
+fn queued_calls_move_to_another_agent_when_their_agent_drains() {
     let mut rig = narrow();
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients: Vec<_> = (0..=MOST).map(|_| rig.ask(0, GET)).collect();

@@ -29,7 +29,10 @@ fn called(rig: &mut Rig, agents: &mut [Agent; 2]) -> (usize, StreamId) {
     for agent in agents.iter_mut() {
         agent.pump(rig);
     }
-    let at = agents.iter().position(|agent| !agent.called.is_empty()).expect("one is called");
+    let at = agents
+        .iter()
+        .position(|agent| !agent.called.is_empty())
+        .expect("one of the agents received a call");
     (at, agents[at].called.pop_front().unwrap().0)
 }
 
@@ -40,7 +43,7 @@ fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_request_that_is_given_up_at_once_reaches_nobody() {
+fn http2_request_that_is_reset_immediately_is_not_forwarded() {
     // HPACK encoding of GET, `http`, `/`, an authority and an endpoint header.
     let head = b"\x82\x86\x84\x01\x01x\x00\x0fx-pico-endpoint\x01a";
     let (settings, reset) = (frame(4, 0, 0, &[]), frame(3, 0, 1, &[0, 0, 0, 8]));
@@ -51,11 +54,11 @@ fn a_request_that_is_given_up_at_once_reaches_nobody() {
     agent.pump(&mut rig);
     assert!(agent.called.is_empty());
     rig.receive(client, &frame(1, 5, 3, head));
-    assert_eq!(agent.called(&mut rig).0, StreamId(2), "the first one that there was");
+    assert_eq!(agent.called(&mut rig).0, StreamId(2), "the canceled request opened no stream");
 }
 
 #[test]
-fn who_leaves_behind_a_whole_body_abandons_its_call_by_http_1_and_cancels_it_by_http_2() {
+fn disconnect_after_a_full_body_resets_the_call_as_closed_on_http1_and_canceled_on_http2() {
     let head = b"\x83\x86\x84\x01\x01x\x00\x0fx-pico-endpoint\x01a";
     let post = [PREFACE, &frame(4, 0, 0, &[]), &frame(1, 4, 1, head), &frame(0, 1, 1, b"hi")];
     for (said, reason) in [(POST.into(), Reason::Closed), (post.concat(), Reason::Canceled)] {
@@ -72,7 +75,7 @@ fn who_leaves_behind_a_whole_body_abandons_its_call_by_http_1_and_cancels_it_by_
 }
 
 #[test]
-fn a_request_reaches_its_agent_and_the_answer_its_client_on_whichever_workers_they_are() {
+fn request_and_response_pass_between_client_and_agent_on_any_workers() {
     for (client, agent) in [(0, 0), (0, 1), (1, 0)] {
         let mut rig = Rig::new(2);
         let mut agent = Agent::online(&mut rig, agent, "a");
@@ -90,7 +93,7 @@ fn a_request_reaches_its_agent_and_the_answer_its_client_on_whichever_workers_th
 }
 
 #[test]
-fn a_post_that_may_have_run_is_not_tried_again_and_a_get_is() {
+fn started_get_is_retried_but_started_post_is_not() {
     for (request, again) in [(POST, false), (GET, true)] {
         let mut rig = Rig::new(1);
         let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
@@ -104,7 +107,7 @@ fn a_post_that_may_have_run_is_not_tried_again_and_a_get_is() {
 }
 
 #[test]
-fn whatever_never_started_goes_elsewhere_once() {
+fn unstarted_request_is_retried_once_on_another_agent() {
     for request in [GET, POST] {
         let mut rig = Rig::new(1);
         let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
@@ -112,23 +115,29 @@ fn whatever_never_started_goes_elsewhere_once() {
         let (first, stream) = called(&mut rig, &mut agents);
         agents[first].reset(&mut rig, stream, false);
         let (second, stream) = called(&mut rig, &mut agents);
-        assert_ne!(first, second, "elsewhere");
+        assert_ne!(first, second, "the retry uses the other agent");
         if request == POST {
             let words = agents[second].heard(&mut rig, stream);
-            assert!(words.contains(&data(b"hi", true)), "all of its body again: {words:?}");
+            assert!(
+                words.contains(&data(b"hi", true)),
+                "the retry resends the whole body: {words:?}"
+            );
         }
         agents[second].reset(&mut rig, stream, false);
         assert_eq!(status(&mut rig, client), 502);
         for agent in &mut agents {
             agent.pump(&mut rig);
         }
-        assert!(agents.iter().all(|agent| agent.called.is_empty()), "once");
+        assert!(
+            agents.iter().all(|agent| agent.called.is_empty()),
+            "the request is retried only once"
+        );
         assert_eq!(rig.calls(), 0);
     }
 }
 
 #[test]
-fn others_go_by_another_tunnel_than_a_large_body_whichever_worker_they_come_to() {
+fn small_requests_on_all_workers_avoid_a_tunnel_with_a_large_body() {
     let mut rig = Rig::new(2);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let client = rig.ask(0, GET);
@@ -146,7 +155,7 @@ fn others_go_by_another_tunnel_than_a_large_body_whichever_worker_they_come_to()
 }
 
 #[test]
-fn an_agent_that_cannot_reach_its_service_is_asked_once_by_each_tunnel() {
+fn unreachable_service_is_tried_once_per_tunnel() {
     let mut rig = Rig::new(1);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let client = rig.ask(0, GET);
@@ -164,7 +173,7 @@ fn an_agent_that_cannot_reach_its_service_is_asked_once_by_each_tunnel() {
 }
 
 #[test]
-fn a_client_knows_from_the_code_whether_its_request_may_have_run() {
+fn error_code_shows_whether_the_request_may_have_run() {
     for (tries, code) in [
         ([false, false], "no_upstream"),
         ([false, true], "upstream_lost"),
@@ -183,7 +192,7 @@ fn a_client_knows_from_the_code_whether_its_request_may_have_run() {
 }
 
 #[test]
-fn what_a_drain_of_the_agent_cut_is_lost_and_what_it_did_not_take_may_be_asked_again() {
+fn agent_drain_gives_503_for_unstarted_calls_and_502_for_started_calls() {
     for (started, status, code) in [(false, 503, "draining"), (true, 502, "upstream_lost")] {
         let mut rig = Rig::new(1);
         let mut agent = Agent::online(&mut rig, 0, "a");
@@ -194,25 +203,25 @@ fn what_a_drain_of_the_agent_cut_is_lost_and_what_it_did_not_take_may_be_asked_a
         let text = rig.text(client);
         let head = format!("HTTP/1.1 {status} ");
         assert!(text.starts_with(&head) && text.contains(code), "{text}");
-        assert!(!text.contains("this node"), "the node is well: {text}");
+        assert!(!text.contains("this node"), "the error does not blame the node: {text}");
     }
 }
 
 #[test]
-fn a_second_try_never_goes_where_the_first_failed() {
+fn retry_never_uses_the_tunnel_that_failed() {
     for _ in 0..20 {
         let mut rig = Rig::new(1);
         let mut agent = Agent::online(&mut rig, 0, "a");
         let client = rig.ask(0, GET);
         let (stream, _) = agent.called(&mut rig);
         agent.reset(&mut rig, stream, false);
-        assert!(agent.called.is_empty(), "there is nobody else");
+        assert!(agent.called.is_empty(), "the failed tunnel gets no retry");
         assert_eq!(status(&mut rig, client), 502);
     }
 }
 
 #[test]
-fn nothing_is_tried_again_once_some_of_its_response_was_seen() {
+fn request_is_not_retried_after_its_response_has_started() {
     let mut rig = Rig::new(1);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let client = rig.ask(0, GET);
@@ -222,11 +231,11 @@ fn nothing_is_tried_again_once_some_of_its_response_was_seen() {
     agents[first].reset(&mut rig, stream, false);
     agents[1 - first].pump(&mut rig);
     assert!(agents[1 - first].called.is_empty());
-    assert!(rig.finished.contains(&client), "a response that is visibly cut");
+    assert!(rig.finished.contains(&client), "the client can detect the truncated response");
 }
 
 #[test]
-fn a_second_try_sends_no_more_than_its_own_callee_takes() {
+fn retry_respects_the_flow_control_window_of_the_new_agent() {
     let window = Limits::default().window_bytes;
     let body = "x".repeat(window);
     let some = window / 2 + 1;
@@ -244,11 +253,11 @@ fn a_second_try_sends_no_more_than_its_own_callee_takes() {
     let words = agents[second].heard(&mut rig, stream);
     let count = |word: &Word| if let Word::Data { bytes, .. } = word { bytes.len() } else { 0 };
     assert_eq!(words.iter().map(count).sum::<usize>(), window);
-    assert_eq!(agents[second].closed, None, "the tunnel stands");
+    assert_eq!(agents[second].closed, None, "the tunnel stays open");
 }
 
 #[test]
-fn a_client_that_vanishes_leaves_no_call_behind() {
+fn client_disconnect_resets_and_releases_its_call() {
     for lost in [true, false] {
         let mut rig = Rig::new(2);
         let mut agent = Agent::online(&mut rig, 1, "a");
@@ -269,7 +278,7 @@ fn a_client_that_vanishes_leaves_no_call_behind() {
 }
 
 #[test]
-fn a_client_that_is_too_slow_leaves_no_call_behind() {
+fn client_write_timeout_resets_and_releases_its_call() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -290,7 +299,7 @@ fn a_client_that_is_too_slow_leaves_no_call_behind() {
 }
 
 #[test]
-fn a_tunnel_that_dies_takes_its_calls_and_its_route_along() {
+fn lost_tunnel_fails_its_calls_and_removes_its_route() {
     for lost in [true, false] {
         let mut rig = Rig::new(2);
         let mut agent = Agent::online(&mut rig, 0, "a");
@@ -313,13 +322,13 @@ fn a_tunnel_that_dies_takes_its_calls_and_its_route_along() {
         for worker in [0, 1] {
             let late = rig.ask(worker, GET);
             let text = rig.text(late);
-            assert!(text.contains("\"no_upstream\""), "nobody serves it any more: {text}");
+            assert!(text.contains("\"no_upstream\""), "the endpoint has no upstream: {text}");
         }
     }
 }
 
 #[test]
-fn a_silent_agent_is_lost_after_two_heartbeats() {
+fn silent_agent_is_unregistered_after_two_heartbeats() {
     let mut rig = Rig::new(1);
     let _silent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, POST);
@@ -331,7 +340,7 @@ fn a_silent_agent_is_lost_after_two_heartbeats() {
 }
 
 #[test]
-fn a_call_that_crosses_the_end_of_its_tunnel_goes_elsewhere() {
+fn call_that_races_with_tunnel_loss_is_retried_on_another_tunnel() {
     let mut rig = Rig::new(2);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     rig.ask(1, POST);
@@ -347,7 +356,7 @@ fn a_call_that_crosses_the_end_of_its_tunnel_goes_elsewhere() {
 }
 
 #[test]
-fn however_many_calls_come_in_the_turn_in_which_a_tunnel_ends_none_has_started_there() {
+fn all_posts_that_arrive_in_the_same_poll_as_tunnel_loss_are_retried() {
     let mut rig = Rig::new(1);
     let [lost, mut other] = [(); 2].map(|()| Agent::online(&mut rig, 0, "a"));
     let clients = [(); 3 * BATCH].map(|()| rig.accept(0, Port::Proxy));
@@ -360,7 +369,7 @@ fn however_many_calls_come_in_the_turn_in_which_a_tunnel_ends_none_has_started_t
 }
 
 #[test]
-fn raw_bytes_that_are_cut_in_the_turn_of_their_end_get_no_fin_however_many_others_ask_between() {
+fn upgraded_stream_that_is_reset_right_after_its_end_sends_no_fin_under_load() {
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 1, "a");
     let client = rig.ask(0, &GET.replace("Host", "Connection: upgrade\r\nUpgrade: x\r\nHost"));
@@ -382,7 +391,7 @@ fn raw_bytes_that_are_cut_in_the_turn_of_their_end_get_no_fin_however_many_other
 }
 
 #[test]
-fn the_callee_may_send_as_much_as_the_client_takes() {
+fn agent_gets_response_credit_only_as_the_client_reads() {
     let window = Limits::default().window_bytes;
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 1, "a");
@@ -397,13 +406,13 @@ fn the_callee_may_send_as_much_as_the_client_takes() {
     };
     assert_eq!(credit(agent.heard(&mut rig, stream)), window);
     agent.say(&mut rig, stream, data(&vec![b'x'; window], false));
-    assert_eq!(credit(agent.heard(&mut rig, stream)), 0, "the client has taken nothing");
+    assert_eq!(credit(agent.heard(&mut rig, stream)), 0, "the client has read nothing");
     rig.take(client, usize::MAX);
-    assert!(credit(agent.heard(&mut rig, stream)) >= window, "as many again, or more");
+    assert!(credit(agent.heard(&mut rig, stream)) >= window, "at least one window is returned");
 }
 
 #[test]
-fn a_client_that_is_behind_misses_hints_but_is_told_to_continue() {
+fn slow_client_misses_early_hints_but_gets_100_continue() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -425,7 +434,7 @@ fn a_client_that_is_behind_misses_hints_but_is_told_to_continue() {
 }
 
 #[test]
-fn a_client_hears_nothing_that_is_between_pico_and_its_agent() {
+fn internal_and_hop_by_hop_headers_are_not_forwarded() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -439,7 +448,7 @@ fn a_client_hears_nothing_that_is_between_pico_and_its_agent() {
 }
 
 #[test]
-fn a_tunnel_that_is_being_closed_takes_no_calls() {
+fn closing_tunnel_accepts_no_new_calls() {
     let mut rig = Rig::new(1);
     let _silent = Agent::online(&mut rig, 0, "a");
     rig.pass(Limits::default().heartbeat * 2);

@@ -29,14 +29,14 @@ fn arrives(chunks: &[&str]) -> (Option<String>, Vec<Word>) {
 }
 
 #[test]
-fn a_body_that_ends_soon_goes_on_with_its_length_and_the_offer() {
+fn short_chunked_upgrade_request_gets_a_content_length_and_keeps_its_upgrade() {
     let (length, words) = arrives(&["1\r\na\r", "\n2\r\nbc\r\n0\r\n", "\r\nraw"]);
     assert_eq!((length.as_deref(), &body(&words)[..]), (Some("3"), &b"abc"[..]));
     assert_eq!(arrives(&["0\r\n\r\n"]).0.as_deref(), Some("0"));
 }
 
 #[test]
-fn any_other_goes_on_whole_as_an_ordinary_request() {
+fn slow_large_or_trailered_chunked_request_is_forwarded_without_its_upgrade() {
     let (length, words) = arrives(&["1\r\na\r\n"]);
     assert_eq!((length, &body(&words)[..]), (None, &b"a"[..]));
     let (length, words) = arrives(&["1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n"]);

@@ -123,7 +123,7 @@ impl Net {
 }
 
 #[test]
-fn the_parts_of_all_workers_and_nodes_are_merged() {
+fn cluster_status_merges_results_from_all_workers_and_nodes() {
     let mut net = Net::new(1);
     let mut other = Rig::among(3, settings(1)).with_details();
     let _agents = [0, 2, 2].map(|worker| Agent::online(&mut other, worker, "far"));
@@ -143,13 +143,13 @@ fn the_parts_of_all_workers_and_nodes_are_merged() {
 }
 
 #[test]
-fn each_node_without_a_part_is_listed_with_the_reason() {
+fn cluster_status_lists_each_missing_node_with_a_reason() {
     let mut net = Net::new(7);
     net.peers.remove(&7);
     net.gossip(Duration::from_secs(20));
     let operator = send(&mut net.rig, "/status/cluster");
     let dials = net.dials();
-    assert!(!dials.contains_key(&7), "a dead node is not asked");
+    assert!(!dials.contains_key(&7), "a dead node is not queried");
     net.refuse(dials[&1]);
     net.serve(dials[&2], |_| http(404, "{}"));
     net.serve(dials[&3], |_| http(503, "{}"));
@@ -168,7 +168,7 @@ fn each_node_without_a_part_is_listed_with_the_reason() {
 }
 
 #[test]
-fn a_silent_worker_makes_the_result_partial() {
+fn unresponsive_worker_makes_cluster_status_partial() {
     let mut rig = Rig::with(2, settings(0)).with_details();
     let _agents = [0, 1].map(|worker| Agent::online(&mut rig, worker, "a"));
     rig.deaf.insert(1);
@@ -180,7 +180,7 @@ fn a_silent_worker_makes_the_result_partial() {
 }
 
 #[test]
-fn a_silent_control_plane_is_a_timeout() {
+fn unresponsive_control_plane_gives_504() {
     let mut rig = Rig::with(1, settings(0)).with_details();
     rig.deaf.insert(1);
     let operator = send(&mut rig, "/status/cluster");
@@ -189,7 +189,7 @@ fn a_silent_control_plane_is_a_timeout() {
 }
 
 #[test]
-fn a_large_cluster_is_asked_a_few_nodes_at_a_time() {
+fn large_cluster_is_queried_16_nodes_at_a_time() {
     let mut net = Net::new(18);
     let operator = send(&mut net.rig, "/status/cluster");
     for expected in [16, 2, 0] {
@@ -203,7 +203,7 @@ fn a_large_cluster_is_asked_a_few_nodes_at_a_time() {
 }
 
 #[test]
-fn queries_and_their_requests_are_limited() {
+fn concurrent_cluster_queries_and_their_peer_requests_are_limited() {
     let mut net = Net::new(2);
     let operators: Vec<At> = (0..32).map(|_| send(&mut net.rig, "/status/cluster")).collect();
     assert_eq!(net.rig.dials.len(), 48);

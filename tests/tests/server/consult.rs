@@ -64,7 +64,7 @@ fn begin(rig: &mut Rig) -> At {
 }
 
 #[test]
-fn a_node_that_drains_is_consulted_until_it_has_left() {
+fn draining_node_answers_gossip_syncs_but_refuses_new_links() {
     let mut rig = Rig::among(1, limited(Limits::default()));
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -121,7 +121,7 @@ fn acknowledge(rig: &mut Rig, boot: u64, there: SocketAddr) {
 }
 
 #[test]
-fn a_node_that_leaves_is_consulted_until_others_know_it() {
+fn leaving_node_answers_gossip_syncs_until_a_peer_acknowledges_its_departure() {
     let settings = Settings { drain_delay: Duration::ZERO, ..limited(Limits::default()) };
     let mut rig = Rig::among(2, settings);
     let there: SocketAddr = "10.0.0.7:8004".parse().unwrap();
@@ -132,7 +132,10 @@ fn a_node_that_leaves_is_consulted_until_others_know_it() {
     // announcement is lost.
     rig.pass(Duration::from_millis(100));
     assert!(rig.unlistened.contains(&(0, Port::Proxy)) && !rig.is_done());
-    assert!(!rig.unlistened.iter().any(|(_, port)| *port == Port::Gossip), "it is a member");
+    assert!(
+        !rig.unlistened.iter().any(|(_, port)| *port == Port::Gossip),
+        "the node is still a cluster member"
+    );
     let (_, text) = consult(&mut rig);
     assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
     let (head, body) = question();
@@ -145,14 +148,14 @@ fn a_node_that_leaves_is_consulted_until_others_know_it() {
     }
     acknowledge(&mut rig, 7, there);
     for worker in 0..2 {
-        assert!(rig.unlistened.contains(&(worker, Port::Gossip)), "now it is none");
+        assert!(rig.unlistened.contains(&(worker, Port::Gossip)), "the node has left the cluster");
     }
     rig.pass(Limits::default().linger_timeout);
     assert!(rig.is_done());
 }
 
 #[test]
-fn consultations_are_so_many_at_once_and_no_more() {
+fn concurrent_gossip_syncs_are_limited() {
     let limits = Limits { consults: 3, ..Limits::default() };
     let mut rig = Rig::among(1, limited(limits));
     let open: Vec<At> = (0..3).map(|_| begin(&mut rig)).collect();
@@ -168,7 +171,7 @@ fn consultations_are_so_many_at_once_and_no_more() {
 }
 
 #[test]
-fn a_consultation_that_does_not_come_to_its_end_is_closed() {
+fn unfinished_gossip_sync_times_out() {
     let mut rig = Rig::among(1, limited(Limits { consults: 1, ..Limits::default() }));
     let slow = begin(&mut rig);
     for _ in 0..9 {
@@ -183,7 +186,7 @@ fn a_consultation_that_does_not_come_to_its_end_is_closed() {
 }
 
 #[test]
-fn a_full_node_is_consulted_if_clients_have_filled_it_and_else_refuses() {
+fn full_node_answers_gossip_syncs_if_filled_by_clients_but_not_by_agents() {
     for (port, answer) in [(Port::Proxy, "HTTP/1.1 200 "), (Port::Upstream, "\"overloaded\"")] {
         let mut rig = Rig::among(1, limited(Limits { connections: 1, ..Limits::default() }));
         let busy = rig.accept(0, port);
@@ -194,7 +197,7 @@ fn a_full_node_is_consulted_if_clients_have_filled_it_and_else_refuses() {
 }
 
 #[test]
-fn a_namesake_does_not_cut_a_drain() {
+fn duplicate_node_id_does_not_abort_a_drain() {
     let mut rig = Rig::among(1, limited(Limits::default()));
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -207,13 +210,13 @@ fn a_namesake_does_not_cut_a_drain() {
         |note: &pico_core::note::Note| matches!(note, pico_core::note::Note::Namesake { .. });
     assert!(rig.notes.iter().any(told), "{:?}", rig.notes);
     rig.pass(Duration::from_secs(10));
-    assert_eq!(rig.text(client), "", "its request is still under way");
+    assert_eq!(rig.text(client), "", "the request is still in flight");
     agent.respond(&mut rig, stream, &[], true);
     assert!(rig.text(client).starts_with("HTTP/1.1 200 "));
 }
 
 #[test]
-fn a_node_knows_that_it_stood_still_whatever_ticks_came_before() {
+fn node_waits_for_routes_after_a_process_stall_even_with_an_early_tick() {
     for early in [false, true] {
         let mut rig = Rig::among(1, limited(Limits::default()));
         meet(&mut rig, 7, "other", "10.0.0.7:8004".parse().unwrap());
@@ -225,7 +228,7 @@ fn a_node_knows_that_it_stood_still_whatever_ticks_came_before() {
         rig.tick(due + Duration::from_millis(2_999));
         let client = rig.ask(0, GET);
         rig.pass(Duration::from_secs(1));
-        assert_eq!(rig.text(client), "", "somebody may have begun to serve it meanwhile");
+        assert_eq!(rig.text(client), "", "an agent may have registered during the stall");
         rig.pass(Duration::from_secs(3));
         assert!(rig.text(client).contains("\"no_upstream\""));
     }

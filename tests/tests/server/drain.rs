@@ -34,12 +34,12 @@ fn pass(rig: &mut Rig, agent: &mut Agent, span: Duration) {
 }
 
 #[test]
-fn new_requests_are_served_until_the_delay_is_over() {
+fn new_requests_are_served_during_the_drain_delay() {
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.drain();
     agent.pump(&mut rig);
-    assert!(agent.peer_drains, "agents are told at once");
+    assert!(agent.peer_drains, "agents are notified immediately");
     rig.pass(just_before(delay()));
     agent.pump(&mut rig);
     let client = rig.ask(1, GET);
@@ -47,16 +47,19 @@ fn new_requests_are_served_until_the_delay_is_over() {
     agent.respond(&mut rig, stream, &[], true);
     let text = rig.text(client);
     assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
-    assert!(text.contains("Connection: close\r\n"), "the next one is to go elsewhere: {text}");
+    assert!(text.contains("Connection: close\r\n"), "the connection is not kept alive: {text}");
     let idle = rig.accept(1, Port::Proxy);
     rig.pass(just_before(delay()));
-    assert!(!rig.closed.contains(&idle), "the last request has begun the delay anew");
+    assert!(!rig.closed.contains(&idle), "the last request restarted the delay");
     rig.pass(Duration::from_millis(1) + Limits::default().linger_timeout);
-    assert!(rig.closed.contains(&idle) || rig.finished.contains(&idle), "now nobody is served");
+    assert!(
+        rig.closed.contains(&idle) || rig.finished.contains(&idle),
+        "idle connections are closed after the delay"
+    );
 }
 
 #[test]
-fn a_balancer_that_looks_rarely_loses_nothing_for_half_of_the_grace_period() {
+fn new_requests_extend_the_drain_delay_up_to_half_the_grace_period() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.drain();
@@ -68,7 +71,10 @@ fn a_balancer_that_looks_rarely_loses_nothing_for_half_of_the_grace_period() {
         let client = rig.ask(0, GET);
         agent.pump(&mut rig);
         if served + step >= half {
-            assert!(rig.text(client).is_empty() || rig.closed.contains(&client), "it had its time");
+            assert!(
+                rig.text(client).is_empty() || rig.closed.contains(&client),
+                "half of the grace period has passed"
+            );
             return;
         }
         let (stream, _) = agent.called(&mut rig);
@@ -80,7 +86,7 @@ fn a_balancer_that_looks_rarely_loses_nothing_for_half_of_the_grace_period() {
 }
 
 #[test]
-fn an_admin_port_says_at_once_that_the_node_is_not_ready() {
+fn readiness_check_fails_as_soon_as_a_drain_starts() {
     let mut rig = Rig::new(2);
     let ready = "GET /ready HTTP/1.1\r\nHost: x\r\n\r\n";
     for (drained, status) in [(false, "200"), (true, "503")] {
@@ -95,7 +101,7 @@ fn an_admin_port_says_at_once_that_the_node_is_not_ready() {
 }
 
 #[test]
-fn a_drain_waits_for_the_calls_of_every_worker_and_then_ends() {
+fn drain_waits_for_calls_in_flight_on_all_workers() {
     let mut rig = Rig::new(3);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let clients = [rig.ask(1, GET), rig.ask(2, GET)];
@@ -104,8 +110,8 @@ fn a_drain_waits_for_the_calls_of_every_worker_and_then_ends() {
     assert!(rig.notes.contains(&Note::Draining { calls: 2 }));
     pass(&mut rig, &mut agent, delay() * 4);
     for (client, stream) in clients.into_iter().zip(calls) {
-        assert!(!rig.is_done(), "a call is under way");
-        assert_eq!(agent.closed, None, "its tunnel stands");
+        assert!(!rig.is_done(), "a call is in flight");
+        assert_eq!(agent.closed, None, "the tunnel stays open");
         agent.respond(&mut rig, stream, &[], true);
         let text = rig.text(client);
         assert!(text.starts_with("HTTP/1.1 200 ") && text.contains("Connection: close"), "{text}");
@@ -113,18 +119,18 @@ fn a_drain_waits_for_the_calls_of_every_worker_and_then_ends() {
     }
     agent.pump(&mut rig);
     rig.eof(agent.at);
-    assert!(rig.is_done(), "without waiting for anything else");
+    assert!(rig.is_done(), "the drain ends right after the last call");
     assert!(rig.notes.contains(&Note::Drained { cut: 0 }));
 }
 
 #[test]
-fn who_was_waiting_to_be_accepted_is_served() {
+fn drain_serves_connections_in_the_accept_queue() {
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.crowded = true;
     rig.drain();
     pass(&mut rig, &mut agent, delay() * 2);
-    assert!(!rig.is_done() && agent.closed.is_none(), "somebody may be waiting");
+    assert!(!rig.is_done() && agent.closed.is_none(), "the accept queue is not empty yet");
     let client = rig.ask(1, GET);
     let (stream, _) = agent.called(&mut rig);
     agent.respond(&mut rig, stream, &[], true);
@@ -137,7 +143,7 @@ fn who_was_waiting_to_be_accepted_is_served() {
 }
 
 #[test]
-fn what_does_not_end_is_cut_when_patience_is_over() {
+fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
     // Use a grace period that is shorter than the response timeout.
     let patience = Limits::default().response_timeout / 2;
     let mut rig = Rig::with(2, Settings { grace_period: patience, ..Settings::default() });
@@ -162,11 +168,11 @@ fn what_does_not_end_is_cut_when_patience_is_over() {
     let mut told: Vec<_> = told.collect();
     told.sort_unstable_by_key(|(status, _)| *status);
     let cut = [(200, Some(Reason::UpstreamLost)), (503, Some(Reason::Draining))];
-    assert_eq!(told, cut, "each has its line");
+    assert_eq!(told, cut, "each aborted request is logged");
 }
 
 #[test]
-fn a_tunnel_that_opens_during_a_drain_is_refused_or_told() {
+fn new_tunnel_is_refused_during_a_drain() {
     let mut rig = Rig::new(1);
     rig.drain();
     let late = rig.accept(0, Port::Upstream);
@@ -180,7 +186,7 @@ fn a_tunnel_that_opens_during_a_drain_is_refused_or_told() {
 }
 
 #[test]
-fn a_drain_without_anybody_ends_when_its_delay_does() {
+fn idle_node_finishes_draining_after_the_drain_delay() {
     let mut rig = Rig::new(2);
     rig.drain();
     rig.pass(just_before(delay()));
@@ -190,7 +196,7 @@ fn a_drain_without_anybody_ends_when_its_delay_does() {
 }
 
 #[test]
-fn from_the_beginning_of_a_drain_clients_are_told_to_ask_again_elsewhere() {
+fn responses_have_connection_close_as_soon_as_a_drain_starts() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let (idle, asking) = (rig.accept(0, Port::Proxy), rig.ask(0, GET));
@@ -199,7 +205,7 @@ fn from_the_beginning_of_a_drain_clients_are_told_to_ask_again_elsewhere() {
     agent.respond(&mut rig, stream, &[], true);
     let text = rig.text(asking);
     assert!(text.starts_with("HTTP/1.1 200 ") && text.contains("Connection: close\r\n"), "{text}");
-    assert!(!rig.finished.contains(&idle), "who is idle has not heard of it");
+    assert!(!rig.finished.contains(&idle), "an idle connection stays open");
     // The idle client's next request is still served, with `Connection: close`.
     rig.receive(idle, GET.as_bytes());
     let (stream, _) = agent.called(&mut rig);
@@ -208,7 +214,7 @@ fn from_the_beginning_of_a_drain_clients_are_told_to_ask_again_elsewhere() {
 }
 
 #[test]
-fn a_client_of_http_2_is_sent_away_in_a_pause_or_after_a_while() {
+fn draining_node_sends_http2_goaway_when_idle_or_after_a_timeout() {
     const GOAWAY: &str = "\0\0\x08\x07\0\0\0\0\0";
     let patience = Limits::default().linger_timeout;
     for (answered, due) in [(true, patience / 8), (false, patience)] {

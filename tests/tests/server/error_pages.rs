@@ -29,7 +29,7 @@ fn offline(rig: &mut Rig, client: At, method: &str, headers: &str) -> String {
 }
 
 #[test]
-fn only_a_navigation_gets_a_page() {
+fn only_browser_navigation_gets_an_html_error_page() {
     const HTML: &str = "Accept: text/html,application/xhtml+xml,*/*;q=0.8\r\n";
     const UPGRADE: &str = "Upgrade-Insecure-Requests: 1\r\n";
     const JSON: &str = "\r\n\r\n{\"error\":\"no agent is available for this endpoint\",\
@@ -59,7 +59,7 @@ fn only_a_navigation_gets_a_page() {
 }
 
 #[test]
-fn head_gets_the_headers_of_the_page() {
+fn head_request_gets_the_error_page_headers_without_a_body() {
     let mut rig = Rig::new(1);
     let client = rig.accept(0, Port::Proxy);
     let headers = format!("{NAVIGATE}X-Pico-Endpoint: a\r\n");
@@ -71,7 +71,7 @@ fn head_gets_the_headers_of_the_page() {
 }
 
 #[test]
-fn a_new_template_applies_to_open_connections() {
+fn new_error_page_template_applies_to_open_connections() {
     let mut rig = Rig::new(1);
     let client = rig.accept(0, Port::Proxy);
     let page = ErrorPage::parse("<p>{{status}} {{code}} {{request_id}}").unwrap();
@@ -83,7 +83,7 @@ fn a_new_template_applies_to_open_connections() {
 }
 
 #[test]
-fn a_fault_that_the_agent_reports_gets_a_page() {
+fn error_reported_by_the_agent_gets_an_html_error_page() {
     for (reason, title) in [(Reason::ServiceUnreachable, "is down"), (Reason::Paused, "is paused")]
     {
         let mut rig = Rig::new(1);
@@ -102,7 +102,7 @@ fn a_fault_that_the_agent_reports_gets_a_page() {
 }
 
 #[test]
-fn the_entry_node_replaces_the_denial_of_an_agent_but_no_response_of_a_service() {
+fn error_page_replaces_an_agent_denial_but_not_a_service_response() {
     let mut cluster = Cluster::new(&[1, 1]);
     let agent = cluster.agent(1, 0, "a");
     let challenge = ("www-authenticate", "Basic realm=\"a\"");
@@ -130,7 +130,7 @@ fn the_entry_node_replaces_the_denial_of_an_agent_but_no_response_of_a_service()
 }
 
 #[test]
-fn an_http2_client_that_grants_no_credit_gets_few_pages() {
+fn buffered_error_pages_are_limited_for_an_http2_client_with_a_zero_window() {
     let mut rig = Rig::new(1);
     let client = rig.accept(0, Port::Proxy);
     let window = |size: u32| frame(4, 0, 0, &[&[0, 4][..], &size.to_be_bytes()].concat());

@@ -31,7 +31,7 @@ fn newcomer(rig: &mut Rig, agent: &mut Agent, others: &[At]) -> Vec<At> {
 }
 
 #[test]
-fn the_idle_go_first_then_the_longest_stalled_and_never_who_waits_for_a_service() {
+fn eviction_takes_idle_then_longest_stalled_clients_and_spares_those_awaiting_a_response() {
     let (mut rig, mut agent) = node(5);
     let waits = rig.ask(0, GET);
     agent.called(&mut rig);
@@ -51,13 +51,16 @@ fn the_idle_go_first_then_the_longest_stalled_and_never_who_waits_for_a_service(
     rig.receive(sender, b"more");
     rig.pass(SECOND * 5);
     let operator = rig.accept(0, Port::Admin);
-    assert!(rig.closed.is_empty(), "it needs no room");
+    assert!(rig.closed.is_empty(), "an admin connection evicts nothing");
     rig.lose(operator);
     let all = [idle, reader, head, sender, waits];
     for next in &all[..4] {
         assert_eq!(newcomer(&mut rig, &mut agent, &all), [*next]);
     }
-    assert!(rig.finished.contains(&idle) && !rig.finished.contains(&reader), "one is cut");
+    assert!(
+        rig.finished.contains(&idle) && !rig.finished.contains(&reader),
+        "only the idle connection is closed gracefully"
+    );
     let told = agent.heard(&mut rig, download);
     assert!(matches!(told.last(), Some(Word::Reset(reset)) if reset.reason == Reason::Canceled));
     let late = rig.ask(0, GET);
@@ -65,7 +68,7 @@ fn the_idle_go_first_then_the_longest_stalled_and_never_who_waits_for_a_service(
 }
 
 #[test]
-fn who_has_just_come_goes_after_the_stalled_and_who_has_just_paused_stays() {
+fn eviction_takes_stalled_before_new_connections_and_spares_a_briefly_paused_upload() {
     let (mut rig, mut agent) = node(3);
     let stalled = rig.ask(0, UPLOAD);
     agent.called(&mut rig);
@@ -82,7 +85,7 @@ fn who_has_just_come_goes_after_the_stalled_and_who_has_just_paused_stays() {
 }
 
 #[test]
-fn however_many_clients_come_they_leave_room_for_agents() {
+fn client_flood_leaves_connection_slots_for_agents() {
     let (mut rig, _agent) = node(64);
     for _ in 0..200 {
         let client = rig.accept(0, Port::Proxy);
@@ -96,7 +99,7 @@ fn however_many_clients_come_they_leave_room_for_agents() {
 }
 
 #[test]
-fn operators_who_leave_their_connections_open_make_room_too() {
+fn idle_admin_connections_are_evicted() {
     let (mut rig, mut agent) = node(2);
     let all = [(); 100].map(|()| {
         let operator = rig.accept(0, Port::Admin);
@@ -110,13 +113,16 @@ fn operators_who_leave_their_connections_open_make_room_too() {
 }
 
 #[test]
-fn who_says_nothing_at_the_ports_of_agents_and_operators_makes_room_after_a_second() {
+fn silent_agent_and_admin_connections_can_be_evicted_after_one_second() {
     for port in [Port::Upstream, Port::Admin] {
         let (mut rig, mut agent) = node(2);
         let all = [(); 2].map(|()| rig.accept(0, port));
         rig.pass(SECOND / 2);
         let early = rig.ask(0, GET);
-        assert!(rig.text(early).starts_with("HTTP/1.1 503 "), "both may be about to ask");
+        assert!(
+            rig.text(early).starts_with("HTTP/1.1 503 "),
+            "both connections are too new to evict"
+        );
         rig.lose(early);
         rig.pass(SECOND / 2);
         assert_eq!(Agent::online(&mut rig, 0, "b").closed, None);
@@ -126,7 +132,7 @@ fn who_says_nothing_at_the_ports_of_agents_and_operators_makes_room_after_a_seco
 }
 
 #[test]
-fn a_large_worker_in_which_nobody_could_go_is_not_looked_through_again_at_once() {
+fn failed_eviction_scan_of_many_connections_is_not_repeated_immediately() {
     let (mut rig, mut agent) = node(1_000);
     let silent = [(); 1_000].map(|()| rig.accept(0, Port::Upstream));
     let half = Duration::from_micros(500);

@@ -41,7 +41,7 @@ fn links_up(c: &Cluster) -> u64 {
 }
 
 #[test]
-fn full_links_are_joined_by_more_which_close_when_idle() {
+fn extra_links_open_when_links_are_full_and_close_when_idle() {
     let mut c = Cluster::with(&[1, 1], &narrow());
     let modest = c.agent(1, 0, "modest");
     let mut held = Vec::new();
@@ -69,7 +69,7 @@ fn full_links_are_joined_by_more_which_close_when_idle() {
 }
 
 #[test]
-fn calls_that_wait_for_a_link_get_enough_links_whichever_node_has_the_lower_limit() {
+fn queued_calls_get_enough_links_whichever_node_has_the_lower_stream_limit() {
     for limits in [[narrow(), Settings::default()], [Settings::default(), narrow()]] {
         let rig = |(at, settings)| Rig::with(1, Settings { boot: boot(at), ..settings });
         let mut c = Cluster::of(limits.into_iter().enumerate().map(rig).collect());
@@ -108,7 +108,7 @@ fn a_broken_link_affects_only_its_own_calls() {
 }
 
 #[test]
-fn uploads_that_an_agent_answers_but_never_reads_do_not_count_against_the_link() {
+fn answered_but_unread_uploads_do_not_use_up_link_streams() {
     // The link's window is larger than the agent's, so a whole upload fits only the former.
     let window_bytes = 2 * Limits::default().window_bytes;
     let limits = Limits { streams: STREAMS, window_bytes, ..Limits::default() };
@@ -196,7 +196,7 @@ fn stalled_uploads_of_one_endpoint_leave_window_growth_for_another() {
 }
 
 #[test]
-fn tokens_for_other_endpoints_cannot_keep_a_token_from_being_verified() {
+fn token_flood_for_other_endpoints_does_not_block_token_verification() {
     let mut rig = Rig::with(1, Settings { tokens: vec![Port::Proxy], ..Settings::default() });
     let endpoints = vec![EndpointPattern::parse("modest").unwrap()];
     let lasts = std::time::Duration::from_mins(1);

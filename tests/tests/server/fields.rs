@@ -17,7 +17,7 @@ fn wall(rig: &mut Rig, seconds: u64) {
 }
 
 #[test]
-fn a_response_is_dated_when_it_passes_unless_it_has_a_date() {
+fn date_header_is_added_only_to_final_responses_without_one() {
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     for client in [0, 1] {
@@ -33,7 +33,11 @@ fn a_response_is_dated_when_it_passes_unless_it_has_a_date() {
             let dates = last.lines().filter(|line| line.to_lowercase().starts_with("date:"));
             dates.map(str::to_owned).collect::<Vec<_>>()
         };
-        assert_eq!(dates(&mut rig, &[]).len(), client.0, "not before anybody has told the time");
+        assert_eq!(
+            dates(&mut rig, &[]).len(),
+            client.0,
+            "no Date header until the wall clock is set"
+        );
         wall(&mut rig, 784_111_777);
         assert_eq!(dates(&mut rig, &[]), ["Date: Sun, 06 Nov 1994 08:49:37 GMT"]);
         wall(&mut rig, 784_111_700);
@@ -43,12 +47,16 @@ fn a_response_is_dated_when_it_passes_unless_it_has_a_date() {
             assert_eq!(dates(&mut rig, &[field]), [told.to_owned()]);
         }
         let two = [("Date", "1"), ("Date", "2")];
-        assert_eq!(dates(&mut rig, &two), ["Date: 1", "Date: 2"], "nor is any taken away");
+        assert_eq!(
+            dates(&mut rig, &two),
+            ["Date: 1", "Date: 2"],
+            "duplicate Date headers are kept"
+        );
     }
 }
 
 #[test]
-fn what_a_node_says_itself_is_dated_on_every_port_but_that_of_nodes() {
+fn node_responses_have_a_date_header_on_proxy_upstream_and_admin_ports() {
     let mut rig = Rig::new(1);
     wall(&mut rig, 0);
     let dated = "\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\n";
@@ -72,7 +80,7 @@ fn what_a_node_says_itself_is_dated_on_every_port_but_that_of_nodes() {
 }
 
 #[test]
-fn a_service_hears_whether_its_client_came_by_tls() {
+fn x_forwarded_proto_shows_whether_the_client_used_tls() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     for (tls, scheme) in [(false, "http"), (true, "https")] {
@@ -87,7 +95,7 @@ fn a_service_hears_whether_its_client_came_by_tls() {
 }
 
 #[test]
-fn a_service_learns_which_certificate_its_client_has_shown_and_from_nobody_else() {
+fn client_cert_header_carries_the_presented_certificate_and_cannot_be_forged() {
     const FORGED: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\
          Client-Cert: :Zm9yZ2Vk:\r\nClient_Cert: x\r\nclient-cert-chain: :Zm9yZ2Vk:\r\n\r\n";
     let proxies = vec!["192.0.2.7/32".parse().unwrap()];
@@ -108,6 +116,10 @@ fn a_service_learns_which_certificate_its_client_has_shown_and_from_nobody_else(
         let (_, head) = agent.called(&mut rig);
         assert_eq!(head.fields.get("client-cert"), told.map(str::as_bytes), "{shown:?}");
         assert_eq!(head.fields.get("client-cert-chain").is_none(), ours);
-        assert_eq!(head.fields.get("client_cert").is_none(), client_cert, "in this spelling");
+        assert_eq!(
+            head.fields.get("client_cert").is_none(),
+            client_cert,
+            "the spelling with an underscore"
+        );
     }
 }

@@ -83,7 +83,7 @@ fn a_service_that_hangs_until_its_clients_give_up_is_ejected() {
 }
 
 #[test]
-fn a_failing_local_tunnel_loses_its_preference_over_another_node() {
+fn failing_local_tunnel_is_bypassed_for_another_node_until_it_recovers() {
     let mut c = Cluster::new(&[1, 1]);
     c.agent(0, 0, "a");
     c.agent(1, 0, "a");
@@ -96,7 +96,7 @@ fn a_failing_local_tunnel_loses_its_preference_over_another_node() {
 }
 
 #[test]
-fn the_only_upstream_and_equally_failing_ones_keep_their_requests() {
+fn upstream_is_not_ejected_if_it_is_alone_or_all_fail_equally() {
     let mut c = Cluster::new(&[1]);
     c.online(0, 0, "a");
     assert_eq!(calls(&mut c, 40, |_| response(503, &[])), [40]);
@@ -133,7 +133,7 @@ fn an_unhealthy_tcp_agent_is_not_chosen() {
 }
 
 #[test]
-fn a_flapping_agent_causes_few_route_changes_and_its_last_state_counts() {
+fn flapping_agent_causes_few_route_updates_and_its_last_state_wins() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.deaf.insert(1);

@@ -21,7 +21,7 @@ fn three() -> Net {
 }
 
 #[test]
-fn several_tunnels_of_one_agent_are_one_connection() {
+fn several_tunnels_of_one_agent_are_recorded_as_one_connection() {
     let mut net = three();
     let [first, second, extra] = [0, 1, 0].map(|node| net.open(node, "web", agent("a", 1)));
     net.pass(100);
@@ -93,7 +93,7 @@ fn entries_of_both_sides_of_a_partition_survive() {
 }
 
 #[test]
-fn an_agent_that_returns_was_not_killed_and_reports_what_it_saw() {
+fn reconnecting_agent_corrects_the_disconnect_reason_and_reports_its_errors() {
     let mut net = three();
     let tunnel = net.open(0, "web", agent("a", 1));
     net.pass(100);
@@ -113,7 +113,7 @@ fn an_agent_that_returns_was_not_killed_and_reports_what_it_saw() {
 }
 
 #[test]
-fn pauses_and_health_are_recorded_once_and_a_first_check_is_not() {
+fn pause_and_health_changes_are_recorded_once_except_the_first_health_check() {
     let mut net = three();
     let tunnels = [0, 1].map(|node| net.open(node, "web", agent("a", 1)));
     let (available, paused, unhealthy) =
@@ -156,7 +156,7 @@ fn a_crash_loop_is_one_entry_and_is_written_at_a_limited_rate() {
 }
 
 #[test]
-fn an_agent_that_keeps_reconnecting_does_not_displace_another() {
+fn reconnecting_agent_does_not_evict_the_history_of_another_agent() {
     let mut net = Net::new(2, Options::default());
     let quiet = net.open(0, "web", agent("quiet", 1));
     net.pass(5);
@@ -175,7 +175,7 @@ fn an_agent_that_keeps_reconnecting_does_not_displace_another() {
 }
 
 #[test]
-fn refusals_are_coalesced_and_cannot_invent_endpoints() {
+fn refusals_are_coalesced_and_unverified_refusals_list_no_offline_endpoint() {
     let mut net = three();
     for attempt in 0..90 {
         net.refuse(usize::from(attempt % 3), "web", agent("a", attempt), true);
@@ -190,7 +190,7 @@ fn refusals_are_coalesced_and_cannot_invent_endpoints() {
 }
 
 #[test]
-fn a_failed_handshake_is_linked_by_address_and_strangers_displace_no_history() {
+fn failed_handshake_is_attributed_by_address_and_unknown_peers_evict_no_history() {
     let mut net = three();
     let gone = net.open(0, "gone", agent("a", 1));
     net.open(0, "stays", agent("b", 1));
@@ -267,7 +267,7 @@ fn over_the_budget_long_histories_shrink_and_online_endpoints_are_kept() {
 }
 
 #[test]
-fn a_subject_that_fills_the_history_loses_only_its_own_oldest_offline_endpoints() {
+fn token_subject_that_fills_the_history_evicts_only_its_own_oldest_offline_endpoints() {
     let mut net = with_budget(2, 20_000);
     for instance in 1..30 {
         let tunnel = net.open(0, "victim", agent("a", instance));
@@ -311,7 +311,7 @@ fn histories_that_cannot_shrink_are_not_rewritten() {
 }
 
 #[test]
-fn an_agent_that_keeps_changing_its_name_does_not_displace_another_subject() {
+fn agent_with_changing_names_does_not_evict_the_history_of_another_subject() {
     let mut net = Net::new(1, Options::default());
     let quiet = net.open(0, "web", tenant("quiet", "host", 1));
     net.close(&quiet, Cause::TokenRevoked);
@@ -366,7 +366,7 @@ fn offline_endpoints_are_filtered_by_their_latest_activity_and_by_reason() {
 }
 
 #[test]
-fn the_agents_of_an_endpoint_have_their_state_at_that_endpoint() {
+fn agent_list_filtered_by_endpoint_shows_the_state_for_that_endpoint() {
     let mut net = Net::new(1, Options::default());
     let [_, bad] = ["good", "bad"].map(|endpoint| net.open(0, endpoint, agent("a", 1)));
     net.change(&bad, TunnelChange::State(AgentState::Unhealthy));
@@ -433,7 +433,7 @@ fn pages_of_events_with_equal_times_neither_overlap_nor_skip() {
 }
 
 #[test]
-fn an_agents_claims_are_bounded_and_malformed_ones_are_ignored() {
+fn agent_instance_and_outage_headers_are_bounded_and_ignored_if_malformed() {
     let read = |instance: &str, outage: &str| {
         let mut fields = Fields::new();
         fields.push(b"X-Pico-Agent", instance.as_bytes());
@@ -465,7 +465,7 @@ fn the_specification_lists_every_reason_with_its_code() {
 }
 
 #[test]
-fn the_stored_records_in_the_specification_are_understood() {
+fn example_records_in_the_specification_are_decoded() {
     let mut net = Net::new(1, Options::default());
     for row in table::rows(&table::page("history.md"), "record key") {
         let (kind, key) = (Kind::new(row[1].parse().unwrap()).unwrap(), row[0].as_bytes().into());

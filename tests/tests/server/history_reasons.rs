@@ -25,7 +25,7 @@ fn get(rig: &mut Rig, path: &str) -> Value {
 }
 
 #[test]
-fn each_way_in_which_a_tunnel_closes_has_its_reason() {
+fn history_records_the_reason_for_each_kind_of_tunnel_close() {
     type Close = fn(&mut Rig, &mut Agent);
     let cases: [(&str, Close); 7] = [
         ("shutdown", |rig, agent| agent.tell(rig, rpc::Input::Drain)),
@@ -56,7 +56,7 @@ fn each_way_in_which_a_tunnel_closes_has_its_reason() {
 }
 
 #[test]
-fn refusals_without_a_token_for_the_endpoint_stay_out_of_its_record_on_both_ports() {
+fn unauthorized_registrations_are_not_recorded_in_the_endpoint_history() {
     for port in [Port::Upstream, Port::Proxy] {
         let mut rig = rig(vec![Port::Upstream]);
         let register = |rig: &mut Rig, authorization: &str| {

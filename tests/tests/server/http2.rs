@@ -54,7 +54,7 @@ fn forwarded(pieces: &[Vec<u8>]) -> Option<RequestHead> {
 }
 
 #[test]
-fn a_body_that_follows_its_headers_closely_gets_a_length() {
+fn body_that_arrives_soon_after_its_headers_gets_a_content_length() {
     let open = |method| request(1, method, &[], false);
     let full = || data(&[0; 16_384], false);
     let cases: [(Vec<Vec<u8>>, Option<&str>); 12] = [
@@ -89,7 +89,7 @@ fn a_streaming_request_starts_after_a_short_wait() {
 }
 
 #[test]
-fn a_request_that_is_canceled_while_it_waits_is_only_logged() {
+fn request_canceled_before_forwarding_is_logged_but_not_forwarded() {
     let (mut rig, mut agent, client) = connect();
     rig.receive(client, &request(1, "POST", &[], false));
     rig.receive(client, &frame(3, 0, 1, &[0, 0, 0, 8]));
@@ -112,7 +112,7 @@ fn header_names_get_their_conventional_capitals() {
 }
 
 #[test]
-fn malformed_requests_are_logged_without_their_secrets_until_they_flood() {
+fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
     let (mut rig, _agent, client) = connect();
     let events = |rig: &mut Rig| -> Vec<(Option<String>, u64)> {
         let malformed = |event| {

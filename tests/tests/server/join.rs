@@ -125,7 +125,7 @@ fn at(host: &str) -> SocketAddr {
 }
 
 #[test]
-fn a_name_that_was_looked_up_is_used_whatever_becomes_of_the_others() {
+fn resolved_seed_is_contacted_without_waiting_for_other_lookups() {
     let mut rig = Rig::new(&["slow", "quick"], false);
     let quick = rig.asked.iter().position(|(_, _, host)| host == "quick").unwrap();
     let (_, ask, _) = rig.asked.remove(quick);
@@ -138,7 +138,7 @@ fn a_name_that_was_looked_up_is_used_whatever_becomes_of_the_others() {
 }
 
 #[test]
-fn a_name_that_cannot_be_looked_up_is_tried_again_soon_and_then_less_often() {
+fn failed_seed_lookup_is_retried_with_exponential_backoff() {
     let mut rig = Rig::new(&["name"], false);
     let mut times = Vec::new();
     for round in 0..9 {
@@ -154,7 +154,7 @@ fn a_name_that_cannot_be_looked_up_is_tried_again_soon_and_then_less_often() {
 }
 
 #[test]
-fn a_node_that_finds_nobody_says_why_again_and_again() {
+fn node_without_peers_repeatedly_logs_why_each_seed_failed() {
     let join = ["no-name", "10.0.0.7", "stranger", "locked", "myself", "::1"];
     let mut rig = Rig::new(&join, false);
     rig.resolve(|host| match host {
@@ -196,11 +196,11 @@ fn a_node_that_finds_nobody_says_why_again_and_again() {
             "{round}"
         );
     }
-    assert_eq!(all.len(), 5 * 5, "and at 5 s: {all:?}");
+    assert_eq!(all.len(), 5 * 5, "five rounds, including one at 5 s: {all:?}");
 }
 
 #[test]
-fn a_node_whose_list_names_it_alone_has_nothing_to_warn_of() {
+fn node_that_is_its_own_only_seed_logs_no_warning() {
     let mut rig = Rig::new(&["myself", "10.0.0.1"], false);
     for _ in 0..200 {
         rig.resolve(|_| Ok(vec![at("10.0.0.1")]));
@@ -214,7 +214,7 @@ fn a_node_whose_list_names_it_alone_has_nothing_to_warn_of() {
 fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
     rig.hear(Input::Connected { conn, peer });
     let count = rig.node.outbox(conn).map_or(0, |outbox| outbox.pieces().map(<[u8]>::len).sum());
-    assert!(count > 0, "it asks");
+    assert!(count > 0, "the node sends a sync request");
     rig.hear(Input::Sent { conn, count });
     let mut body = BytesMut::new();
     Envelope { cluster: "another", from: Boot(77) }.put(&mut body);
@@ -225,7 +225,7 @@ fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
 }
 
 #[test]
-fn a_node_that_has_restarted_has_not_left() {
+fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
     let mut rig = Rig::new(&[], false);
     for boot in [5, 6] {
         let member = Member {
@@ -247,11 +247,11 @@ fn a_node_that_has_restarted_has_not_left() {
     let found = Note::NodeFound { node: five(), addr: at("10.0.0.5") };
     let gone = Note::NodeGone { node: five(), why: Gone::Restarted };
     let notes: Vec<&Note> = rig.notes.iter().map(|(_, note)| note).collect();
-    assert_eq!(notes[1..], [&found, &gone, &found], "behind what says that it is ready");
+    assert_eq!(notes[1..], [&found, &gone, &found], "the events after `Joined`");
 }
 
 #[test]
-fn a_node_that_is_to_end_without_others_ends() {
+fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
     for abort in [false, true] {
         let mut rig = Rig::new(&["name"], abort);
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
@@ -264,7 +264,7 @@ fn a_node_that_is_to_end_without_others_ends() {
 }
 
 #[test]
-fn a_node_that_is_told_to_stop_before_it_is_ready_does_not_say_that_it_is() {
+fn node_that_drains_while_joining_never_reports_ready() {
     let mut rig = Rig::new(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
     rig.node.handle(rig.now, Input::Letter(Message::Node(ToNode::Drain)));

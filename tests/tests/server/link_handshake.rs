@@ -33,7 +33,7 @@ fn answer(own: Boot, port: Port, request: &str) -> String {
 }
 
 #[test]
-fn a_node_agrees_to_a_link_and_says_which_run_of_it_this_is() {
+fn node_accepts_a_link_and_returns_its_instance_id() {
     let request = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
     let text = answer(Boot(0xabc), Port::Gossip, &request);
     let head = text.split_once("\r\n\r\n").map(|(head, _)| head.to_owned()).unwrap();
@@ -43,7 +43,7 @@ fn a_node_agrees_to_a_link_and_says_which_run_of_it_this_is() {
 }
 
 #[test]
-fn whatever_does_not_ask_for_a_link_as_it_should_is_refused() {
+fn invalid_link_handshakes_are_refused() {
     let get = |path: &str, fields: &str| format!("GET {path} HTTP/1.1\r\n{fields}\r\n");
     let node = "/pico/v1/node";
     let named = |boot: &str| get(node, &format!("{WS}X-Pico-Node: {boot}\r\n"));
@@ -72,7 +72,7 @@ fn whatever_does_not_ask_for_a_link_as_it_should_is_refused() {
 }
 
 #[test]
-fn a_node_that_drains_takes_links_until_it_stops_taking_clients() {
+fn draining_node_accepts_links_until_the_drain_delay_ends() {
     let request = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
     let mut rig = rig(Boot(1));
     let mut agent = Agent::online(&mut rig, 0, "a");
@@ -129,7 +129,7 @@ fn agreed(asked: &str) -> String {
 }
 
 #[test]
-fn a_dialler_asks_as_it_should() {
+fn link_handshake_request_has_the_path_instance_id_and_subprotocol() {
     let (_, _, _, asked) = dialing();
     assert!(asked.starts_with("GET /pico/v1/node HTTP/1.1\r\nHost: 10.0.0.1:8004\r\n"), "{asked}");
     assert!(asked.to_lowercase().contains("x-pico-node: 0000000000000001\r\n"), "{asked}");
@@ -137,7 +137,7 @@ fn a_dialler_asks_as_it_should() {
 }
 
 #[test]
-fn an_answer_that_is_not_that_of_the_node_closes_the_link_and_starts_no_call() {
+fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
     let boots = [
         "",
         "X-Pico-Node: 0000000000000009\r\n",
@@ -158,7 +158,7 @@ fn an_answer_that_is_not_that_of_the_node_closes_the_link_and_starts_no_call() {
     for refusal in refusals {
         let (mut c, client, first, _) = dialing();
         c.nodes[0].receive(first, refusal.as_bytes());
-        assert_eq!(c.text(client), "", "nobody else serves it, so the node is asked once more");
+        assert_eq!(c.text(client), "", "the only node for the endpoint is dialed again");
         let (second, _) = dialing_again(&mut c);
         c.nodes[0].receive(second, refusal.as_bytes());
         assert!(c.text(client).contains("\"no_upstream\""), "{refusal}");
@@ -169,7 +169,7 @@ fn an_answer_that_is_not_that_of_the_node_closes_the_link_and_starts_no_call() {
 }
 
 #[test]
-fn however_many_clients_and_links_come_there_is_room_for_links_and_agents() {
+fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
     let limits = Limits { connections: 64, ..Limits::default() }.into();
     let mut rig = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
     let _agent = Agent::online(&mut rig, 0, "a");
@@ -192,7 +192,7 @@ fn however_many_clients_and_links_come_there_is_room_for_links_and_agents() {
 }
 
 #[test]
-fn of_a_node_that_is_full_clients_of_the_others_are_told_that() {
+fn client_gets_503_overloaded_when_the_peer_node_is_full() {
     let limits = Limits { connections: 0, ..Limits::default() }.into();
     let mut full = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
     let (mut c, client, at, asked) = dialing();
@@ -206,7 +206,7 @@ fn of_a_node_that_is_full_clients_of_the_others_are_told_that() {
 }
 
 #[test]
-fn a_node_that_agrees_and_then_says_nothing_has_as_long_as_one_that_says_nothing_at_all() {
+fn link_times_out_if_the_peer_is_silent_after_the_upgrade() {
     let (mut c, client, at, asked) = dialing();
     let named = "X-Pico-Node: 0000000000000002\r\n\r\n";
     c.nodes[0].receive(at, format!("{}{named}", agreed(&asked)).as_bytes());
@@ -225,7 +225,7 @@ fn a_node_that_agrees_and_then_says_nothing_has_as_long_as_one_that_says_nothing
 }
 
 #[test]
-fn a_node_that_is_far_away_has_as_long_as_it_is_far() {
+fn link_handshake_timeout_scales_with_the_round_trip_time() {
     let limit = Limits::default().link_timeout;
     let mut c = Cluster::new(&[1, 1]);
     c.route(0, "a", 1);
@@ -239,14 +239,14 @@ fn a_node_that_is_far_away_has_as_long_as_it_is_far() {
     c.nodes[0].dialed(at, true);
     let asked = c.nodes[0].text(at);
     c.pass(trip * 5);
-    assert!(!c.nodes[0].closed.contains(&at), "that may be a packet that got lost");
+    assert!(!c.nodes[0].closed.contains(&at), "the timeout allows for a lost packet");
     let named = "X-Pico-Node: 0000000000000002\r\n\r\n";
     c.nodes[0].receive(at, format!("{}{named}", agreed(&asked)).as_bytes());
     c.pass(trip.saturating_sub(Duration::from_millis(1)));
     assert!(!c.nodes[0].closed.contains(&at));
     c.pass(Duration::from_millis(1));
-    assert!(c.nodes[0].closed.contains(&at), "there is an end to it");
-    assert_eq!(c.text(client), "", "nobody else serves it, so it is tried once more");
+    assert!(c.nodes[0].closed.contains(&at), "the handshake times out");
+    assert_eq!(c.text(client), "", "the only node for the endpoint is dialed again");
     let told = |note: &&Note| matches!(note, Note::LinkDown { .. });
     let why = Some(Why::Reason(Reason::NodeTimeout));
     let told: Vec<&Note> = c.nodes[0].notes.iter().filter(told).collect();

@@ -13,7 +13,7 @@ use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 
 #[test]
-fn a_request_reaches_an_agent_of_another_node_on_whichever_workers_they_are() {
+fn request_reaches_an_agent_on_another_node_from_any_worker() {
     for (client, door, worker) in [(0, 0, 0), (0, 0, 1), (1, 1, 0), (1, 0, 0)] {
         let mut c = Cluster::new(&[2, 2]);
         c.doors[1] = door;
@@ -38,13 +38,13 @@ fn a_request_reaches_an_agent_of_another_node_on_whichever_workers_they_are() {
 }
 
 #[test]
-fn bodies_without_length_interim_heads_and_trailers_pass_both_ways() {
+fn chunked_bodies_interim_responses_and_trailers_cross_a_link() {
     let mut c = Cluster::new(&[1, 2]);
     let agent = c.agent(1, 1, "a");
     let head = "PUT / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nTransfer-Encoding: chunked";
     let client = c.ask(0, 0, &format!("{head}\r\n\r\n2\r\nhe\r\n"));
     let (stream, _) = c.called(agent);
-    assert_eq!(body(&c.heard(agent, stream)), b"he", "as it comes");
+    assert_eq!(body(&c.heard(agent, stream)), b"he", "the body is streamed");
     c.receive(client, b"3\r\nllo\r\n0\r\nX-Sum: 1\r\n\r\n");
     let words = c.heard(agent, stream);
     assert_eq!(body(&words), b"llo");
@@ -57,14 +57,14 @@ fn bodies_without_length_interim_heads_and_trailers_pass_both_ways() {
     assert!(text.starts_with("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n"), "{text}");
     c.respond(agent, stream, &[], false);
     c.say(agent, stream, data(b"yo", false));
-    assert!(c.text(client).ends_with("\r\n2\r\nyo\r\n"), "as it comes");
+    assert!(c.text(client).ends_with("\r\n2\r\nyo\r\n"), "the body is streamed");
     c.say(agent, stream, trailers);
     assert_eq!(c.text(client), "0\r\nX-Sum: 1\r\n\r\n");
     c.rest();
 }
 
 #[test]
-fn an_upgraded_stream_carries_bytes_both_ways_and_ends_each_way_for_itself() {
+fn upgraded_stream_over_a_link_is_bidirectional_and_supports_half_close() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let ask = "GET / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nConnection: upgrade\r\n\
@@ -89,7 +89,7 @@ fn an_upgraded_stream_carries_bytes_both_ways_and_ends_each_way_for_itself() {
 }
 
 #[test]
-fn a_client_that_vanishes_aborts_its_call_at_the_other_node() {
+fn client_disconnect_cancels_the_call_on_the_remote_node() {
     for answered in [false, true] {
         let mut c = Cluster::new(&[2, 2]);
         let agent = c.agent(1, 1, "a");
@@ -108,7 +108,7 @@ fn a_client_that_vanishes_aborts_its_call_at_the_other_node() {
 }
 
 #[test]
-fn a_rejection_before_the_end_of_the_request_ends_the_call_everywhere() {
+fn early_rejection_of_an_upload_ends_the_call_on_both_nodes() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let head = "PUT / HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 9\r\n\r\nhi";
@@ -126,7 +126,7 @@ fn a_rejection_before_the_end_of_the_request_ends_the_call_everywhere() {
 }
 
 #[test]
-fn a_callee_that_has_had_enough_is_believed_behind_the_end_of_its_answer() {
+fn response_is_delivered_in_full_when_the_agent_then_declines_the_request_body() {
     let window = Limits::default().window_bytes;
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
@@ -147,12 +147,12 @@ fn a_callee_that_has_had_enough_is_believed_behind_the_end_of_its_answer() {
         c.settle();
         got += xs(&c.nodes[0].bytes(client.1));
     }
-    assert_eq!(got, length, "all of the answer");
+    assert_eq!(got, length, "the whole response arrives");
     c.rest();
 }
 
 #[test]
-fn a_stale_route_is_not_mine_and_the_request_goes_elsewhere() {
+fn request_on_a_stale_route_is_retried_on_another_node() {
     for request in [GET, POST] {
         let mut c = Cluster::new(&[2, 2, 2]);
         c.route(0, "a", 1);
@@ -167,14 +167,14 @@ fn a_stale_route_is_not_mine_and_the_request_goes_elsewhere() {
             c.respond(agent, stream, &[], true);
             assert_eq!(status(&mut c, client), 200);
         }
-        assert!(c.relayed(1) > 1, "some went the wrong way first");
-        assert!(c.nodes[0].lost.is_empty(), "nothing broke");
+        assert!(c.relayed(1) > 1, "some requests tried the stale route first");
+        assert!(c.nodes[0].lost.is_empty(), "no link was lost");
         c.rest();
     }
 }
 
 #[test]
-fn what_was_forwarded_is_not_forwarded_again() {
+fn forwarded_request_is_not_forwarded_to_a_third_node() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let agent = c.online(2, 0, "a");
     c.route(0, "a", 1);
@@ -187,7 +187,7 @@ fn what_was_forwarded_is_not_forwarded_again() {
 }
 
 #[test]
-fn an_upstream_here_is_chosen_before_one_elsewhere_until_it_has_twice_the_load() {
+fn local_upstream_is_preferred_until_it_has_twice_the_remote_load() {
     let mut c = Cluster::new(&[1, 1]);
     let (here, there) = (c.agent(0, 0, "a"), c.agent(1, 0, "a"));
     for _ in 0..30 {
@@ -199,7 +199,7 @@ fn an_upstream_here_is_chosen_before_one_elsewhere_until_it_has_twice_the_load()
 }
 
 #[test]
-fn a_reset_passes_with_what_it_says_of_the_start() {
+fn reset_over_a_link_is_retried_unless_a_post_has_started() {
     for (request, started, again) in
         [(POST, true, false), (POST, false, true), (GET, true, true), (GET, false, true)]
     {
@@ -213,13 +213,13 @@ fn a_reset_passes_with_what_it_says_of_the_start() {
         assert_eq!(status(&mut c, client), if again { 0 } else { 502 });
         if again && request == POST {
             let (stream, _) = c.called(second);
-            assert_eq!(body(&c.heard(second, stream)), b"hi", "all of its body again");
+            assert_eq!(body(&c.heard(second, stream)), b"hi", "the retry resends the whole body");
         }
     }
 }
 
 #[test]
-fn who_is_not_well_is_called_only_if_nobody_else_serves() {
+fn suspect_or_leaving_node_is_used_only_as_a_last_resort() {
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
         let mut c = Cluster::new(&[1, 1, 1]);
         let (ill, well) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
@@ -233,7 +233,7 @@ fn who_is_not_well_is_called_only_if_nobody_else_serves() {
 }
 
 #[test]
-fn a_stalled_client_stops_the_service_at_the_other_node_and_lets_it_go_on() {
+fn slow_client_applies_backpressure_across_a_link() {
     let window = Limits::default().window_bytes;
     let mut c = Cluster::new(&[1, 2]);
     let agent = c.agent(1, 1, "a");
@@ -268,7 +268,7 @@ fn a_stalled_client_stops_the_service_at_the_other_node_and_lets_it_go_on() {
 }
 
 #[test]
-fn a_stalled_service_at_the_other_node_stops_the_client() {
+fn slow_service_applies_backpressure_across_a_link() {
     let window = Limits::default().window_bytes;
     let mut c = Cluster::new(&[1, 2]);
     let agent = c.agent(1, 1, "a");
@@ -293,14 +293,14 @@ fn a_stalled_service_at_the_other_node_stops_the_client() {
             sent += 16 * 1024;
         }
     }
-    assert_eq!(got, length, "all of it arrives");
+    assert_eq!(got, length, "the whole body arrives");
     c.respond(agent, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
     c.rest();
 }
 
 #[test]
-fn a_call_without_a_good_endpoint_is_refused_and_the_link_stands() {
+fn call_with_a_bad_endpoint_is_reset_and_the_link_stays_open() {
     let mut rig = Rig::with(1, Settings { boot: boot(0), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "a");
     let mut node = Agent::link(&mut rig, 0, boot(1));
@@ -326,7 +326,7 @@ fn a_call_without_a_good_endpoint_is_refused_and_the_link_stands() {
 }
 
 #[test]
-fn one_link_carries_all_calls_of_a_worker_and_is_kept_when_it_is_idle() {
+fn each_worker_reuses_one_link_and_keeps_it_open_when_idle() {
     let mut c = Cluster::new(&[2, 1]);
     let agent = c.agent(1, 0, "a");
     for worker in [0, 0, 1, 1] {
@@ -335,18 +335,21 @@ fn one_link_carries_all_calls_of_a_worker_and_is_kept_when_it_is_idle() {
         c.respond(agent, stream, &[], true);
     }
     c.pass(Limits::default().heartbeat * 5);
-    assert_eq!(c.links.len(), 2, "one for each worker");
+    assert_eq!(c.links.len(), 2, "one link per worker");
     assert!(c.links.iter().flatten().all(|(node, at)| !c.nodes[*node].closed.contains(at)));
 }
 
 #[test]
-fn a_request_that_was_refused_by_the_agents_of_all_nodes_goes_to_none_of_them_again() {
+fn request_refused_on_every_node_is_not_retried_again() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
     let client = c.ask(0, 0, GET);
     let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     for _ in 0..2 {
-        let called = *agents.iter().find(|agent| !c.idle(**agent)).expect("one is asked");
+        let called = *agents
+            .iter()
+            .find(|agent| !c.idle(**agent))
+            .expect("one of the agents received a call");
         let (stream, _) = c.called(called);
         c.say(called, stream, unreachable.clone());
     }
@@ -356,7 +359,7 @@ fn a_request_that_was_refused_by_the_agents_of_all_nodes_goes_to_none_of_them_ag
 }
 
 #[test]
-fn every_try_of_a_request_has_the_same_head_by_whichever_node_it_goes() {
+fn retries_send_identical_headers_on_every_route() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let remote = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
     c.ask(0, 0, GET);
@@ -372,13 +375,14 @@ fn every_try_of_a_request_has_the_same_head_by_whichever_node_it_goes() {
 }
 
 #[test]
-fn a_request_with_a_body_finds_the_one_of_two_agents_at_a_node_that_is_well() {
+fn post_fails_over_to_the_second_agent_on_the_same_remote_node() {
     let mut c = Cluster::new(&[1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
     let client = c.ask(0, 0, POST);
-    let first = *agents.iter().find(|agent| !c.idle(**agent)).expect("one is asked");
-    let other = *agents.iter().find(|agent| **agent != first).expect("there are two");
+    let first =
+        *agents.iter().find(|agent| !c.idle(**agent)).expect("one of the agents received a call");
+    let other = *agents.iter().find(|agent| **agent != first).expect("a second agent");
     let (stream, _) = c.called(first);
     let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     c.say(first, stream, unreachable);

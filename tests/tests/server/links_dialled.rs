@@ -46,11 +46,11 @@ fn slowest(run: &Run) -> Duration {
 }
 
 #[test]
-fn a_lost_syn_costs_a_request_whose_endpoint_one_node_alone_serves_a_second_and_not_its_answer() {
+fn lost_syn_to_the_only_serving_node_delays_requests_but_fails_none() {
     // TCP would not retransmit the SYN until the moment when the link times out.
     let limit = Limits::default().link_timeout;
     let run = played(limit * 9 / 10);
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
     let all = records(&run);
     assert_eq!(all.len(), 40);
     assert!(all.iter().all(|record| matches!(record.outcome, Outcome::Complete { .. })));
@@ -59,10 +59,10 @@ fn a_lost_syn_costs_a_request_whose_endpoint_one_node_alone_serves_a_second_and_
 }
 
 #[test]
-fn a_node_that_cannot_be_dialled_for_long_costs_an_error_after_the_second_try() {
+fn unreachable_node_gives_502_after_two_dial_timeouts() {
     let limit = Limits::default().link_timeout;
     let run = played(limit * 5);
-    let broken = run.broken().expect("the judges were told that nothing goes wrong");
+    let broken = run.broken().expect("a violation, because the checks expect no fault");
     assert!(broken.detail.contains("got the error 502"), "{broken}");
     // The first request starts at once, and fails after two consecutive dials have timed out.
     let after = broken.at.since(Instant::ZERO + run.case.warm_up.0);
@@ -70,7 +70,7 @@ fn a_node_that_cannot_be_dialled_for_long_costs_an_error_after_the_second_try() 
 }
 
 #[test]
-fn links_under_keys_open_between_nodes_that_are_far_apart() {
+fn encrypted_links_open_despite_high_latency() {
     let shape = Shape {
         nodes: 2,
         agents: 1,
@@ -101,7 +101,7 @@ fn links_under_keys_open_between_nodes_that_are_far_apart() {
     };
     let mut run = Run::new(case, Trace::default());
     run.live();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
     let all = records(&run);
     assert_eq!(all.len(), 20);
     assert!(all.iter().all(|record| matches!(record.outcome, Outcome::Complete { .. })));

@@ -13,7 +13,7 @@ use pico_core::server::Settings;
 use std::time::Duration;
 
 #[test]
-fn a_node_that_cannot_be_dialled_is_passed_over_at_once_and_avoided_for_a_while() {
+fn node_that_refuses_connections_is_skipped_and_redialed_with_backoff() {
     let mut c = Cluster::new(&[1, 1, 1]);
     c.shut.insert(1);
     c.route(0, "a", 1);
@@ -22,10 +22,10 @@ fn a_node_that_cannot_be_dialled_is_passed_over_at_once_and_avoided_for_a_while(
         let client = c.ask(0, 0, POST);
         let (stream, _) = c.called(agent);
         c.respond(agent, stream, &[], true);
-        assert_eq!(status(&mut c, client), 200, "no time passes, and nothing is lost");
+        assert_eq!(status(&mut c, client), 200, "the request fails over immediately");
     }
     assert_eq!(c.nodes[0].lost, [boot(1)]);
-    assert_eq!(c.dials, 2, "each node once");
+    assert_eq!(c.dials, 2, "each node is dialed once");
     // The backoff doubles from 1 s up to 8 s. The node dials again after each period.
     for span in [1, 2, 4, 8, 8] {
         let before = c.dials;
@@ -40,7 +40,7 @@ fn a_node_that_cannot_be_dialled_is_passed_over_at_once_and_avoided_for_a_while(
 }
 
 #[test]
-fn an_outage_is_told_once_with_its_reason_and_so_is_its_end() {
+fn link_outage_and_recovery_are_each_logged_once() {
     let settings = Settings { log_requests: true, ..Settings::default() };
     let mut c = Cluster::with(&[2, 1], &settings);
     c.shut.insert(1);
@@ -58,7 +58,7 @@ fn an_outage_is_told_once_with_its_reason_and_so_is_its_end() {
         notes
     };
     let down = |fault| Note::LinkDown { node: "n1".into(), why: Some(Why::Fault(fault)) };
-    assert_eq!(links(&mut c), [down(Fault::Refused)], "of 16 calls, by two workers");
+    assert_eq!(links(&mut c), [down(Fault::Refused)], "one event for 16 calls on two workers");
     c.shut.clear();
     for _ in 0..3 {
         let client = c.ask(0, 0, GET);
@@ -75,7 +75,7 @@ fn an_outage_is_told_once_with_its_reason_and_so_is_its_end() {
 }
 
 #[test]
-fn the_line_of_a_request_names_the_node_that_it_went_to() {
+fn request_log_names_the_remote_node() {
     let settings = Settings { log_requests: true, ..Settings::default() };
     let mut c = Cluster::with(&[1, 1], &settings);
     let agent = c.agent(1, 0, "a");
@@ -91,7 +91,7 @@ fn the_line_of_a_request_names_the_node_that_it_went_to() {
 }
 
 #[test]
-fn a_link_that_opens_ends_the_avoidance() {
+fn node_in_backoff_is_dialed_as_a_last_resort_and_avoided_again_after_a_reset() {
     let mut c = Cluster::new(&[1, 1]);
     c.shut.insert(1);
     let agent = c.agent(1, 0, "a");
@@ -99,33 +99,37 @@ fn a_link_that_opens_ends_the_avoidance() {
         let refused = c.ask(0, 0, GET);
         assert_eq!(status(&mut c, refused), 502);
     }
-    assert_eq!(c.nodes[0].lost.len(), 1, "the rest is no news");
+    assert_eq!(c.nodes[0].lost.len(), 1, "only the first failure is reported");
     let told = |note: &&Note| matches!(note, Note::LinkDown { .. });
-    assert_eq!(c.nodes[0].notes.iter().filter(told).count(), 1, "nor is it to people");
+    assert_eq!(c.nodes[0].notes.iter().filter(told).count(), 1, "only the first failure is logged");
     c.shut.clear();
     let client = c.ask(0, 0, GET);
     let (stream, _) = c.called(agent);
     c.respond(agent, stream, &[], true);
-    assert_eq!(status(&mut c, client), 200, "nothing else serves, so it is tried");
+    assert_eq!(
+        status(&mut c, client),
+        200,
+        "the only node for the endpoint is dialed despite the backoff"
+    );
     c.shut.insert(1);
     c.cut(0);
     c.agent(0, 0, "a");
     c.pass(Duration::from_millis(1999));
     c.asks(9, GET);
-    assert_eq!(c.nodes[0].lost.len(), 2, "the refusal and the cut");
+    assert_eq!(c.nodes[0].lost.len(), 2, "the refused dial and the reset");
     c.pass(Duration::from_millis(1));
     c.asks(9, GET);
     assert_eq!(c.nodes[0].lost.len(), 3);
 }
 
 #[test]
-fn a_link_that_breaks_as_soon_as_it_is_there_is_avoided_longer_each_time() {
+fn backoff_grows_for_links_that_break_right_after_opening() {
     let mut c = Cluster::new(&[1, 1, 1]);
     for node in [1, 2] {
         c.agent(node, 0, "a");
     }
     c.asks(40, GET);
-    assert_eq!(c.dials, 2, "each node once");
+    assert_eq!(c.dials, 2, "each node is dialed once");
     let cut = |c: &mut Cluster| {
         let link = c.links.iter().rposition(|[_, (other, _)]| *other == 1).unwrap();
         c.cut(link);
@@ -149,11 +153,11 @@ fn a_link_that_breaks_as_soon_as_it_is_there_is_avoided_longer_each_time() {
     let before = c.dials;
     c.pass(Duration::from_secs(1));
     c.asks(80, GET);
-    assert_eq!(c.dials, before + 1, "1 s");
+    assert_eq!(c.dials, before + 1, "the backoff restarts at 1 s");
 }
 
 #[test]
-fn a_node_that_does_not_answer_a_dial_is_passed_over_in_a_second() {
+fn calls_fail_over_after_a_dial_is_unanswered_for_one_second() {
     let mut c = Cluster::new(&[1, 1, 1]);
     c.mute.insert(1);
     c.route(0, "a", 1);
@@ -181,31 +185,31 @@ fn a_node_that_does_not_answer_a_dial_is_passed_over_in_a_second() {
 }
 
 #[test]
-fn a_dial_that_is_not_answered_is_made_once_more_if_nobody_else_serves() {
+fn timed_out_dial_is_retried_if_no_other_node_serves_the_endpoint() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     c.mute.insert(1);
     let clients = [c.ask(0, 0, POST), c.ask(0, 0, GET)];
     c.mute.clear();
     c.pass(Limits::default().link_timeout);
-    assert_eq!(c.dials, 2, "for both of them");
+    assert_eq!(c.dials, 2, "both calls share the dials");
     for _ in clients {
         let (stream, _) = c.called(agent);
         c.respond(agent, stream, &[], true);
     }
     assert_eq!(clients.map(|client| status(&mut c, client)), [200, 200]);
-    assert_eq!(c.nodes[0].lost, [boot(1)], "it is probed all the same");
+    assert_eq!(c.nodes[0].lost, [boot(1)], "the failed dial is still reported");
     c.rest();
 }
 
 #[test]
-fn a_node_that_alone_serves_and_answers_no_dial_is_dialled_twice_for_a_request() {
+fn request_gets_502_after_two_unanswered_dials_to_the_only_serving_node() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     c.mute.insert(1);
     let client = c.ask(0, 0, GET);
     c.pass(Limits::default().link_timeout);
-    assert_eq!(c.text(client), "", "the second dial is under way");
+    assert_eq!(c.text(client), "", "the second dial is in progress");
     c.pass(Limits::default().link_timeout);
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 502 ") && text.contains("\"no_upstream\""), "{text}");
@@ -216,7 +220,7 @@ fn a_node_that_alone_serves_and_answers_no_dial_is_dialled_twice_for_a_request()
 }
 
 #[test]
-fn what_may_have_run_at_a_node_does_not_go_there_again() {
+fn started_request_is_not_retried_on_the_same_node_after_link_loss() {
     for request in [GET, POST] {
         let mut c = Cluster::new(&[1, 1]);
         let agent = c.agent(1, 0, "a");
@@ -231,7 +235,7 @@ fn what_may_have_run_at_a_node_does_not_go_there_again() {
 }
 
 #[test]
-fn all_calls_that_wait_for_a_link_go_by_it_once_it_is_there() {
+fn queued_calls_are_sent_when_the_link_opens() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     c.mute.insert(1);
@@ -246,13 +250,13 @@ fn all_calls_that_wait_for_a_link_go_by_it_once_it_is_there() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);
     }
-    assert!(c.idle(agent), "who left while waiting is not called for");
+    assert!(c.idle(agent), "the canceled call is not sent");
     assert_eq!(c.links.len(), 1);
     c.rest();
 }
 
 #[test]
-fn a_link_that_breaks_in_mid_call_leaves_no_doubt_whether_it_may_have_run() {
+fn link_loss_during_a_call_retries_a_get_but_fails_a_post() {
     for (request, again) in [(POST, false), (GET, true)] {
         let mut c = Cluster::new(&[1, 1, 1]);
         let agents = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
@@ -273,7 +277,7 @@ fn a_link_that_breaks_in_mid_call_leaves_no_doubt_whether_it_may_have_run() {
 }
 
 #[test]
-fn a_link_that_breaks_once_an_answer_was_seen_cuts_it() {
+fn link_loss_during_a_response_truncates_it_without_a_retry() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
     let client = c.ask(0, 0, GET);
@@ -283,12 +287,12 @@ fn a_link_that_breaks_once_an_answer_was_seen_cuts_it() {
     c.cut(0);
     assert!(c.text(client).ends_with("some"));
     assert!(c.nodes[0].finished.contains(&client.1) || c.nodes[0].closed.contains(&client.1));
-    assert!(agents.into_iter().all(|agent| c.idle(agent)), "not tried again");
+    assert!(agents.into_iter().all(|agent| c.idle(agent)), "the request is not retried");
     c.rest();
 }
 
 #[test]
-fn an_agent_that_dies_at_the_other_node_is_lost_to_the_client_here() {
+fn remote_agent_loss_gives_502_upstream_lost() {
     let mut c = Cluster::new(&[1, 2]);
     let agent = c.agent(1, 1, "a");
     let client = c.ask(0, 0, POST);
@@ -302,7 +306,7 @@ fn an_agent_that_dies_at_the_other_node_is_lost_to_the_client_here() {
 }
 
 #[test]
-fn an_agent_that_dies_at_the_other_node_leaves_its_requests_to_the_next_one_there() {
+fn remote_agent_loss_fails_over_to_another_agent_on_that_node() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
@@ -323,7 +327,7 @@ fn an_agent_that_dies_at_the_other_node_leaves_its_requests_to_the_next_one_ther
 }
 
 #[test]
-fn a_forwarded_call_that_crosses_the_end_of_its_tunnel_goes_to_the_next_one_of_the_node() {
+fn forwarded_call_that_races_with_tunnel_loss_uses_another_tunnel_on_that_node() {
     let mut c = Cluster::new(&[1, 2]);
     let agents = [c.agent(1, 1, "a"), c.agent(1, 1, "a")];
     c.ask(0, 0, POST);
@@ -340,17 +344,13 @@ fn a_forwarded_call_that_crosses_the_end_of_its_tunnel_goes_to_the_next_one_of_t
     c.nodes[1].lose_while(lost, there, &bytes);
     c.blocked.clear();
     let (stream, head) = c.called(busy);
-    assert_eq!(
-        head.fields.get("x-pico-endpoint"),
-        None,
-        "it is not the head that the link brought"
-    );
+    assert_eq!(head.fields.get("x-pico-endpoint"), None, "the link's internal header is removed");
     c.respond(busy, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
 }
 
 #[test]
-fn a_call_that_comes_in_the_turn_in_which_a_dial_fails_goes_elsewhere_too() {
+fn call_that_races_with_a_failed_dial_is_retried_on_another_node() {
     let mut c = Cluster::new(&[1, 1, 1]);
     c.mute.insert(1);
     c.route(0, "a", 1);
@@ -370,7 +370,7 @@ fn a_call_that_comes_in_the_turn_in_which_a_dial_fails_goes_elsewhere_too() {
 }
 
 #[test]
-fn a_node_that_one_worker_cannot_reach_is_avoided_by_all() {
+fn node_unreachable_from_one_worker_is_avoided_by_all_workers() {
     let mut c = Cluster::new(&[2, 1, 1]);
     c.shut.insert(1);
     c.route(0, "a", 1);
@@ -381,12 +381,12 @@ fn a_node_that_one_worker_cannot_reach_is_avoided_by_all() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);
     }
-    assert_eq!(c.nodes[0].lost, [boot(1)], "one worker found out, and the other heard");
-    assert_eq!(c.dials, 3, "the lost one once, and the other by each worker");
+    assert_eq!(c.nodes[0].lost, [boot(1)], "only one worker reports the failure");
+    assert_eq!(c.dials, 3, "one failed dial, and one link per worker");
 }
 
 #[test]
-fn a_silent_link_is_lost_after_two_heartbeats() {
+fn silent_link_is_closed_after_two_heartbeats() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let client = c.ask(0, 0, POST);
@@ -394,14 +394,14 @@ fn a_silent_link_is_lost_after_two_heartbeats() {
     c.blocked.insert(0);
     c.pass(Limits::default().heartbeat * 2);
     assert_eq!(status(&mut c, client), 502);
-    assert_eq!(c.nodes[0].lost, [boot(1)], "at once, and not when the close handshake is over");
+    assert_eq!(c.nodes[0].lost, [boot(1)], "the loss is reported before the close handshake ends");
     c.pass(Limits::default().linger_timeout);
     assert!(c.links[0].iter().all(|(node, at)| c.nodes[*node].closed.contains(at)));
     c.rest();
 }
 
 #[test]
-fn another_node_at_the_address_of_one_is_not_taken_for_it() {
+fn node_with_an_unexpected_instance_id_receives_no_calls() {
     let mut c = Cluster::new(&[1, 1, 1]);
     c.agent(1, 0, "a");
     let agent = c.agent(2, 0, "a");
@@ -422,7 +422,7 @@ fn another_node_at_the_address_of_one_is_not_taken_for_it() {
 }
 
 #[test]
-fn the_link_to_a_node_that_is_no_more_is_closed() {
+fn link_is_closed_when_its_peer_is_removed_from_the_cluster() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     let client = c.ask(0, 0, POST);
@@ -433,14 +433,14 @@ fn the_link_to_a_node_that_is_no_more_is_closed() {
     let words = c.heard(agent, stream);
     assert!(matches!(words.last(), Some(Word::Reset(_))), "{words:?}");
     assert!(c.links[0].iter().all(|(node, at)| c.nodes[*node].closed.contains(at)));
-    assert!(c.nodes[0].lost.is_empty(), "it was meant");
+    assert!(c.nodes[0].lost.is_empty(), "a deliberate close is not reported as a loss");
     let late = c.ask(0, 0, GET);
     assert!(c.text(late).contains("\"no_upstream\""));
     c.rest();
 }
 
 #[test]
-fn a_node_that_drains_serves_what_it_has_and_is_called_no_more() {
+fn draining_node_finishes_forwarded_calls_and_gets_none_after_the_delay() {
     let mut c = Cluster::new(&[1, 2, 1]);
     let (leaving, staying) = (c.agent(1, 1, "a"), c.agent(2, 0, "a"));
     c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
@@ -451,7 +451,7 @@ fn a_node_that_drains_serves_what_it_has_and_is_called_no_more() {
     let (second, _) = c.called(leaving);
     c.pass(Settings::default().drain_delay);
     c.ask(0, 0, POST);
-    assert!(c.idle(leaving) && !c.idle(staying), "it has said that it leaves");
+    assert!(c.idle(leaving) && !c.idle(staying), "the draining node gets no new calls");
     c.pass(Duration::from_secs(3));
     assert!(!c.nodes[1].is_done());
     for (client, stream) in [(client, stream), (early, second)] {
@@ -460,14 +460,14 @@ fn a_node_that_drains_serves_what_it_has_and_is_called_no_more() {
         assert_eq!(status(&mut c, client), 200);
     }
     c.pass(Limits::default().linger_timeout);
-    assert!(c.nodes[1].is_done(), "as soon as the last call is over");
+    assert!(c.nodes[1].is_done(), "the drain ends after the last call");
     let none = Note::Drained { cut: 0 };
     assert!(c.nodes[1].notes.contains(&none), "{:?}", c.nodes[1].notes);
-    assert!(c.nodes[0].lost.is_empty(), "it was meant");
+    assert!(c.nodes[0].lost.is_empty(), "a deliberate close is not reported as a loss");
 }
 
 #[test]
-fn a_node_that_has_said_that_it_leaves_is_asked_in_vain_by_no_request() {
+fn node_that_announced_its_drain_on_a_link_is_avoided_without_retries() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let (leaving, staying) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
     c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
@@ -484,7 +484,7 @@ fn a_node_that_has_said_that_it_leaves_is_asked_in_vain_by_no_request() {
 }
 
 #[test]
-fn a_node_that_drains_with_nobody_else_to_serve_says_so_through_the_first() {
+fn client_gets_503_draining_when_the_only_serving_node_drains() {
     let mut c = Cluster::new(&[1, 1]);
     let agent = c.agent(1, 0, "a");
     c.ask(0, 0, POST);

@@ -32,7 +32,7 @@ fn a_tunnel() -> Message {
 }
 
 #[test]
-fn behind_its_last_word_a_node_says_nothing() {
+fn node_emits_no_actions_after_shutdown() {
     let mut node = Node::new(Instant::ZERO, 1, Arc::new(Settings::default()));
     drain(&mut node);
     tell(&mut node, Message::Node(ToNode::Drain));
@@ -46,7 +46,7 @@ fn behind_its_last_word_a_node_says_nothing() {
 }
 
 #[test]
-fn what_is_due_is_done_by_a_tick() {
+fn tick_leaves_no_expired_deadline() {
     let gossip = gossip::Settings {
         cluster: "pico".into(),
         keys: gossip::Ring::default(),
@@ -64,15 +64,15 @@ fn what_is_due_is_done_by_a_tick() {
     let mut node = Node::clustered(now, 1, settings, membership, &Seed::from_u64(1));
     for _ in 0..100 {
         node.tick(now);
-        let due = node.deadline().expect("names are looked up again and again");
-        assert!(due > now, "due at {due:?} still, after a tick at {now:?}");
+        let due = node.deadline().expect("a deadline for the next DNS lookup");
+        assert!(due > now, "the deadline is still {due:?} after a tick at {now:?}");
         drain(&mut node);
         now = due.max(now + Duration::from_millis(1));
     }
 }
 
 #[test]
-fn the_last_word_of_a_node_is_heard_where_no_datagram_passes() {
+fn graceful_leave_reaches_peers_when_udp_is_blocked() {
     let all = || "nodes".to_owned();
     let (only, at, lasts) = (Traffic::Datagrams, Span::secs(10), Span::secs(120));
     let cut = Fault::Cut { from: all(), to: all(), both: true, only, at, lasts, flaps: None };
@@ -85,7 +85,7 @@ fn the_last_word_of_a_node_is_heard_where_no_datagram_passes() {
         ..Case::default()
     };
     let run = Run::play(case, Trace::default());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
     // Each of the other four nodes must report that the node left gracefully.
     let gone = |note: &Note| matches!(note, Note::NodeGone { node, .. } if node == "node-1");
     let told: Vec<_> = run.world.notes().iter().filter(|(.., note)| gone(note)).collect();

@@ -42,7 +42,7 @@ fn moving(rig: &mut Rig, agents: &mut [Agent]) -> usize {
 }
 
 #[test]
-fn a_quarter_of_the_active_clients_are_shed_and_nobody_else() {
+fn overloaded_worker_sheds_a_quarter_of_active_clients_and_no_other_connections() {
     let mut rig = Rig::with(1, Settings { agents_at_proxy: true, ..Settings::default() });
     let idle = [(); 4].map(|()| rig.ask(0, START));
     let since = pause(&mut rig);
@@ -58,7 +58,7 @@ fn a_quarter_of_the_active_clients_are_shed_and_nobody_else() {
 }
 
 #[test]
-fn the_only_active_connection_stays() {
+fn overloaded_worker_keeps_its_only_active_connection() {
     let mut rig = Rig::new(1);
     let mut agents = [Agent::online(&mut rig, 0, "a")];
     overload(&mut rig, 0, Instant::ZERO);
@@ -73,7 +73,7 @@ fn the_only_active_connection_stays() {
 }
 
 #[test]
-fn without_clients_a_node_moves_agents_once_in_ten_minutes() {
+fn overload_without_clients_sheds_agents_at_most_every_ten_minutes() {
     let mut rig = Rig::new(2);
     for (worker, wait, moved) in [(0, 0, 2), (1, 599, 0), (1, 1, 2)] {
         rig.pass(Duration::from_secs(wait));

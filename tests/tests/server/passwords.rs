@@ -59,7 +59,7 @@ fn assert_served(rig: &mut Rig, agent: &mut Agent, client: At) {
 }
 
 #[test]
-fn requests_share_one_hash_whose_result_lasts_until_the_user_changes() {
+fn password_check_is_shared_and_cached_until_the_user_changes() {
     let mut rig = Rig::with(1, settings());
     let mut agent = Agent::online(&mut rig, 0, "a");
     let right = [(); 3].map(|()| log_in(&mut rig, "a", "ann:password"));
@@ -127,7 +127,7 @@ fn a_check_times_out_and_its_late_result_applies_to_no_other_credentials() {
 }
 
 #[test]
-fn the_released_worker_admits_nobody_with_a_hashed_password() {
+fn compat_worker_answers_503_for_hashed_passwords() {
     let (start, seed) = (Instant::ZERO, Seed::from_u64(1));
     let mut worker = server::Worker::new(start, WorkerId(0), Arc::new(settings()), &seed);
     let (conn, peer) = (ConnIds::new(Side::Accepted).issue(), ([192, 0, 2, 7], 5).into());

@@ -39,7 +39,7 @@ fn told(rig: &Rig) -> Vec<&'static str> {
 }
 
 #[test]
-fn connections_of_one_address_are_counted_over_all_workers() {
+fn per_address_connection_quota_applies_across_workers() {
     for (quota, port, request, served) in [
         (Quota::ClientConnections, Port::Proxy, GET, 502),
         (Quota::AgentConnections, Port::Upstream, REGISTER, 101),
@@ -52,7 +52,10 @@ fn connections_of_one_address_are_counted_over_all_workers() {
         let first = [0, 1].map(|worker| rig.accept(worker, port));
         let more = rig.accept(1, port);
         assert_eq!(ask(&mut rig, more), 429);
-        assert!(rig.finished.contains(&more) || rig.closed.contains(&more), "it is not kept");
+        assert!(
+            rig.finished.contains(&more) || rig.closed.contains(&more),
+            "the refused connection is closed"
+        );
         assert_eq!(first.map(|at| ask(&mut rig, at)), [served; 2]);
         let elsewhere = rig.accept_from(1, port, "192.0.2.8:5");
         assert_eq!(ask(&mut rig, elsewhere), served);
@@ -65,17 +68,17 @@ fn connections_of_one_address_are_counted_over_all_workers() {
 }
 
 #[test]
-fn so_many_connections_of_one_address_that_none_can_be_told_are_closed_at_once() {
+fn connections_far_beyond_the_quota_are_closed_without_a_response() {
     let mut rig = Rig::with(2, bounded(&[(Quota::ClientConnections, 3)]));
     let all: Vec<At> = (0..100).map(|at| rig.accept(at % 2, Port::Proxy)).collect();
     let open = all.iter().filter(|at| !rig.closed.contains(at)).count();
     assert_eq!(open, 3 + 64);
     let dropped: u64 = rig.workers.iter().map(|worker| worker.tally().ports.proxy.dropped).sum();
-    assert_eq!((dropped, told(&rig).len()), (33, 2), "each worker tells it once");
+    assert_eq!((dropped, told(&rig).len()), (33, 2), "each worker logs the quota once");
 }
 
 #[test]
-fn nothing_is_read_of_a_connection_until_the_node_has_counted_it() {
+fn connection_is_not_read_until_its_quota_is_granted() {
     let mut rig = Rig::with(1, bounded(&[(Quota::ClientConnections, 1)]));
     rig.deaf.insert(1);
     let client = rig.accept(0, Port::Proxy);
@@ -86,7 +89,7 @@ fn nothing_is_read_of_a_connection_until_the_node_has_counted_it() {
 }
 
 #[test]
-fn requests_beyond_a_quota_reach_no_service() {
+fn rate_limited_requests_get_429_and_are_not_forwarded() {
     for quota in [Quota::AddressRequests, Quota::EndpointRequests] {
         let mut rig = Rig::with(2, bounded(&[(quota, 3)]));
         let mut agent = Agent::online(&mut rig, 0, "a");
@@ -108,7 +111,7 @@ fn requests_beyond_a_quota_reach_no_service() {
         for _ in 0..30 {
             assert_eq!(ask(&mut rig), 429);
         }
-        assert_eq!(refused_by(&rig).len(), 10, "not each of them");
+        assert_eq!(refused_by(&rig).len(), 10, "the log of refusals is rate limited");
         assert_eq!(rig.calls(), 0);
     }
 }
@@ -125,7 +128,7 @@ fn refused_by(rig: &Rig) -> Vec<&str> {
 
 /// Requests that are never forwarded also cost CPU time, so they count toward the rate limit.
 #[test]
-fn all_that_an_address_asks_for_counts() {
+fn address_rate_limit_counts_requests_that_are_not_forwarded() {
     let registration = REGISTER.replace("Upgrade: websocket\r\n", "");
     for (request, answered) in [
         ("GET /p HTTP/1.1\r\nHost: x\r\n\r\n", 400),
@@ -148,7 +151,7 @@ fn all_that_an_address_asks_for_counts() {
 }
 
 #[test]
-fn workers_hear_of_what_came_to_others() {
+fn address_rate_limit_is_shared_between_workers() {
     let mut rig = Rig::with(2, bounded(&[(Quota::AddressRequests, 8)]));
     let clients = [0, 1].map(|worker| rig.accept(worker, Port::Proxy));
     let mut served = 0;
@@ -160,7 +163,7 @@ fn workers_hear_of_what_came_to_others() {
 }
 
 #[test]
-fn an_endpoint_has_so_many_tunnels_and_a_new_one_when_one_has_gone() {
+fn tunnel_quota_refuses_extra_tunnels_until_one_closes() {
     let mut rig = Rig::with(2, bounded(&[(Quota::EndpointTunnels, 2)]));
     let mut first = Agent::online(&mut rig, 0, "a");
     let mut second = Agent::online_at_proxy(&mut rig, 1, "a");
@@ -168,7 +171,7 @@ fn an_endpoint_has_so_many_tunnels_and_a_new_one_when_one_has_gone() {
         let refused = rig.accept(0, port);
         rig.receive(refused, REGISTER.as_bytes());
         first.pump(&mut rig);
-        assert_eq!(rig.text(refused), "", "the other one may be dead");
+        assert_eq!(rig.text(refused), "", "the node waits for the second tunnel's pong");
         second.pump(&mut rig);
         assert_eq!(status(&mut rig, refused), 429);
         rig.lose(refused);
@@ -182,7 +185,7 @@ fn an_endpoint_has_so_many_tunnels_and_a_new_one_when_one_has_gone() {
 
 /// The agent has lost its network, and its old tunnels have not reached the heartbeat timeout yet.
 #[test]
-fn an_agent_gets_in_again_whose_tunnels_are_dead() {
+fn unresponsive_tunnels_do_not_count_toward_the_tunnel_quota() {
     for most in [
         &[(Quota::EndpointTunnels, 1)][..],
         &[(Quota::EndpointTunnels, 1), (Quota::AgentConnections, 9)],

@@ -26,7 +26,7 @@ fn lets_go(rig: &mut Rig, peer: &mut Agent, stream: StreamId) -> bool {
 }
 
 #[test]
-fn a_response_that_waits_for_its_client_lets_go() {
+fn response_queued_for_a_slow_client_releases_the_read_buffer() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -39,7 +39,7 @@ fn a_response_that_waits_for_its_client_lets_go() {
 }
 
 #[test]
-fn a_response_that_waits_for_another_worker_lets_go() {
+fn response_queued_for_another_worker_releases_the_read_buffer() {
     let mut rig = Rig::new(2);
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.ask(1, GET);
@@ -51,7 +51,7 @@ fn a_response_that_waits_for_another_worker_lets_go() {
 }
 
 #[test]
-fn a_relayed_request_that_waits_for_credit_or_another_worker_lets_go() {
+fn queued_body_of_a_relayed_request_releases_the_read_buffer() {
     for has_credit in [false, true] {
         let mut rig = Rig::among(2, Settings { boot: boot(0), ..Settings::default() });
         Agent::online(&mut rig, 1, "a");
@@ -62,6 +62,6 @@ fn a_relayed_request_that_waits_for_credit_or_another_worker_lets_go() {
         link.tell(&mut rig, rpc::Input::Open { stream, tag: 0, head, end: false });
         rig.deaf.insert(1);
         assert!(lets_go(&mut rig, &mut link, stream));
-        assert_eq!(rig.unheard.len(), 1, "the data, or else the head");
+        assert_eq!(rig.unheard.len(), 1, "one message is withheld: the data or the head");
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 fn returning_node() -> Case {
-    scenario::find(Path::new("returning-node")).expect("it is in the table")
+    scenario::find(Path::new("returning-node")).expect("a known scenario")
 }
 
 /// Returns the number of tunnels on each node.
@@ -27,15 +27,18 @@ fn held(run: &Run) -> Vec<usize> {
 }
 
 #[test]
-fn a_node_that_comes_back_gets_its_share_of_the_agents() {
+fn restarted_node_regains_its_share_of_agents() {
     let case = returning_node();
     let tunnels = case.shape.agents * case.shape.tunnels;
     let mut run = Run::new(case, Trace::default());
     run.disturb();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
     let held = held(&run);
     let all: usize = held.iter().sum();
-    assert!((tunnels..tunnels + 12).contains(&all), "those that move are at two: {held:?}");
+    assert!(
+        (tunnels..tunnels + 12).contains(&all),
+        "only moving agents have an extra tunnel: {held:?}"
+    );
     let share = tunnels / 3;
     // A node may exceed its share by 20%. Allow a little more, because gossiped weights are
     // rounded.
@@ -48,11 +51,11 @@ fn a_node_that_comes_back_gets_its_share_of_the_agents() {
         .filter(|(_, _, note)| who(note))
         .map(|(_, seat, _)| seat)
         .collect();
-    assert_eq!(said.len(), 2, "the two that stayed have asked agents to move");
+    assert_eq!(said.len(), 2, "both other nodes asked agents to move");
 }
 
 #[test]
-fn nobody_moves_in_a_cluster_in_balance() {
+fn balanced_cluster_moves_no_agents() {
     let mut case = returning_node();
     case.faults.clear();
     let mut run = Run::new(case, Trace::default());

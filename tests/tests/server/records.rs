@@ -100,7 +100,7 @@ impl Net {
 }
 
 #[test]
-fn other_records_do_not_wait_behind_a_large_history() {
+fn revocations_replicate_without_waiting_for_a_large_history() {
     let mut net = Net::new(2, |_| {});
     for (kind, count) in [(Kind::NODE_HISTORY, 40_u8), (Kind::REVOCATION, 6)] {
         for key in 0..count {
@@ -167,7 +167,7 @@ fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
 }
 
 #[test]
-fn each_of_100_000_records_is_transferred_once_and_a_change_alone() {
+fn sync_transfers_each_of_100_000_records_once_and_then_only_changes() {
     let mut net = Net::new(3, |_| ());
     for number in 0..100_000 {
         net.nodes[0].put(KIND, format!("{number:0128}").as_bytes(), b"", NEVER).unwrap();
@@ -182,7 +182,7 @@ fn each_of_100_000_records_is_transferred_once_and_a_change_alone() {
 }
 
 #[test]
-fn a_write_replaces_a_version_from_a_later_clock_and_an_import_does_not() {
+fn write_overrides_a_record_from_a_faster_clock_but_import_does_not() {
     let mut net = Net::new(2, |_| ());
     net.set_wall(0, 1_000);
     net.nodes[0].put(KIND, b"a", b"first", NEVER).unwrap();
@@ -194,7 +194,7 @@ fn a_write_replaces_a_version_from_a_later_clock_and_an_import_does_not() {
 }
 
 #[test]
-fn a_full_kind_rejects_writes_until_records_expire_and_does_not_affect_other_kinds() {
+fn full_record_kind_rejects_writes_until_expiry_without_affecting_other_kinds() {
     let mut net = Net::new(1, |options| options.kind_bytes = 600);
     let soon = Wall::from_unix(10);
     net.nodes[0].put(KIND, b"a", b"", soon).unwrap();

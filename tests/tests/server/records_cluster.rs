@@ -268,7 +268,7 @@ fn an_older_node_does_not_bring_back_a_deleted_revocation() {
 }
 
 #[test]
-fn an_older_node_applies_a_revocation_to_all_issuers_but_does_not_widen_it_for_others() {
+fn issuer_scoped_revocation_is_widened_only_on_an_older_node() {
     let mut net = Net::default();
     net.start(1, None);
     net.start(2, Some(1));
@@ -287,7 +287,7 @@ fn an_older_node_applies_a_revocation_to_all_issuers_but_does_not_widen_it_for_o
 }
 
 #[test]
-fn a_revocation_that_an_older_node_has_no_room_for_is_not_confirmed() {
+fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
     let mut net = Net::default();
     net.start(1, None);
     net.start_old(1);

@@ -21,7 +21,7 @@ fn ask(rig: &mut Rig, request: &str) -> String {
 }
 
 #[test]
-fn each_request_is_sent_where_the_specification_says() {
+fn https_redirects_match_the_specification() {
     let mut rig = rig(8443);
     let rows = table::rows(&table::page("tls.md"), "request");
     assert!(rows.len() > 5);
@@ -38,14 +38,14 @@ fn each_request_is_sent_where_the_specification_says() {
 }
 
 #[test]
-fn the_usual_port_is_not_named_and_a_body_is_not_waited_for() {
+fn redirect_omits_port_443_and_does_not_wait_for_the_body() {
     let post = "POST /x HTTP/1.1\r\nhost: a:8080\r\ncontent-length: 1000000\r\n\r\nbegins";
     let answer = ask(&mut rig(443), post);
     assert!(answer.starts_with("http/1.1 308 ") && answer.contains("\nlocation: https://a/x\r"));
 }
 
 #[test]
-fn a_drain_closes_the_port_and_answers_who_has_connected() {
+fn drain_closes_the_redirect_port_but_answers_open_connections() {
     let mut rig = rig(443);
     let client = rig.accept(0, Port::Redirect);
     rig.drain();

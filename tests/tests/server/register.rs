@@ -19,7 +19,7 @@ fn register(fields: &str) -> String {
 }
 
 #[test]
-fn an_agent_is_served_by_the_port_for_clients_like_by_its_own() {
+fn agent_can_register_and_serve_on_the_proxy_port() {
     let mut rig = Rig::with(2, shared());
     let mut agent = Agent::online_at_proxy(&mut rig, 0, "a");
     for worker in [0, 1] {
@@ -31,10 +31,10 @@ fn an_agent_is_served_by_the_port_for_clients_like_by_its_own() {
     }
     let Tally { ports, tunnels, requests, .. } = rig.workers[0].tally();
     assert_eq!((ports.proxy.open, ports.upstream.open, tunnels.serving), (1, 1, 1));
-    assert_eq!(requests.accepted, 1, "the agent's was no request of a client");
+    assert_eq!(requests.accepted, 1, "the registration is not counted as a client request");
     rig.drain();
     agent.pump(&mut rig);
-    assert!(agent.peer_drains, "it is told like any other");
+    assert!(agent.peer_drains, "the agent is notified of the drain");
     rig.lose(agent.at);
     assert_eq!(rig.workers[0].tally().ports.upstream.open, 0);
 }
@@ -44,7 +44,7 @@ const TUNNEL: &str = "Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket
      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n";
 
 #[test]
-fn no_page_in_a_browser_registers_and_nobody_with_a_body() {
+fn registration_with_an_origin_header_or_a_body_is_refused() {
     for port in [Port::Upstream, Port::Proxy] {
         let mut rig = Rig::with(1, shared());
         for (more, status) in [
@@ -61,7 +61,7 @@ fn no_page_in_a_browser_registers_and_nobody_with_a_body() {
 }
 
 #[test]
-fn an_agent_that_has_gone_at_once_is_gone() {
+fn connection_is_closed_if_eof_arrives_with_the_registration() {
     for port in [Port::Upstream, Port::Proxy] {
         let mut rig = Rig::with(1, shared());
         let agent = rig.accept(0, port);
@@ -74,7 +74,7 @@ fn an_agent_that_has_gone_at_once_is_gone() {
 }
 
 #[test]
-fn an_agent_is_told_of_a_drain_that_has_begun() {
+fn registration_on_the_proxy_port_gets_503_during_a_drain() {
     let mut rig = Rig::with(1, shared());
     let early = rig.accept(0, Port::Proxy);
     rig.drain();
@@ -84,7 +84,7 @@ fn an_agent_is_told_of_a_drain_that_has_begun() {
 }
 
 #[test]
-fn who_is_refused_as_an_agent_may_go_on_as_a_client() {
+fn connection_can_send_client_requests_after_a_refused_registration() {
     let mut rig = Rig::with(1, shared());
     let mut agent = Agent::online(&mut rig, 0, "a");
     let both = rig.ask(0, &register(""));
@@ -98,7 +98,7 @@ fn who_is_refused_as_an_agent_may_go_on_as_a_client() {
 }
 
 #[test]
-fn a_request_for_an_endpoint_that_has_such_paths_itself_reaches_it() {
+fn registration_path_is_forwarded_if_registration_is_off_or_an_endpoint_header_is_set() {
     for (settings, fields) in [(Settings::default(), ""), (shared(), "X-Pico-Endpoint: b\r\n")] {
         let mut rig = Rig::with(1, settings);
         let mut agent = Agent::online(&mut rig, 0, "b");
@@ -111,7 +111,7 @@ fn a_request_for_an_endpoint_that_has_such_paths_itself_reaches_it() {
 }
 
 #[test]
-fn an_agent_gets_into_a_node_that_stalled_clients_have_filled() {
+fn agent_can_register_when_stalled_clients_fill_the_connection_limit() {
     let limits = pico_core::Limits { connections: 2, ..Default::default() };
     let settings = pico_core::server::Settings { limits: limits.into(), ..Default::default() };
     let mut rig = Rig::with(1, settings);

@@ -88,7 +88,7 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
 }
 
 #[test]
-fn the_released_node_sends_the_whole_list_and_confirms_a_request_itself() {
+fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks() {
     let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
     for (name, count) in [("a", 1), ("b", 2)] {
         node.handle(
@@ -208,7 +208,7 @@ fn a_revocation_is_confirmed_only_when_it_is_stored() {
 }
 
 #[test]
-fn a_subject_of_two_issuers_is_revoked_only_for_the_named_one() {
+fn revoking_a_subject_affects_only_the_named_issuer() {
     let mut rig = rig();
     let [a, b] =
         [(0, "a"), (1, "b")].map(|(at, issuer)| tunnel(&mut rig, at, grant("ci", issuer, 0)));
@@ -228,7 +228,7 @@ fn a_subject_of_two_issuers_is_revoked_only_for_the_named_one() {
 }
 
 #[test]
-fn a_revocation_extends_to_a_known_token_whose_issue_time_is_ahead() {
+fn revocation_covers_a_known_token_with_a_future_issue_time() {
     for name in ["subject=ci", "endpoint=a"] {
         let mut rig = rig();
         let ahead = tunnel(&mut rig, 1, grant("ci", "a", NOW + 30));
@@ -241,7 +241,7 @@ fn a_revocation_extends_to_a_known_token_whose_issue_time_is_ahead() {
 }
 
 #[test]
-fn a_revoked_endpoint_is_refused_on_a_connection_that_uses_others() {
+fn revoked_endpoint_is_refused_on_a_connection_shared_with_other_endpoints() {
     let mut rig = rig();
     let client = rig.accept(1, Port::Proxy);
     let ask = |rig: &mut Rig, endpoint: &str| {

@@ -57,7 +57,7 @@ fn reached(mut rig: Rig, head: &str) -> String {
 }
 
 #[test]
-fn under_the_public_domain_the_whole_prefix_is_the_endpoint() {
+fn whole_subdomain_of_the_public_domain_selects_the_endpoint() {
     for (host, endpoint) in [
         ("web.example.com", "web"),
         ("web.shop-a.example.com", "web.shop-a"),
@@ -84,7 +84,7 @@ fn under_the_public_domain_the_whole_prefix_is_the_endpoint() {
 }
 
 #[test]
-fn a_response_varies_by_the_header_that_selected_its_endpoint() {
+fn vary_lists_the_header_that_selected_the_endpoint() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.accept(0, Port::Proxy);
@@ -112,7 +112,7 @@ fn a_response_varies_by_the_header_that_selected_its_endpoint() {
 }
 
 #[test]
-fn error_responses_vary_by_the_header_too() {
+fn error_responses_list_the_endpoint_header_in_vary() {
     let guarded = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
     for (settings, endpoint, status) in
         [(Settings::default(), "b", 502), (Settings::default(), "/", 400), (guarded, "b", 401)]
@@ -125,7 +125,7 @@ fn error_responses_vary_by_the_header_too() {
 }
 
 #[test]
-fn http2_requests_are_routed_and_marked_in_the_same_way() {
+fn http2_requests_get_the_same_routing_and_vary_header() {
     let mut rig = Rig::with(1, public());
     let mut agent = Agent::online(&mut rig, 0, "web.shop-a");
     let client = rig.accept(0, Port::Proxy);

@@ -19,20 +19,20 @@ fn shed(rig: &mut Rig, agents: &mut [Agent], count: u64) -> usize {
 }
 
 #[test]
-fn as_many_are_asked_as_should_move_and_each_only_once() {
+fn shedding_asks_the_requested_number_of_agents_to_move_once_each() {
     let mut rig = Rig::new(1);
     rig.accept(0, Port::Upstream);
     let mut agents: Vec<_> = (0..5).map(|_| Agent::online(&mut rig, 0, "a")).collect();
     assert_eq!(shed(&mut rig, &mut agents, 0), 0);
     assert_eq!(shed(&mut rig, &mut agents, 2), 2);
     assert_eq!(shed(&mut rig, &mut agents, 1), 3);
-    assert_eq!(shed(&mut rig, &mut agents, 9), 5, "no more than there are");
-    assert_eq!(shed(&mut rig, &mut agents, 9), 5, "and then nobody");
+    assert_eq!(shed(&mut rig, &mut agents, 9), 5, "the count is limited to the number of agents");
+    assert_eq!(shed(&mut rig, &mut agents, 9), 5, "no agent is left to ask");
     assert!(agents.iter().all(|agent| agent.closed.is_none()));
 }
 
 #[test]
-fn one_that_was_asked_is_served_until_it_drains_and_then_no_more() {
+fn shed_agent_receives_calls_until_it_drains() {
     let mut rig = Rig::new(1);
     let mut agents = vec![Agent::online(&mut rig, 0, "a")];
     assert_eq!(shed(&mut rig, &mut agents, 1), 1);
@@ -40,17 +40,20 @@ fn one_that_was_asked_is_served_until_it_drains_and_then_no_more() {
     let (stream, _) = agents[0].called(&mut rig);
     agents[0].tell(&mut rig, rpc::Input::Drain);
     let refused = rig.ask(0, GET);
-    assert!(rig.text(refused).starts_with("HTTP/1.1 502 "), "it has gone elsewhere");
+    assert!(rig.text(refused).starts_with("HTTP/1.1 502 "), "a draining agent gets no new calls");
     agents[0].respond(&mut rig, stream, &[], true);
-    assert!(rig.text(client).starts_with("HTTP/1.1 200 "), "what was under way is served");
+    assert!(rig.text(client).starts_with("HTTP/1.1 200 "), "the call in flight completes");
 }
 
 #[test]
-fn a_node_that_drains_asks_nobody_twice() {
+fn shedding_during_a_drain_does_not_notify_an_agent_twice() {
     let mut rig = Rig::new(1);
     let mut agents = vec![Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     assert_eq!(shed(&mut rig, &mut agents, 1), 1);
     rig.drain();
-    assert_eq!(shed(&mut rig, &mut agents, 1), 2, "the drain has asked the other one");
-    assert!(agents.iter().all(|agent| agent.closed.is_none()), "and broke no rule");
+    assert_eq!(shed(&mut rig, &mut agents, 1), 2, "the drain notified the other agent");
+    assert!(
+        agents.iter().all(|agent| agent.closed.is_none()),
+        "no tunnel closed with a protocol error"
+    );
 }

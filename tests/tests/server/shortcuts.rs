@@ -95,7 +95,7 @@ fn splices(c: &Cluster) -> u64 {
 }
 
 #[test]
-fn each_node_answers_as_the_table_says() {
+fn shortcut_handshake_outcomes_match_the_specification() {
     let rows = table::rows(&table::page("shortcuts.md"), "node reached");
     assert_eq!(rows.len(), 6);
     for (row, port) in rows.iter().flat_map(|row| [(row, Port::Upstream), (row, Port::Proxy)]) {
@@ -117,7 +117,7 @@ fn each_node_answers_as_the_table_says() {
 }
 
 #[test]
-fn a_field_of_another_form_is_ignored() {
+fn malformed_shortcut_header_is_ignored() {
     let same = "0000000000000001 0000000000000001";
     for field in ["", "1 2", &DIRECT[..16], same, &format!("{SPLICE} too")] {
         let (mut c, _) = cluster();
@@ -128,7 +128,7 @@ fn a_field_of_another_form_is_ignored() {
 }
 
 #[test]
-fn one_is_offered_once_in_each_period_with_many_calls() {
+fn shortcut_is_offered_once_per_period_above_the_request_threshold() {
     let (mut c, tunnel) = cluster();
     for (calls, offers) in [(2, 0), (2, 0), (3, 1), (9, 2)] {
         (0..calls).for_each(|_| serves(&mut c, tunnel));
@@ -138,7 +138,7 @@ fn one_is_offered_once_in_each_period_with_many_calls() {
 }
 
 #[test]
-fn a_node_that_takes_no_part_has_none_offered_and_grants_none() {
+fn node_with_shortcuts_disabled_or_tunnel_quotas_neither_offers_nor_accepts_shortcuts() {
     let bounded =
         |quota| Settings { quotas: Quotas { most: [(quota, 9)].into(), workers: 2 }, ..settings() };
     let quotas = [Quota::EndpointTunnels, Quota::TokenTunnels, Quota::AgentConnections];
@@ -155,13 +155,17 @@ fn a_node_that_takes_no_part_has_none_offered_and_grants_none() {
 }
 
 #[test]
-fn calls_take_it_until_it_is_left_and_none_is_lost_by_that() {
+fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
     for node in [0, 1] {
         let (mut c, tunnel) = cluster();
         let shortcut = shortcut(&mut c, node);
         serves(&mut c, shortcut);
         assert_eq!(c.relayed(1), 0);
-        assert_eq!(c.nodes[0].node.routes().get(&"a".parse().unwrap()).len(), 1, "no upstream");
+        assert_eq!(
+            c.nodes[0].node.routes().get(&"a".parse().unwrap()).len(),
+            1,
+            "a shortcut is not an upstream"
+        );
         // The link to the owning node must be preferred to another node that is suspected of having
         // failed.
         c.agent(2, 0, "a");
@@ -208,7 +212,7 @@ fn the_entry_node_reports_when_a_shortcut_opens_and_why_it_closes() {
 }
 
 #[test]
-fn each_agent_keeps_its_share() {
+fn shortcut_does_not_change_the_load_balance_between_agents() {
     let (mut c, _) = cluster();
     let (other, shortcut) = (c.agent(2, 0, "a"), shortcut(&mut c, 0));
     c.asks(40, GET);
@@ -216,7 +220,7 @@ fn each_agent_keeps_its_share() {
 }
 
 #[test]
-fn none_is_taken_before_all_tunnels_of_the_holder_have_one() {
+fn shortcuts_are_unused_until_every_tunnel_of_the_owning_node_has_one() {
     let (mut c, tunnel) = cluster();
     c.route_with(0, "a", 1, 2);
     let first = shortcut(&mut c, 0);
@@ -227,7 +231,7 @@ fn none_is_taken_before_all_tunnels_of_the_holder_have_one() {
 }
 
 #[test]
-fn who_signs_in_goes_by_the_link_and_so_do_all_when_the_holder_is_not_well() {
+fn shortcut_is_bypassed_for_ntlm_and_when_the_owning_node_is_leaving() {
     let (mut c, tunnel) = cluster();
     shortcut(&mut c, 0);
     let client = c.ask(0, 0, &GET.replace("Host:", "Authorization: NTLM abcd\r\nHost:"));
@@ -237,7 +241,7 @@ fn who_signs_in_goes_by_the_link_and_so_do_all_when_the_holder_is_not_well() {
 }
 
 #[test]
-fn small_calls_do_not_wait_behind_a_large_body() {
+fn small_calls_bypass_a_shortcut_that_carries_a_large_body() {
     let (mut c, tunnel) = cluster();
     let shortcut = shortcut(&mut c, 1);
     c.ask(0, 0, GET);
@@ -248,7 +252,7 @@ fn small_calls_do_not_wait_behind_a_large_body() {
 }
 
 #[test]
-fn one_that_may_be_dead_gets_no_call_before_it_has_answered() {
+fn possibly_dead_shortcut_gets_no_calls_until_it_answers_a_ping() {
     let (mut c, tunnel) = cluster();
     let silent = Agent::shortcut(&mut c.nodes[0], 1, DIRECT);
     let new = Agent::online(&mut c.nodes[0], 0, "a");
@@ -260,7 +264,7 @@ fn one_that_may_be_dead_gets_no_call_before_it_has_answered() {
 }
 
 #[test]
-fn calls_go_by_the_link_while_it_is_silent() {
+fn calls_fall_back_to_the_link_while_a_shortcut_is_unresponsive() {
     let (mut c, tunnel) = cluster();
     let shortcut = shortcut(&mut c, 1);
     c.blocked.insert(0);
@@ -307,7 +311,7 @@ fn calls_use_the_other_shortcuts_of_an_owning_node_while_one_is_silent() {
 }
 
 #[test]
-fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
+fn shortcut_loss_retries_a_get_over_the_link_but_fails_a_post() {
     for silently in [false, true] {
         let (mut c, tunnel) = cluster();
         shortcut(&mut c, 1);
@@ -327,7 +331,7 @@ fn what_is_lost_on_one_is_made_by_the_link_if_it_may_run_twice() {
 }
 
 #[test]
-fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
+fn retry_after_shortcut_loss_prefers_another_node_to_the_owning_node() {
     for comes_later in [false, true] {
         let (mut c, tunnel) = cluster();
         shortcut(&mut c, 1);
@@ -343,7 +347,7 @@ fn what_is_lost_on_one_goes_to_another_node_rather_than_to_its_holder() {
 }
 
 #[test]
-fn what_is_lost_on_one_waits_for_news_before_it_goes_to_the_holder() {
+fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_node() {
     for (weight, beside_a_suspect) in [(1, false), (1, true), (2, false), (2, true)] {
         let (mut c, tunnel) = cluster();
         shortcut(&mut c, 1);
@@ -363,7 +367,7 @@ fn what_is_lost_on_one_waits_for_news_before_it_goes_to_the_holder() {
 }
 
 #[test]
-fn what_is_lost_with_its_holder_goes_to_a_node_that_leaves() {
+fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
     let (mut c, _) = cluster();
     shortcut(&mut c, 1);
     c.asks(20, GET);
@@ -377,7 +381,7 @@ fn what_is_lost_with_its_holder_goes_to_a_node_that_leaves() {
 }
 
 #[test]
-fn a_refusal_on_one_uses_up_none_of_the_tries_at_the_holder() {
+fn refusal_on_a_shortcut_does_not_use_up_retries_at_the_owning_node() {
     let (mut c, tunnel) = cluster();
     let tunnels = [tunnel, c.online(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
@@ -393,7 +397,7 @@ fn a_refusal_on_one_uses_up_none_of_the_tries_at_the_holder() {
 }
 
 #[test]
-fn what_the_service_has_failed_is_not_made_there_again() {
+fn service_failure_on_a_shortcut_is_not_retried_over_the_link() {
     for (reason, started) in [(Reason::BadResponse, true), (Reason::ServiceUnreachable, false)] {
         let (mut c, tunnel) = cluster();
         let shortcut = shortcut(&mut c, 0);
@@ -406,7 +410,7 @@ fn what_the_service_has_failed_is_not_made_there_again() {
 }
 
 #[test]
-fn an_operator_disconnects_one_that_is_being_left() {
+fn operator_disconnect_closes_a_draining_shortcut() {
     let (mut c, _) = cluster();
     let shortcut = shortcut(&mut c, 0);
     let client = c.ask(0, 0, POST);
@@ -419,7 +423,7 @@ fn an_operator_disconnects_one_that_is_being_left() {
 }
 
 #[test]
-fn a_spliced_one_ends_when_its_holder_is_held_dead_and_not_when_the_first_node_is() {
+fn spliced_shortcut_closes_when_the_owning_node_is_declared_dead_but_not_the_entry_node() {
     let (mut c, _) = cluster();
     shortcut(&mut c, 1);
     let client = c.ask(0, 0, GET);
@@ -428,11 +432,11 @@ fn a_spliced_one_ends_when_its_holder_is_held_dead_and_not_when_the_first_node_i
     c.know(0, |peers| drop(peers.remove(&boot(1))));
     answers(&mut c, other, client);
     c.know(1, |peers| drop(peers.remove(&boot(0))));
-    assert_eq!(splices(&c), 1, "that may only have stood still");
+    assert_eq!(splices(&c), 1, "the entry node may only have stalled");
 }
 
 #[test]
-fn nothing_of_an_agent_reaches_a_node_that_has_not_agreed() {
+fn splice_forwards_no_agent_bytes_until_the_entry_node_accepts() {
     for answer in ["", "HTTP/1.1 404 No\r\nContent-Length: 0\r\n\r\n"] {
         let (mut c, _) = cluster();
         c.blocked.insert(0);
@@ -449,7 +453,7 @@ fn nothing_of_an_agent_reaches_a_node_that_has_not_agreed() {
 }
 
 #[test]
-fn the_first_node_asks_for_a_token_itself() {
+fn entry_node_requires_a_token_for_a_spliced_shortcut() {
     let (mut c, tunnel) = cluster_with(0, &Settings { tokens: vec![Port::Upstream], ..settings() });
     let shortcut = shortcut(&mut c, 1);
     assert!(c.agents[shortcut].1.closed.is_some());
@@ -457,7 +461,7 @@ fn the_first_node_asks_for_a_token_itself() {
 }
 
 #[test]
-fn a_node_splices_only_for_endpoints_that_it_holds_and_never_for_another_node() {
+fn splice_is_refused_for_an_unknown_endpoint_and_on_the_gossip_port() {
     let mut c = Cluster::with(&[1, 1], &settings());
     let at = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
     assert!(c.nodes[1].closed.contains(&at));
@@ -467,7 +471,7 @@ fn a_node_splices_only_for_endpoints_that_it_holds_and_never_for_another_node() 
 }
 
 #[test]
-fn a_splice_holds_little_for_a_side_that_stalls_and_ends_when_nothing_comes() {
+fn splice_applies_backpressure_and_closes_when_idle() {
     let (mut c, _) = cluster();
     let agent = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
     let (_, onward) = c.links[0][0];
@@ -493,14 +497,14 @@ fn a_splice_holds_little_for_a_side_that_stalls_and_ends_when_nothing_comes() {
 }
 
 #[test]
-fn a_holder_that_drains_waits_for_its_splices() {
+fn draining_node_waits_for_its_spliced_shortcuts() {
     let (mut c, _) = cluster();
     let shortcut = shortcut(&mut c, 1);
     let client = c.ask(0, 0, POST);
     c.nodes[1].drain();
     c.pass(Duration::from_secs(25));
     let late = c.ask(2, 0, POST);
-    assert_eq!(status(&mut c, late), 503, "no link opens any more");
+    assert_eq!(status(&mut c, late), 503, "the draining node accepts no new links");
     answers(&mut c, shortcut, client);
     c.nodes[1].lose(c.agents[shortcut].1.at);
     c.pass(Duration::from_secs(20));
@@ -508,7 +512,7 @@ fn a_holder_that_drains_waits_for_its_splices() {
 }
 
 #[test]
-fn the_agent_is_told_to_leave_a_splice_whose_keys_near_their_end() {
+fn agent_is_asked_to_close_a_spliced_shortcut_whose_keys_are_expiring() {
     let (mut c, tunnel) = cluster();
     let (worker, conn) = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
     c.nodes[1].input(worker, Input::Expiring { conn });

@@ -22,7 +22,7 @@ fn suspected() -> (Cluster, Agent) {
 }
 
 #[test]
-fn a_call_waits_for_a_sign_of_life() {
+fn call_waits_for_a_possibly_dead_tunnel_to_answer_a_ping() {
     let (mut c, mut old) = suspected();
     let client = c.ask(0, 0, POST);
     c.pass(Duration::from_millis(499));
@@ -33,7 +33,7 @@ fn a_call_waits_for_a_sign_of_life() {
 }
 
 #[test]
-fn without_one_it_is_made_elsewhere_and_later_ones_at_once() {
+fn calls_fail_over_when_a_possibly_dead_tunnel_misses_its_ping() {
     let (mut c, mut old) = suspected();
     let mut client = c.ask(0, 0, POST);
     let new = c.online(2, 0, "a");
@@ -51,7 +51,7 @@ fn without_one_it_is_made_elsewhere_and_later_ones_at_once() {
 }
 
 #[test]
-fn where_nothing_else_serves_a_client_s_call_goes_there_all_the_same() {
+fn unresponsive_tunnel_is_used_if_no_other_upstream_is_reachable() {
     let (mut c, mut old) = suspected();
     c.shut.insert(2);
     c.pass(Duration::from_secs(1));
@@ -63,7 +63,7 @@ fn where_nothing_else_serves_a_client_s_call_goes_there_all_the_same() {
 }
 
 #[test]
-fn the_driver_is_told_the_shortest_round_trip_of_tunnels_and_of_nothing_else() {
+fn min_rtt_is_reported_for_tunnels_and_links_but_not_clients() {
     let mut rig = Rig::with(1, Settings { boot: Boot(1), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "web");
     let (link, client) = (Agent::link(&mut rig, 0, Boot(7)), rig.accept(0, Port::Proxy));

@@ -9,7 +9,7 @@ use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 
 #[test]
-fn a_call_that_was_refused_may_still_be_lost_once() {
+fn post_survives_both_a_stale_route_and_an_unreachable_node() {
     let mut c = Cluster::new(&[1, 1, 1, 1]);
     // Node 1 no longer serves the endpoint, and node 2 is unreachable.
     c.route(0, "a", 1);
@@ -26,7 +26,7 @@ fn a_call_that_was_refused_may_still_be_lost_once() {
 }
 
 #[test]
-fn a_call_does_not_go_to_and_fro_between_nodes_that_serve_no_more() {
+fn call_does_not_bounce_between_stale_routes() {
     let mut c = Cluster::new(&[1, 1, 1, 1, 1]);
     (1..=3).for_each(|node| c.route(0, "a", node));
     let agent = c.online(4, 0, "a");
@@ -40,7 +40,7 @@ fn a_call_does_not_go_to_and_fro_between_nodes_that_serve_no_more() {
 }
 
 #[test]
-fn a_call_that_has_waited_for_news_does_not_go_back_to_who_has_refused_it() {
+fn call_does_not_return_to_a_refusing_agent_after_waiting_for_routes() {
     let mut rig = Rig::new(1);
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = rig.ask(0, GET);
@@ -48,7 +48,7 @@ fn a_call_that_has_waited_for_news_does_not_go_back_to_who_has_refused_it() {
     rig.deaf.insert(1);
     agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Paused, started: false }));
     let Some(Message::Node(ToNode::FindUpstream(mut call))) = rig.unheard.pop() else {
-        panic!("the node is asked")
+        panic!("expected a route lookup at the control plane")
     };
     // A control plane that was catching up with gossip returns the call with `tried` cleared.
     call.tried = None;

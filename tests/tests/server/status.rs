@@ -61,7 +61,7 @@ fn scrape(rig: &mut Rig) -> BTreeMap<String, u64> {
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 #[test]
-fn what_all_workers_counted_adds_up_wherever_it_is_asked() {
+fn metrics_sum_the_counters_of_all_workers() {
     let mut rig = rig(3);
     let mut agent = Agent::online(&mut rig, 2, "a");
     for worker in [0, 1, 1] {
@@ -104,7 +104,7 @@ fn rig_body() -> u64 {
 }
 
 #[test]
-fn a_worker_that_does_not_answer_holds_a_scrape_up_for_a_second_and_no_counter_falls() {
+fn scrape_times_out_on_an_unresponsive_worker_and_keeps_its_last_counters() {
     let mut rig = rig(2);
     rig.ask(1, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: none\r\n\r\n");
     assert_eq!(scrape(&mut rig)["pico_requests_accepted_total"], 1);
@@ -123,7 +123,7 @@ fn a_worker_that_does_not_answer_holds_a_scrape_up_for_a_second_and_no_counter_f
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_a_504_in_time() {
+fn status_request_gets_504_when_the_control_plane_is_unresponsive() {
     let mut rig = rig(1);
     rig.deaf.insert(1);
     let at = rig.accept(0, Port::Admin);
@@ -132,11 +132,11 @@ fn a_node_that_does_not_answer_is_a_504_in_time() {
     rig.pass(Limits::default().status_timeout * 2);
     let text = rig.text(at);
     assert!(text.starts_with("HTTP/1.1 504 ") && text.contains("node_timeout"), "{text}");
-    assert!(rig.workers[0].deadline().is_none_or(|at| at > rig.now), "nothing is left to wait for");
+    assert!(rig.workers[0].deadline().is_none_or(|at| at > rig.now), "no expired deadline remains");
 }
 
 #[test]
-fn tunnels_are_listed_in_pieces_over_all_workers() {
+fn tunnel_list_is_paginated_across_workers() {
     let mut rig = rig(2);
     let names = ["b", "a", "c", "a", "d"];
     let agents: Vec<Agent> =
@@ -159,7 +159,7 @@ fn tunnels_are_listed_in_pieces_over_all_workers() {
 }
 
 #[test]
-fn a_tunnel_says_who_holds_it_and_what_is_under_way() {
+fn tunnel_status_shows_its_worker_peer_address_and_calls_in_flight() {
     let mut rig = rig(2);
     let mut agent = Agent::online(&mut rig, 1, "a");
     rig.ask(0, GET);
@@ -171,7 +171,7 @@ fn a_tunnel_says_who_holds_it_and_what_is_under_way() {
 }
 
 #[test]
-fn endpoints_are_listed_in_the_order_of_their_names_in_pieces() {
+fn endpoint_list_is_sorted_by_name_and_paginated() {
     let mut rig = rig(2);
     let names: Vec<String> = (0..7).map(|at| format!("e{at}")).collect();
     let agents: Vec<Agent> = names.iter().map(|name| Agent::online(&mut rig, 0, name)).collect();
@@ -195,7 +195,7 @@ fn endpoints_are_listed_in_the_order_of_their_names_in_pieces() {
 }
 
 #[test]
-fn what_cannot_be_answered_has_its_code() {
+fn invalid_status_requests_get_specific_error_codes() {
     let mut rig = rig(1);
     assert_eq!(refused(&mut rig, "/status/nodes?limit=5000", 400), "invalid_query");
     assert_eq!(refused(&mut rig, "/status/nodes?node=n9", 404), "unknown_node");
@@ -209,7 +209,7 @@ fn what_cannot_be_answered_has_its_code() {
 }
 
 #[test]
-fn head_is_get_without_the_body() {
+fn head_request_returns_the_get_content_length_without_a_body() {
     let mut rig = rig(2);
     for path in ["/", "/metrics", "/status/nodes", "/openapi.json", "/health"] {
         let length = |head: &str| {
@@ -225,7 +225,7 @@ fn head_is_get_without_the_body() {
 }
 
 #[test]
-fn two_questions_at_once_on_one_connection_are_answered_in_order() {
+fn pipelined_admin_requests_are_answered_in_order() {
     let mut rig = rig(2);
     let at = rig.accept(0, Port::Admin);
     rig.receive(
@@ -238,7 +238,7 @@ fn two_questions_at_once_on_one_connection_are_answered_in_order() {
 }
 
 #[test]
-fn another_node_is_answered_at_the_gossip_port_and_of_this_node_alone() {
+fn gossip_port_serves_only_local_status() {
     let mut rig = rig(2);
     let _agent = Agent::online(&mut rig, 1, "a");
     let ask = |rig: &mut Rig, path: &str| {
@@ -262,7 +262,7 @@ fn another_node_is_answered_at_the_gossip_port_and_of_this_node_alone() {
 }
 
 #[test]
-fn a_second_try_and_used_up_credit_are_counted() {
+fn metrics_count_retries_and_flow_control_stalls() {
     let mut rig = rig(1);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let post = "PUT /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\nContent-Length: 65539\r\n\r\n";
@@ -292,7 +292,7 @@ fn a_second_try_and_used_up_credit_are_counted() {
 }
 
 #[test]
-fn a_flood_of_strangers_is_a_line_for_each_port_and_reason_and_what_is_not_told_is_counted() {
+fn refusal_logs_are_rate_limited_per_port_and_reason_with_a_suppressed_count() {
     let limits = Limits { connections: 100, ..Limits::default() };
     let settings = Settings { limits: Arc::new(limits), ..Settings::default() };
     let mut rig = Rig::with(1, settings);

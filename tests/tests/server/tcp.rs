@@ -76,7 +76,7 @@ fn refusal(rig: &mut Rig, client: At) -> String {
 }
 
 #[test]
-fn early_data_waits_for_the_service_and_each_direction_ends_on_its_own() {
+fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
     let (mut rig, mut agent) = online(Settings { log_requests: true, ..Settings::default() });
     let client = rig.ask(0, &(with_header(CONNECT, "X-Pico-Addresses: forged") + "early"));
     let (stream, head) = agent.called(&mut rig);
@@ -119,7 +119,7 @@ fn a_websocket_is_accepted_only_once_the_service_is_connected() {
 }
 
 #[test]
-fn a_reset_stays_a_reset_in_both_directions() {
+fn tcp_reset_is_propagated_in_both_directions() {
     let (mut rig, mut agent) = online(Settings::default());
     let clients = [(); 3].map(|()| direct(&mut rig));
     let streams = clients.map(|_| accept(&mut rig, &mut agent));
@@ -184,7 +184,7 @@ fn a_connection_fails_over_to_another_node_until_it_is_established() {
 }
 
 #[test]
-fn the_two_protocols_never_mix() {
+fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
     let (mut rig, mut tcp) = online(Settings { boot: boot(0), ..Settings::default() });
     let client = rig.ask(0, GET);
     let text = rig.text(client);
@@ -246,7 +246,7 @@ fn protected(rule: Option<EndpointRule>) -> (Rig, Agent) {
 }
 
 #[test]
-fn a_token_is_required_on_every_way() {
+fn token_is_required_for_connect_websocket_and_fixed_port_clients() {
     let (mut rig, mut agent) = protected(None);
     for header in ["X: y", "Proxy-Authorization: Basic dTo=", "Proxy-Authorization: Basic dToNCg=="]
     {
@@ -271,7 +271,7 @@ fn a_token_is_required_on_every_way() {
 }
 
 #[test]
-fn the_rule_decides_on_a_way_without_credentials() {
+fn endpoint_rule_controls_access_to_a_fixed_port() {
     let public = EndpointRule {
         endpoint: EndpointPattern::parse("a").unwrap(),
         access: Access::Public,

@@ -47,7 +47,7 @@ fn verify_again(rig: &mut Rig, result: Option<Grant>) {
 }
 
 #[test]
-fn a_call_that_has_outlasted_its_token_can_be_revoked() {
+fn revocation_aborts_a_call_whose_token_has_expired() {
     for (of, name, expected) in [
         (Revoked::Subject, "ci", true),
         (Revoked::Token, "1", true),
@@ -63,7 +63,7 @@ fn a_call_that_has_outlasted_its_token_can_be_revoked() {
 }
 
 #[test]
-fn a_call_that_has_outlasted_its_token_still_depends_on_its_rule() {
+fn failed_reverification_aborts_a_call_whose_token_has_expired() {
     assert!(aborts(|rig| verify_again(rig, None)));
     assert!(aborts(|rig| verify_again(rig, Some(grant("b", 0)))));
     assert!(!aborts(|rig| verify_again(rig, Some(grant("a", 0)))));

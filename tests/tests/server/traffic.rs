@@ -147,7 +147,7 @@ fn pick(object: &Value, fields: &[&str]) -> Value {
 }
 
 #[test]
-fn dead_slow_and_failing_services_are_told_apart() {
+fn traffic_status_distinguishes_dead_slow_and_failing_services() {
     let mut site = Site::new(&["fine", "dead", "slow", "broken", "missing", "paused", "quiet"]);
     site.serve("fine", 200, 3);
     site.serve("missing", 404, 1);
@@ -174,7 +174,7 @@ fn dead_slow_and_failing_services_are_told_apart() {
 }
 
 #[test]
-fn a_service_that_never_responds_is_slow_while_its_clients_wait_and_after_they_leave() {
+fn hung_service_is_reported_as_slow_before_and_after_its_client_disconnects() {
     let mut site = Site::new(&["a"]);
     site.send("a", "hung");
     site.pass(3 * SECOND);
@@ -188,7 +188,7 @@ fn a_service_that_never_responds_is_slow_while_its_clients_wait_and_after_they_l
 }
 
 #[test]
-fn the_state_follows_the_latest_requests() {
+fn endpoint_state_follows_the_latest_requests() {
     let mut site = Site::new(&["a"]);
     site.serve("a", 200, 300);
     site.pass(60 * SECOND);
@@ -202,7 +202,7 @@ fn the_state_follows_the_latest_requests() {
 }
 
 #[test]
-fn rejected_clients_do_not_make_an_endpoint_fail() {
+fn rate_limited_requests_do_not_mark_an_endpoint_as_failing() {
     let quotas = Quotas { most: [(Quota::EndpointRequests, 1)].into(), workers: 1 };
     let mut site =
         Site::on(Rig::with(1, Settings { quotas, ..settings(0) }).with_details(), &["a"]);
@@ -221,7 +221,7 @@ fn rejected_clients_do_not_make_an_endpoint_fail() {
 }
 
 #[test]
-fn a_slow_upload_and_a_long_download_are_not_a_slow_service() {
+fn slow_upload_or_long_download_does_not_mark_a_service_as_slow() {
     let mut site = Site::new(&["a"]);
     let post = "POST / HTTP/1.1\r\nHost: a.x\r\nX-Request-Id: long\r\nContent-Length: 4\r\n\r\nab";
     site.rig.receive(site.client, post.as_bytes());
@@ -297,7 +297,7 @@ fn only_the_entry_node_counts_a_request_whatever_its_route() {
 }
 
 #[test]
-fn traffic_leaves_the_window_and_then_the_memory() {
+fn old_traffic_statistics_leave_the_query_window_and_then_expire() {
     let mut site = Site::new(&["a"]);
     site.serve("a", 200, 2);
     site.pass(25 * SECOND);
@@ -314,7 +314,7 @@ fn traffic_leaves_the_window_and_then_the_memory() {
 }
 
 #[test]
-fn invented_names_displace_neither_endpoints_nor_their_traces() {
+fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
     let place = site.place();
@@ -336,7 +336,7 @@ fn invented_names_displace_neither_endpoints_nor_their_traces() {
 }
 
 #[test]
-fn old_traces_are_evicted_before_those_of_the_longest_queue() {
+fn expired_traces_are_evicted_before_recent_traces() {
     let mut site = Site::new(&["a"]);
     site.fail("a", "old");
     site.pass(900 * SECOND);

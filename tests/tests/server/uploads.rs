@@ -121,7 +121,7 @@ fn a_body_of_any_size_fails_over_until_a_service_reads_it() {
 }
 
 #[test]
-fn an_upload_that_is_abandoned_beyond_a_link_is_released() {
+fn client_disconnect_releases_a_relayed_upload_on_both_nodes() {
     let mut up = Upload::begin(Route::Link, false, 2);
     up.client.send(&mut up.c, b"hi", true);
     assert_eq!(up.read_body(), b"hi");
@@ -131,7 +131,7 @@ fn an_upload_that_is_abandoned_beyond_a_link_is_released() {
 }
 
 #[test]
-fn a_client_gets_the_whole_response_first_and_sends_its_body_afterwards() {
+fn request_body_can_be_sent_after_the_complete_response() {
     let sent = pattern(150_000);
     for text in ["", "ok"] {
         Upload::each(sent.len(), |mut up| {
@@ -192,7 +192,7 @@ fn the_rest_of_a_body_is_discarded_when_the_agent_declines_it() {
 }
 
 #[test]
-fn a_client_that_leaves_within_its_body_cancels_the_call() {
+fn client_disconnect_during_the_request_body_cancels_the_call() {
     for is_reset in [false, true] {
         Upload::each(9, |mut up| {
             up.answer("ok");
@@ -210,7 +210,7 @@ fn a_client_that_leaves_within_its_body_cancels_the_call() {
 }
 
 #[test]
-fn a_client_notices_when_an_accepted_body_cannot_be_delivered() {
+fn client_connection_is_closed_when_the_link_breaks_after_an_early_response() {
     let mut up = Upload::begin(Route::Link, false, 9);
     up.answer("ok");
     up.c.cut(0);

@@ -67,7 +67,7 @@ fn short_outages_and_endpoints_that_were_never_online_are_not_reported() {
 }
 
 #[test]
-fn constant_refusals_do_not_delay_the_event() {
+fn repeated_refusals_do_not_delay_the_offline_event() {
     let mut net = cluster(1);
     let tunnel = net.open(0, "web", agent("a", 1));
     net.close(&tunnel, Cause::TokenExpired);
@@ -99,7 +99,7 @@ fn an_event_is_retried_with_backoff_before_the_next_one_and_is_abandoned_after_a
 }
 
 #[test]
-fn another_node_continues_with_the_same_id_and_does_not_repeat_what_was_delivered() {
+fn another_node_takes_over_pending_events_without_repeating_delivered_ones() {
     let mut net = cluster(3);
     let [done, pending] = ["done", "pending"].map(|name| net.open(2, name, agent("a", 1)));
     net.close(&done, Cause::Shutdown);
@@ -120,7 +120,7 @@ fn another_node_continues_with_the_same_id_and_does_not_repeat_what_was_delivere
 }
 
 #[test]
-fn a_crash_loop_is_one_outage() {
+fn crash_loop_is_reported_as_one_outage() {
     let mut net = cluster(1);
     for instance in 1..=20 {
         let tunnel = net.open(0, "web", agent("a", instance));
@@ -146,7 +146,7 @@ fn link(net: &mut Net, node: usize, is_linked: bool) {
 }
 
 #[test]
-fn a_node_that_was_cut_off_does_not_report_outages_that_never_happened() {
+fn partitioned_node_does_not_report_false_outages() {
     // Node 0 remains the sender afterwards, and node 1 does not.
     for node in [0, 1] {
         for (outcome, expected) in
@@ -189,7 +189,7 @@ fn a_real_outage_is_reported_when_the_receiver_becomes_reachable() {
 }
 
 #[test]
-fn an_unsent_event_does_not_hide_one_that_the_other_side_delivered() {
+fn unsent_event_does_not_mask_an_event_delivered_across_a_partition() {
     let mut net = cluster(3);
     let tunnel = net.open(2, "web", agent("a", 1));
     net.pass(100);

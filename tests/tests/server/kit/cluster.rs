@@ -241,7 +241,7 @@ impl Cluster {
                 return;
             }
         }
-        panic!("time does not pass");
+        panic!("the deadlines do not advance");
     }
 
     /// Connects a new client to the given node and worker, and sends `request`.
@@ -306,7 +306,7 @@ impl Cluster {
     /// Asserts that no node has a call in flight, and that the counters of relayed calls add up.
     pub fn rest(&self) {
         for node in &self.nodes {
-            assert_eq!(node.calls(), 0, "calls under way");
+            assert_eq!(node.calls(), 0, "calls in flight");
             for worker in &node.workers {
                 let relayed = worker.relayed();
                 assert_eq!(relayed.under_way, 0, "{relayed:?}");

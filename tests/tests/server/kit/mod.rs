@@ -188,7 +188,7 @@ impl Rig {
     }
 
     pub fn receive(&mut self, (worker, conn): At, bytes: &[u8]) {
-        assert!(self.workers[worker].room(conn) > 0, "no room on {conn:?}");
+        assert!(self.workers[worker].room(conn) > 0, "no read capacity on {conn:?}");
         self.input(worker, Input::Received { conn, bytes: BytesMut::from(bytes) });
     }
 
@@ -317,7 +317,7 @@ impl Rig {
                 return;
             }
         }
-        panic!("time does not pass");
+        panic!("the deadlines do not advance");
     }
 
     pub fn input(&mut self, worker: usize, input: Input<Message>) {
@@ -330,7 +330,7 @@ impl Rig {
         loop {
             for at in 0..self.workers.len() {
                 while let Some(action) = self.workers[at].poll() {
-                    assert!(!self.done[at], "{action:?} after the end");
+                    assert!(!self.done[at], "{action:?} after `Done`");
                     self.carry_out(at, action);
                 }
             }
@@ -395,9 +395,9 @@ impl Rig {
             Action::Note(note) => self.notes.push(note),
             Action::Done => self.done[who] = true,
             Action::Dial { conn, to, .. } => self.dials.push(((who, conn), to)),
-            Action::Resolve { .. } => panic!("a node asks for no names"),
+            Action::Resolve { .. } => panic!("unexpected DNS lookup"),
             Action::Datagram { .. } if self.node.gossip().is_none() => {
-                panic!("a node of one has nobody to tell")
+                panic!("a node without gossip sent a datagram")
             }
             Action::Datagram { to, bytes } => self.datagrams.push((to, bytes)),
         }

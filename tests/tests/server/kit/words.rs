@@ -18,7 +18,10 @@ pub fn status(c: &mut Cluster, client: (usize, At)) -> u16 {
 
 /// Returns whichever of two agents received the next call, and the call's stream.
 pub fn called(c: &mut Cluster, agents: [usize; 2]) -> (usize, StreamId) {
-    let at = agents.into_iter().find(|agent| !c.idle(*agent)).expect("one is called");
+    let at = agents
+        .into_iter()
+        .find(|agent| !c.idle(*agent))
+        .expect("one of the agents received a call");
     (at, c.called(at).0)
 }
 
