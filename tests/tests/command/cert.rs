@@ -55,7 +55,7 @@ fn generated_certificates_are_trusted_by_pico_curl_openssl_and_python(on: &'stat
     let agent = ["agent", "http", "a", &service.target(), "--connect.url", &url];
     let shown = ["--connect.tls.cert", &client, "--connect.tls.key", &client_key];
     let mut agent = on.run(&[&agent[..], &["--connect.tls.root-cas", &ca], &shown].concat());
-    agent.wait_for("word that it is online", |line| {
+    agent.wait_for("the agent to come online", |line| {
         behind_time(line).is_some_and(|said| said.contains("online")).then_some(())
     });
     let url = format!("https://localhost:{}/", server.proxy.port());

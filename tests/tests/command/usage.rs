@@ -292,7 +292,7 @@ fn draining_node_stops_listening_while_requests_are_in_flight(on: Pair) {
         client
     };
     let mut client = ask();
-    let (mut call, _) = until_some("call", || {
+    let (mut call, _) = until_some("the request to reach the service", || {
         let refused = client.peek(&mut [0]).is_ok();
         if refused {
             client = ask();

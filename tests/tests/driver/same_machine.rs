@@ -96,7 +96,7 @@ fn recording_comparison_detects_a_changed_byte_or_a_reset_instead_of_a_fin() {
             Step::Input(now, Input::Received { conn, bytes }) if bytes.starts_with(b"GET ") => {
                 kinds[1] += 1;
                 let mut bytes = bytes.clone();
-                *bytes.last_mut().expect("at least one") ^= 1;
+                *bytes.last_mut().expect("the input is not empty") ^= 1;
                 Step::Input(*now, Input::Received { conn: *conn, bytes })
             }
             Step::Input(..) | Step::Tick(..) | Step::Wrote(..) | Step::Polled(_) => continue,
@@ -112,7 +112,7 @@ fn recording_comparison_detects_a_changed_byte_or_a_reset_instead_of_a_fin() {
 #[test]
 fn replay_fails_if_a_recorded_input_is_removed() {
     let mut recording = record::<Tokio, Tokio>(Shape::Together, 1);
-    recording.replay().expect("as it was");
+    recording.replay().expect("the unmodified recording replays");
     for at in 0..recording.agent.len() {
         // Skip the reply to a WebSocket close frame: the FIN after it has the same effect.
         if let Step::Input(_, Input::Received { bytes, .. }) = &recording.agent[at]

@@ -65,7 +65,7 @@ fn accepted_connections_have_tcp_keepalive_enabled<P: Platform>() {
         is(1, here) && is(2, there)
     });
     let row = row.expect("the connection is in the table");
-    assert!(row[5].starts_with("02:"), "the timer that runs is the one for silence: {row:?}");
+    assert!(row[5].starts_with("02:"), "the keepalive timer must be active: {row:?}");
 }
 
 fn relay_forwards_100_mib_intact<P: Platform>() {
@@ -359,9 +359,9 @@ fn bulk(client: &std::net::TcpStream, total: usize, gulp: usize) {
         let mut at = 0;
         while at < total {
             let count = { client }.read(&mut buffer).unwrap();
-            assert!(count > 0, "ended at {at} of {total}");
+            assert!(count > 0, "EOF at byte {at} of {total}");
             let from = at % 251;
-            assert!(buffer[..count] == piece[from..][..count], "wrong after {at}");
+            assert!(buffer[..count] == piece[from..][..count], "corrupt data after byte {at}");
             at += count;
         }
     });

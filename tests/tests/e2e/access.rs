@@ -34,10 +34,12 @@ fn custom_domain_takes_precedence_over_subdomain_routing(on: &Runtime) {
         ("api.one.test", "x-pico-endpoint: api\r\n", "api"),
     ] {
         let head = format!("GET / HTTP/1.1\r\nhost: {host}\r\n{field}\r\n");
-        client.send(head).expect("it is taken");
+        client.send(head).expect("the write succeeds");
         assert_eq!(client.response("GET").text(), served, "{host} {field}");
     }
-    client.send("GET http://api.one.test/ HTTP/1.1\r\nhost: api\r\n\r\n").expect("it is taken");
+    client
+        .send("GET http://api.one.test/ HTTP/1.1\r\nhost: api\r\n\r\n")
+        .expect("the write succeeds");
     assert_eq!(client.response("GET").text(), "shop");
 }
 
@@ -92,8 +94,8 @@ fn rules_restrict_methods_paths_networks_and_authentication(on: &Runtime) {
         assert_eq!(got.head.get("allow"), allowed);
     }
     let names = |word: &'static str| move |line: &str| line.contains(word).then_some(());
-    server.process.wait_for("the rule that refused", names("hooks-*"));
-    server.process.wait_for("the request's line", names("\"refused_by\":\"rule hooks-*\""));
+    server.process.wait_for("the denying rule in the log", names("hooks-*"));
+    server.process.wait_for("the request's log line", names("\"refused_by\":\"rule hooks-*\""));
 }
 
 fn network_rules_use_x_forwarded_for_from_trusted_proxies(on: &Runtime) {
@@ -149,7 +151,7 @@ fn basic_auth_is_enforced_and_credentials_are_not_forwarded(on: &Runtime) {
     let both = format!("x-pico-authorization: {right}\r\nauthorization: Bearer mine\r\n");
     let text = seen(ask(&both));
     assert!(text.contains("authorization: bearer mine") && !text.contains("basic"), "{text}");
-    assert_eq!(service.requests(), 2, "nobody else got there");
+    assert_eq!(service.requests(), 2, "rejected requests must not reach the service");
     server.process.terminate();
     let said = server.process.wait().stderr.join("\n");
     assert!(said.contains("preview-*") && !said.contains("sesame"), "{said}");
@@ -173,7 +175,7 @@ fn rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules(on: &Runtime) {
     assert_eq!(ask(&mut client, ""), 401);
     folder.write("rules", &[basic, "- endpoint: b\n  paths: [b]\n"].concat());
     server.process.hang_up();
-    server.process.wait_for("the line with the mistake", |line| {
+    server.process.wait_for("the reload error", |line| {
         (line.contains("the old rules hold") && line.contains("rules:5: paths: ")).then_some(())
     });
     assert_eq!([ask(&mut client, &one), ask(&mut client, "")], [502, 401]);

@@ -58,7 +58,7 @@ fn scrape_contains_every_metric_and_the_counters_are_consistent(on: Pair) {
     assert_eq!(told, rows);
     assert!(text.contains(&format!("runtime=\"{}\"", on.server.name)), "{text}");
     // The client can receive a response slightly before the node counts it.
-    until("end of all responses", || {
+    until("all responses to be counted", || {
         let samples = scrape::samples(&get(server.admin, "/metrics").1);
         let sum = |name: &str| scrape::sum(&samples, name);
         let (accepted, answered) =
@@ -91,7 +91,7 @@ fn status_query_for_another_node_is_forwarded_to_that_node(on: Pair) {
             })
         });
     }
-    until("word of the endpoint", || get(third.admin, "/status/endpoints/web").0 == 200);
+    until("the endpoint to be listed", || get(third.admin, "/status/endpoints/web").0 == 200);
     assert_eq!(third.client().call("GET", "/", "web", "").text(), "far");
     let tunnels = json(third.admin, "/status/tunnels?node=n2");
     assert_eq!((&tunnels["node"], &tunnels["total"]), (&"n2".into(), &1.into()));
@@ -115,7 +115,7 @@ fn status_query_for_another_node_is_forwarded_to_that_node(on: Pair) {
     let gone = (status, text.contains("node_unreachable"));
     assert!(gone == (502, true) || status == 404 || status == 504, "{status} {text}");
     let dead = |line: &str| line.contains("node is dead").then_some(());
-    first.process.wait_for("word of its death", dead);
+    first.process.wait_for("the node to be declared dead", dead);
     // The worker that responds is notified of the failure slightly after it is logged.
     until("404 for the dead node", || get(first.admin, "/status/nodes?node=n2").0 == 404);
 }
@@ -126,12 +126,12 @@ fn access_log_has_one_line_per_request_and_no_secrets(on: Pair) {
     let _agent = Agent::start(on.agent, &server, "web", &service.target());
     let mut client = server.client();
     client.head("POST", "/?key=hush", "web", "authorization: hush\r\ncontent-length: 5\r\n");
-    client.send("hush!").expect("the server takes a body");
+    client.send("hush!").expect("the write succeeds");
     assert_eq!(client.response("POST").text(), "one");
     client.call("GET", "/", "nobody", "");
     let tunnels = json(server.admin, "/status/tunnels");
     let event = |server: &mut Server, endpoint: &str| {
-        server.process.wait_for("a request's line", |line| {
+        server.process.wait_for("the request's log line", |line| {
             let event: Value = serde_json::from_str(line).ok()?;
             (event["target"] == "request" && event["endpoint"] == endpoint).then_some(event)
         })
@@ -140,7 +140,7 @@ fn access_log_has_one_line_per_request_and_no_secrets(on: Pair) {
     assert_eq!((&good["method"], &good["path"]), (&"POST".into(), &"/".into()));
     assert_eq!((&good["status"], good.get("code")), (&200.into(), None));
     assert_eq!((&good["bytes_in"], &good["bytes_out"]), (&5.into(), &3.into()));
-    let tunnel = tunnels["tunnels"][0]["id"].as_str().expect("it has an ID");
+    let tunnel = tunnels["tunnels"][0]["id"].as_str().expect("the tunnel has an ID");
     assert_eq!(good["upstream"], format!("tunnel {tunnel}"), "{tunnels}");
     assert!(good["first_ms"].as_u64() <= good["took_ms"].as_u64(), "{good}");
     assert!(good["request_id"].as_str().is_some_and(|id| !id.is_empty()));
@@ -162,7 +162,7 @@ fn status_is_a_table_or_json_and_fits_eighty_columns(on: &'static Runtime) {
     let service = Service::start("one");
     let server = node(on, "n1", &[]);
     let _agent = Agent::start(on, &server, "web", &service.target());
-    until("word of the endpoint", || get(server.admin, "/status/endpoints/web").0 == 200);
+    until("the endpoint to be listed", || get(server.admin, "/status/endpoints/web").0 == 200);
     let cases: [(&[&str], &[&str]); 5] = [
         (&["nodes"], &["NODE", "n1*", "alive"]),
         (&["endpoints"], &["ENDPOINT", "web", "n1"]),

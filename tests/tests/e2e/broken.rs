@@ -105,7 +105,7 @@ fn break_off(on: Pair, near: &Server, far: &Server) {
         client.head("GET", "/", "a", "");
         let mut local = service.accept();
         local.next_head();
-        local.send(answer).expect("it is taken");
+        local.send(answer).expect("the write succeeds");
         match then {
             Then::Finish => local.finish(),
             Then::Reset => {
@@ -176,13 +176,13 @@ fn leave(on: Pair, near: &Server, far: &Server) {
             let what = format!("{method} {fields:?} {answer:?} {then:?}");
             let mut client = near.client();
             client.head(method, "/", "a", fields);
-            client.send(body).expect("it is taken");
+            client.send(body).expect("the write succeeds");
             let mut local = service.accept();
             let head = local.next_head();
             let taken =
                 if head.get("content-length").is_some() { 5.min(body.len()) } else { body.len() };
             assert_eq!(local.bytes(taken), &body.as_bytes()[..taken], "{what}");
-            local.send(answer).expect("it is taken");
+            local.send(answer).expect("the write succeeds");
             if !answer.is_empty() {
                 client.response_head();
                 client.bytes(5);
@@ -230,7 +230,7 @@ fn answer_early(on: Pair, near: &Server, far: &Server) {
         let text = "too much".repeat(10_000);
         let length = text.len();
         let head = format!("HTTP/1.1 413 No\r\ncontent-length: {length}\r\n{fields}\r\n");
-        local.send(head + &text).expect("it is taken");
+        local.send(head + &text).expect("the write succeeds");
         if reads_on {
             local.finish();
             let rest = thread::spawn(move || drop(local.until_closed()));
@@ -256,17 +256,17 @@ fn slow_clients_and_services_time_out_at_every_stage(on: Pair) {
     let url = format!("http://{}", server.upstream);
     let args = ["agent", "http", "a", &service.target(), "--connect.url", &url];
     let mut agent = on.agent.run(&[&args[..], &["--service.timeout.body", "2s"]].concat());
-    agent.wait_for("word that it is online", |line| line.contains(" online ").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
 
     let mut client = server.client();
-    client.send("GET / HTTP/1.1\r\nhost: a.").expect("it is taken");
+    client.send("GET / HTTP/1.1\r\nhost: a.").expect("the write succeeds");
     let got = client.response("GET");
     assert_eq!((got.status, got.code()), (408, "head_timeout".to_owned()));
     assert!(client.until_closed().is_empty());
 
     let mut client = server.client();
     client.head("POST", "/hang/body", "a", "content-length: 10\r\n");
-    client.send("12345").expect("it is taken");
+    client.send("12345").expect("the write succeeds");
     let got = client.response("POST");
     assert_eq!((got.status, got.code()), (408, "body_timeout".to_owned()));
     assert!(client.until_closed().is_empty());
@@ -284,14 +284,14 @@ fn slow_clients_and_services_time_out_at_every_stage(on: Pair) {
     client.head("GET", "/events", "a", "");
     let head = client.response_head();
     let stalled = io::copy(&mut client.body(&head, "GET"), &mut io::sink());
-    assert!(stalled.is_err(), "the second event never came: {stalled:?}");
+    assert!(stalled.is_err(), "the stalled response must time out: {stalled:?}");
 
     let mut client = server.client();
     client.head("GET", &format!("/bytes/{HUGE}"), "a", "");
     let head = client.response_head();
     server
         .process
-        .wait_for("word of the slow reader", |line| line.contains("write_timeout").then_some(()));
+        .wait_for("the write timeout", |line| line.contains("write_timeout").then_some(()));
     let cut = io::copy(&mut client.body(&head, "GET"), &mut io::sink());
     assert!(cut.is_err(), "{cut:?}");
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "slow");
@@ -303,7 +303,9 @@ fn serve(on: Pair, near: &Server, far: &Server, service: &Scripted) -> Agent {
     let order = Service::start("order");
     let last = Agent::start(on.agent, far, "order", &order.target());
     // Gossip delivers endpoints in registration order, so a route to `order` implies one to `a`.
-    until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
+    until("a route to the endpoint `order`", || {
+        near.client().call("GET", "/", "order", "").status == 200
+    });
     drop(last);
     agent
 }
@@ -311,7 +313,7 @@ fn serve(on: Pair, near: &Server, far: &Server, service: &Scripted) -> Agent {
 fn well(local: &mut Client) {
     local.next_head();
     let answer = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\nwell";
-    local.send(answer).expect("it is taken");
+    local.send(answer).expect("the write succeeds");
 }
 
 /// A body size larger than all flow-control windows and socket buffers on the path combined.

@@ -28,7 +28,7 @@ pub(crate) fn node(runtime: &Runtime, id: &str, join: &[&Server]) -> Server {
 /// Waits until the node with the proxy address `at` has a route to the endpoint.
 pub(crate) fn wait_until_served(at: SocketAddr, endpoint: &str) {
     let mut client = Client::connect(at);
-    until(&format!("upstream of {endpoint}"), || {
+    until(&format!("a route to {endpoint}"), || {
         client.call("GET", "/", endpoint, "").status == 200
     });
 }
@@ -50,9 +50,9 @@ fn any_node_routes_requests_to_the_node_with_the_agent(on: Pair) {
         let head = client.response_head();
         assert_eq!(head.word(1), "200");
         let (mut got, mut meant) = (Vec::new(), Vec::new());
-        client.body(&head, "GET").read_to_end(&mut got).expect("all of it");
-        Pattern::new(5_000_000).read_to_end(&mut meant).expect("a pattern has no end too early");
-        assert!(got == meant, "{} bytes came", got.len());
+        client.body(&head, "GET").read_to_end(&mut got).expect("a complete body");
+        Pattern::new(5_000_000).read_to_end(&mut meant).expect("the pattern is readable");
+        assert!(got == meant, "received {} bytes", got.len());
         let none = client.call("GET", "/", "nobody", "");
         assert_eq!((none.status, none.code()), (502, "no_upstream".into()));
     }
@@ -67,7 +67,7 @@ fn requests_fail_over_when_a_node_is_killed(on: Pair) {
     let _two = Agent::start(on.server, &stays, "web", &two.target());
     let mut client = entry.client();
     let mut seen = [false; 2];
-    until("answer of each service", || {
+    until("a response from each service", || {
         let got = client.call("GET", "/", "web", "");
         seen[0] |= got.status == 200 && got.text() == "one";
         seen[1] |= got.status == 200 && got.text() == "two";
@@ -90,7 +90,7 @@ fn draining_a_node_loses_no_request(on: Pair) {
     wait_until_served(entry.proxy, "web");
     let mut client = entry.client();
     drains.process.terminate();
-    drains.process.wait_for("word of the drain", |line| line.contains("draining").then_some(()));
+    drains.process.wait_for("the drain to start", |line| line.contains("draining").then_some(()));
     let clock = Clock::start();
     let mut count = 0;
     // Keep sending requests for longer than the drain delay.

@@ -29,7 +29,9 @@ fn two(on: Pair, target: &str) -> Two {
     let agent = Agent::start(on.agent, &holder, "far", target);
     entry.process.wait_for("readiness", |line| line.contains("ready").then_some(()));
     // The entry node responds with `no_upstream` until gossip delivers the route.
-    until("upstream of far", || entry.client().call("GET", "/", "far", "").code() != "no_upstream");
+    until("a route to the endpoint `far`", || {
+        entry.client().call("GET", "/", "far", "").code() != "no_upstream"
+    });
     Two { _holder: holder, entry, _agent: agent }
 }
 
@@ -43,9 +45,9 @@ fn bodies_stream_in_both_directions_at_once_across_nodes(on: Pair) {
     let sender = thread::spawn(move || io::copy(&mut Pattern::new(len), &mut writer));
     let head = client.response_head();
     let mut check = Check::new();
-    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the right bytes");
+    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the body matches the pattern");
     assert_eq!(check.count(), len);
-    assert_eq!(sender.join().expect("no panic").expect("all is taken"), len);
+    assert_eq!(sender.join().expect("no panic").expect("the upload succeeds"), len);
 }
 
 fn server_sent_events_are_not_buffered_across_nodes(on: Pair) {
@@ -67,7 +69,7 @@ fn server_sent_events_are_not_buffered_across_nodes(on: Pair) {
 fn websocket_messages_are_forwarded_across_nodes(on: Pair) {
     let service = Upgrades::start();
     let nodes = two(on, &service.address.to_string());
-    let stream = TcpStream::connect(nodes.entry.proxy).expect("it is listening");
+    let stream = TcpStream::connect(nodes.entry.proxy).expect("the port is open");
     let request = http::Request::get("ws://far.example/")
         .header("host", "far.example")
         .header("connection", "Upgrade")
@@ -79,7 +81,7 @@ fn websocket_messages_are_forwarded_across_nodes(on: Pair) {
     let (mut socket, answer) = tungstenite::client(request, stream).expect("an upgrade");
     assert_eq!(answer.status(), 101);
     for text in ["one", "two", &"x".repeat(300_000)] {
-        socket.send(tungstenite::Message::text(text)).expect("it is taken");
+        socket.send(tungstenite::Message::text(text)).expect("the write succeeds");
         assert_eq!(socket.read().expect("an echo").to_text().expect("text"), text);
     }
 }
@@ -113,6 +115,6 @@ fn slow_reader_does_not_block_other_requests_between_nodes(on: Pair) {
         assert_eq!((got.status, got.body.len()), (200, 200_000));
     }
     let mut check = Check::new();
-    io::copy(&mut slow.body(&head, "GET"), &mut check).expect("the right bytes");
+    io::copy(&mut slow.body(&head, "GET"), &mut check).expect("the body matches the pattern");
     assert_eq!(check.count(), len);
 }

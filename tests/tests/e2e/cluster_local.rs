@@ -42,7 +42,9 @@ fn agent(on: &Runtime, local: &Local, service: &Service) -> Agent {
 
 /// Waits until the node with the proxy address `at` has a route to the endpoint `web`.
 fn wait_until_served(at: SocketAddr) {
-    until("upstream of web", || Client::connect(at).call("GET", "/", "web", "").status == 200);
+    until("a route to the endpoint `web`", || {
+        Client::connect(at).call("GET", "/", "web", "").status == 200
+    });
 }
 
 fn a_rolling_restart_under_load_loses_no_request(on: Pair) {
@@ -133,7 +135,9 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     let first = agent.node();
     agent.wait_until_online();
     let second = agent.node();
-    let third = (1..=3).find(|node| ![first, second].contains(node)).expect("it is at two of them");
+    let third = (1..=3)
+        .find(|node| ![first, second].contains(node))
+        .expect("the agent uses two of three nodes");
     let proxy = local.row(third).proxy;
     wait_until_served(proxy);
     let (mut admin, spare) = (Client::connect(local.row(third).admin), format!("node-{second}"));
@@ -142,7 +146,7 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
     let load = Load::start(proxy, "web", &["only"], pace);
     load.wait_for_more(20);
     local.tell(&format!("kill {first}"));
-    agent.process.wait_for_next("word that it is back at two nodes", |line| {
+    agent.process.wait_for_next("the second tunnel to reconnect", |line| {
         assert!(!line.contains(" offline "), "{line}");
         (line.contains("Tunnel ") && line.contains(" up ")).then_some(())
     });
@@ -183,11 +187,14 @@ fn a_node_that_is_down_keeps_its_ports(on: &'static Runtime) {
     let mut local = Local::start(on, 1);
     let proxy = local.row(1).proxy;
     local.tell("kill 1");
-    until("end of the node", || local.row(1).state == "killed");
+    until("the node to exit", || local.row(1).state == "killed");
     let other = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    assert_eq!(other.bind(&proxy.into()).expect_err("it is taken").kind(), ErrorKind::AddrInUse);
     assert_eq!(
-        TcpStream::connect(proxy).expect_err("nobody listens").kind(),
+        other.bind(&proxy.into()).expect_err("the port is reserved").kind(),
+        ErrorKind::AddrInUse
+    );
+    assert_eq!(
+        TcpStream::connect(proxy).expect_err("the port is closed").kind(),
         ErrorKind::ConnectionRefused
     );
     local.tell("restart 1");
@@ -203,7 +210,7 @@ fn cluster_keeps_serving_after_three_of_ten_nodes_are_killed(on: &'static Runtim
     let proxies: Vec<SocketAddr> = (1..=10).map(|node| local.row(node).proxy).collect();
     proxies.iter().copied().for_each(wait_until_served);
     let killed = [0, 1, 2].map(|at: usize| agents[at].node());
-    let spared = (1..=10).find(|node| !killed.contains(node)).expect("seven are spared");
+    let spared = (1..=10).find(|node| !killed.contains(node)).expect("seven nodes survive");
     let pace = Pace { per_second: 200, clients: 8, method: "GET" };
     let load = Load::start(proxies[spared - 1], "web", &names, pace);
     for (agent, node) in agents.iter_mut().zip(killed) {
@@ -243,7 +250,7 @@ fn invalid_console_command_prints_an_error_and_changes_nothing(on: &'static Runt
     }
     local.tell("resume 1");
     local.wait_for(1, "has resumed");
-    assert_eq!(local.row(1).process, before.process, "it is still the same one");
+    assert_eq!(local.row(1).process, before.process, "the node must not have restarted");
     local.tell("quit");
     let ended = local.process.wait();
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
@@ -257,10 +264,10 @@ fn nodes_exit_when_the_parent_process_is_killed(on: &'static Runtime) {
     local.wait_for(2, "is paused");
     local.process.kill();
     for row in rows {
-        until(&format!("end of {row:?}"), || {
+        until(&format!("{row:?} to exit"), || {
             let Ok(mut stream) = TcpStream::connect(row.admin) else { return true };
             // This read blocks until the node closes the connection by exiting.
-            stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
+            stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
             let _ = stream.read(&mut [0]);
             false
         });
@@ -270,7 +277,7 @@ fn nodes_exit_when_the_parent_process_is_killed(on: &'static Runtime) {
 fn nodes_do_not_inherit_pico_environment_variables(on: &'static Runtime) {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
     let file = folder.join(format!("{}-cluster.yaml", on.name));
-    fs::write(&file, "nodes: 2\n").expect("the folder is there");
+    fs::write(&file, "nodes: 2\n").expect("the file is writable");
     let mut command = on.command();
     command.env("PICO_CONFIG", &file).env("PICO_GOSSIP_ADVERTISE_ADDR", "192.0.2.1:8004");
     let mut local = Local::start_as(command, &[]);

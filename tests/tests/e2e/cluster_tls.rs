@@ -49,7 +49,7 @@ fn commands_suggested_by_a_tls_cluster_work(on: &'static Runtime) {
     let target = service.target();
     let args: Vec<&str> = agent.map(String::as_str).collect();
     let mut agent = on.run(&[&["agent", "http", "my-endpoint", &target], &args[..]].concat());
-    agent.wait_for_next("word that it is online", |line| {
+    agent.wait_for_next("the agent to come online", |line| {
         behind_time(line)?.contains(" online ").then_some(())
     });
     // Request the URL of the suggested curl command, using `pico bench` as the client.

@@ -38,7 +38,9 @@ fn hostile_agent(server: &Server, endpoint: &str) -> Client {
     );
     client.head("GET", &format!("/pico/v1/listener/{endpoint}"), "-", &headers);
     assert_eq!(client.next_head().word(1), "101");
-    let sized = |bytes: &[u8]| [&[u8::try_from(bytes.len()).expect("it is short")], bytes].concat();
+    let sized = |bytes: &[u8]| {
+        [&[u8::try_from(bytes.len()).expect("the length fits in a byte")], bytes].concat()
+    };
     let version = sized(b"pico/0.0.1-<i>x</i>");
     let parameters = [&[1, 2, 1, 1, 7][..], &sized(HOSTILE.as_bytes()), &[8], &version].concat();
     let hello = [&[0, 0, 0][..], &sized(&parameters)].concat();

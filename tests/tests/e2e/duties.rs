@@ -31,17 +31,17 @@ fn expect_100_continue_is_answered_by_the_service(on: Pair) {
     ask(&mut client);
     let mut local = service.accept();
     assert_eq!(local.next_head().get("expect"), Some("100-continue"));
-    local.send("HTTP/1.1 100 Continue\r\n\r\n").expect("it is taken");
+    local.send("HTTP/1.1 100 Continue\r\n\r\n").expect("the write succeeds");
     assert_eq!(client.next_head().start, "HTTP/1.1 100 Continue");
-    client.send("hello").expect("it is taken");
+    client.send("hello").expect("the write succeeds");
     assert_eq!(local.bytes(5), b"hello");
-    local.send(OK).expect("it is taken");
+    local.send(OK).expect("the write succeeds");
     assert_eq!(client.response("POST").text(), "ok");
 
     ask(&mut client);
     let mut local = service.accept();
     assert_eq!(local.next_head().get("expect"), Some("100-continue"));
-    local.send("HTTP/1.1 417 No\r\ncontent-length: 2\r\n\r\nno").expect("it is taken");
+    local.send("HTTP/1.1 417 No\r\ncontent-length: 2\r\n\r\nno").expect("the write succeeds");
     let got = client.response("POST");
     assert_eq!((got.status, got.text()), (417, "no".to_owned()));
     assert_eq!(got.head.get("connection"), Some("close"));
@@ -56,11 +56,13 @@ fn interim_responses_are_forwarded_immediately(on: Pair) {
     let mut local = service.accept();
     local.next_head();
     for status in ["102", "103", "103", "199"] {
-        local.send(format!("HTTP/1.1 {status} x\r\nlink: <a>\r\n\r\n")).expect("it is taken");
+        local
+            .send(format!("HTTP/1.1 {status} x\r\nlink: <a>\r\n\r\n"))
+            .expect("the write succeeds");
         let head = client.next_head();
         assert_eq!((head.word(1), head.get("link")), (status, Some("<a>")));
     }
-    local.send(OK).expect("it is taken");
+    local.send(OK).expect("the write succeeds");
     assert_eq!(client.response("GET").text(), "ok");
 }
 
@@ -76,7 +78,7 @@ fn malformed_response_causes_a_502_and_closes_the_service_connection(on: Pair) {
         client.head("POST", "/", "a", "content-length: 0\r\n");
         let mut local = service.accept();
         local.next_head();
-        local.send(nonsense).expect("it is taken");
+        local.send(nonsense).expect("the write succeeds");
         let got = client.response("POST");
         assert_eq!((got.status, got.code()), (502, "bad_response".to_owned()), "{nonsense}");
         assert!(local.until_closed().is_empty(), "{nonsense}");
@@ -84,7 +86,7 @@ fn malformed_response_causes_a_502_and_closes_the_service_connection(on: Pair) {
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
     local.next_head();
-    local.send(OK).expect("it is taken");
+    local.send(OK).expect("the write succeeds");
     assert_eq!(client.response("GET").text(), "ok");
 }
 
@@ -94,7 +96,7 @@ fn date_header_is_added_if_missing(on: Pair) {
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
     local.next_head();
-    local.send(OK).expect("it is taken");
+    local.send(OK).expect("the write succeeds");
     let head = client.response("GET").head;
     let date = head.get("date").expect("a date");
     assert!(date.len() == 29 && date.ends_with(" GMT"), "{date}");
@@ -102,7 +104,7 @@ fn date_header_is_added_if_missing(on: Pair) {
     assert_eq!(refused.head.all("date").len(), 1);
     client.head("GET", "/", "a", "");
     local.next_head();
-    local.send(OK.replace("\r\n\r\n", "\r\nDate: x\r\n\r\n")).expect("it is taken");
+    local.send(OK.replace("\r\n\r\n", "\r\nDate: x\r\n\r\n")).expect("the write succeeds");
     assert_eq!(client.response("GET").head.all("date"), ["x"]);
 }
 
@@ -111,17 +113,17 @@ fn client_reset_closes_the_service_connection(on: Pair) {
     for begun in [false, true] {
         let mut client = server.client();
         client.head("POST", "/", "a", "content-length: 9\r\n");
-        client.send("hello").expect("it is taken");
+        client.send("hello").expect("the write succeeds");
         let mut local = service.accept();
         local.next_head();
         assert_eq!(local.bytes(5), b"hello");
         if begun {
-            local.send("HTTP/1.1 200 OK\r\n\r\nhello").expect("it is taken");
+            local.send("HTTP/1.1 200 OK\r\n\r\nhello").expect("the write succeeds");
             client.response_head();
         }
         // Closing a socket with unread data sends a reset.
         drop(client);
-        assert!(local.until_closed().is_empty(), "no end of its body");
+        assert!(local.until_closed().is_empty(), "the service must receive no more data");
     }
 }
 

@@ -64,7 +64,9 @@ fn forwarding_loop_is_detected_with_and_without_via(on: Pair) {
         let server = Server::start(on.server, &["--cluster.node-id", "n", "--proxy.via", via]);
         let _agent = Agent::start(on.agent, &server, "round", &server.proxy.to_string());
         let mut client = server.client();
-        client.send("GET / HTTP/1.1\r\nhost: round.example.test\r\n\r\n").expect("it is taken");
+        client
+            .send("GET / HTTP/1.1\r\nhost: round.example.test\r\n\r\n")
+            .expect("the write succeeds");
         let got = client.response("GET");
         assert_eq!((got.status, &*got.code(), got.head.get("via")), (508, "loop_detected", said));
     }
@@ -73,7 +75,8 @@ fn forwarding_loop_is_detected_with_and_without_via(on: Pair) {
 /// Writes a configuration file that sets `proxy.trusted-proxies` to `list`, and returns its path.
 fn file(on: &Runtime, name: &str, list: &str) -> String {
     let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{}-{name}", on.name));
-    std::fs::write(&path, format!("proxy:\n  trusted-proxies: {list}\n")).expect("it is written");
+    std::fs::write(&path, format!("proxy:\n  trusted-proxies: {list}\n"))
+        .expect("the file is writable");
     path.to_str().expect("a plain path").to_owned()
 }
 
@@ -92,7 +95,7 @@ fn trusted_proxies_are_set_by_file_and_overridden_by_flags(on: &'static Runtime)
     assert!(trusts(&["--config", &here]));
     assert!(!trusts(&["--config", &elsewhere]));
     assert!(trusts(&["--config", &elsewhere, flag, "::1", flag, "127.0.0.0/8"]), "flags win");
-    assert!(!trusts(&["--config", &here, flag, ""]), "an empty one empties the list");
+    assert!(!trusts(&["--config", &here, flag, ""]), "an empty flag must clear the list");
 }
 
 fn invalid_trusted_proxy_network_is_a_config_error(on: &'static Runtime) {
@@ -115,7 +118,7 @@ fn invalid_trusted_proxy_network_is_a_config_error(on: &'static Runtime) {
         if !variable.is_empty() {
             command.env("PICO_PROXY_TRUSTED_PROXIES", variable);
         }
-        let output = command.output().expect("it runs");
+        let output = command.output().expect("the command starts");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!((output.status.code(), said), (Some(2), format!("pico: {told}\n")));
     }

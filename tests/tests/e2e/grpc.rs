@@ -19,8 +19,9 @@ fn make_calls(on: &Runtime, python: &Path) {
         command
     };
     let mut service = Process::start("service", &mut program("service.py"));
-    let target =
-        service.wait_for("its port", |line| line.strip_prefix("listening on ").map(str::to_owned));
+    let target = service.wait_for("the listening port", |line| {
+        line.strip_prefix("listening on ").map(str::to_owned)
+    });
     // The client and the agent connect to different nodes.
     let near = Server::start(on, &["--cluster.node-id", "near"]);
     let _agent = Agent::start(on, &near, "web", &target);

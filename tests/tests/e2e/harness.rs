@@ -13,12 +13,12 @@ fn test_client_and_test_service_work_without_pico() {
     assert_eq!(client.call("GET", "/nothing", "x", "").status, 404);
     assert_eq!(client.call("GET", "/gather/1", "x", "").text(), "1");
     client.head("POST", "/echo", "x", "transfer-encoding: chunked\r\n");
-    client.send("3\r\none\r\n4;x=y\r\n two\r\n0\r\n\r\n").expect("it is taken");
+    client.send("3\r\none\r\n4;x=y\r\n two\r\n0\r\n\r\n").expect("the write succeeds");
     assert_eq!(client.response("POST").text(), "one two");
     client.head("GET", "/bytes/1000003", "x", "");
     let head = client.response_head();
     let mut check = Check::new();
-    io::copy(&mut client.body(&head, "GET"), &mut check).expect("the right bytes");
+    io::copy(&mut client.body(&head, "GET"), &mut check).expect("the body matches the pattern");
     assert_eq!(check.count(), 1_000_003);
     assert_eq!(service.requests(), 6);
     assert_eq!(service.arrival(), "/");
@@ -46,6 +46,6 @@ fn the_web_socket_service_echoes() {
     let url = format!("ws://{}/", service.address);
     let (mut socket, _) = tungstenite::client(url, stream).expect("an upgrade");
     let message = tungstenite::Message::text("good day");
-    socket.send(message.clone()).expect("it is taken");
+    socket.send(message.clone()).expect("the write succeeds");
     assert_eq!(socket.read().expect("an echo"), message);
 }

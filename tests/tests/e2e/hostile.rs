@@ -44,7 +44,7 @@ fn malformed_requests_are_rejected_on_the_proxy_and_upstream_ports(on: Pair) {
         }
         let long = vec![b'a'; 1 << 20];
         let status = status(&closing_answer(port, &long));
-        assert!([0, 400, 431].contains(&status), "a megabyte without a line's end: {status}");
+        assert!([0, 400, 431].contains(&status), "1 MiB without a line break: {status}");
     }
     assert_eq!(service.requests(), 0);
     assert_eq!(server.client().call("GET", "/", "a", "").text(), "calm");
@@ -90,7 +90,7 @@ fn malformed_frame_closes_the_tunnel(on: &'static Runtime) {
     ];
     for bytes in wrong {
         let mut client = Client::connect(server.upstream);
-        client.send([handshake.as_bytes(), bytes].concat()).expect("it is taken");
+        client.send([handshake.as_bytes(), bytes].concat()).expect("the write succeeds");
         assert_eq!(client.response_head().word(1), "101");
         // Keep the client's side open to check that the server closes the tunnel.
         client.until_closed();
@@ -108,7 +108,7 @@ fn the_upstream_port_serves_one_path_and_one_subprotocol(on: &'static Runtime) {
     let server = Server::start(on, &[]);
     let ask = |request: &str| {
         let mut client = Client::connect(server.upstream);
-        client.send(request).expect("it is taken");
+        client.send(request).expect("the write succeeds");
         let got = client.response("GET");
         (got.status, got.code())
     };
@@ -158,11 +158,11 @@ fn invalid_endpoint_id_is_rejected_with_400(on: Pair) {
 pub(crate) fn bare_agent(server: &Server, endpoint: &str) -> Client {
     let mut tunnel = Client::connect(server.upstream);
     let path = format!("/pico/v1/listener/{endpoint}");
-    tunnel.send(handshake(&path, "pico.rpc.v1")).expect("it is taken");
+    tunnel.send(handshake(&path, "pico.rpc.v1")).expect("the write succeeds");
     let hello = b"\0\0\0\x0e\x01\x02\x01\x01\x03\x08\xc0\0\0\0\x40\0\0\0";
     // A 30-byte binary WebSocket message with an all-zero mask.
     let message = [&b"\x82\x9e\0\0\0\0"[..], hello, b"\x08\0\0\x08online? "];
-    tunnel.send(message.concat()).expect("it is taken");
+    tunnel.send(message.concat()).expect("the write succeeds");
     tunnel.until(b"online? ");
     tunnel
 }

@@ -25,12 +25,13 @@ fn python_file_server_works_through_the_tunnel(on: Pair) {
     let mut python = Command::new("python3");
     python.args(["-u", "-m", "http.server", "0", "--bind", "127.0.0.1", "--directory", folder]);
     let mut python = Process::start("python3 -m http.server", &mut python);
-    let port: u16 = python
-        .wait_for("its port", |line| line.split_once(" port ")?.1.split(' ').next()?.parse().ok());
+    let port: u16 = python.wait_for("the listening port", |line| {
+        line.split_once(" port ")?.1.split(' ').next()?.parse().ok()
+    });
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "files", &port.to_string());
 
-    let file = std::fs::read(format!("{folder}/errors.md")).expect("the file is there");
+    let file = std::fs::read(format!("{folder}/errors.md")).expect("the file exists");
     let mut client = server.client();
     let got = client.call("GET", "/errors.md", "files", "");
     assert_eq!((got.status, &got.body), (200, &file));
@@ -40,8 +41,8 @@ fn python_file_server_works_through_the_tunnel(on: Pair) {
     assert!(head.body.is_empty());
     let missing = server.client().call("GET", "/nothing-here", "files", "");
     assert_eq!(missing.status, 404);
-    assert!(missing.text().contains("File not found"), "the service's own page");
-    assert_eq!(missing.code(), "", "and not one of Pico's");
+    assert!(missing.text().contains("File not found"), "expected the service's error page");
+    assert_eq!(missing.code(), "", "the error must not come from Pico");
 }
 
 fn post_bodies_are_echoed_on_one_keep_alive_connection(on: Pair) {
@@ -55,7 +56,7 @@ fn post_bodies_are_echoed_on_one_keep_alive_connection(on: Pair) {
         assert_eq!((got.status, got.text()), (200, body));
     }
     client.head("POST", "/echo", "echo", "transfer-encoding: chunked\r\n");
-    client.send("3\r\none\r\n4;x=y\r\n two\r\n0\r\n\r\n").expect("it is taken");
+    client.send("3\r\none\r\n4;x=y\r\n two\r\n0\r\n\r\n").expect("the write succeeds");
     assert_eq!(client.response("POST").text(), "one two");
     assert_eq!(service.requests(), 21);
 }
@@ -78,7 +79,9 @@ fn host_header_selects_the_endpoint_without_x_pico_endpoint(on: Pair) {
     let server = Server::start(on.server, &[]);
     let _agent = Agent::start(on.agent, &server, "by-host", &service.target());
     let mut client = server.client();
-    client.send("GET / HTTP/1.1\r\nhost: By-Host.example.com:80\r\n\r\n").expect("it is taken");
+    client
+        .send("GET / HTTP/1.1\r\nhost: By-Host.example.com:80\r\n\r\n")
+        .expect("the write succeeds");
     let got = client.response("GET");
     assert_eq!((got.status, got.text()), (200, "by-host".to_owned()));
 }
@@ -105,12 +108,12 @@ fn web_socket_messages_cross_the_tunnel_both_ways(on: Pair) {
     assert_eq!(answer.status(), 101);
     for size in [0, 1, 125, 126, 65_535, 65_536, 1_000_000] {
         let message = Message::binary(vec![7; size]);
-        socket.send(message.clone()).expect("it is taken");
+        socket.send(message.clone()).expect("the write succeeds");
         assert_eq!(socket.read().expect("an echo"), message);
     }
-    socket.send(Message::text("good day")).expect("it is taken");
+    socket.send(Message::text("good day")).expect("the write succeeds");
     assert_eq!(socket.read().expect("an echo"), Message::text("good day"));
-    socket.close(None).expect("it is taken");
+    socket.close(None).expect("the write succeeds");
     let end = loop {
         match socket.read() {
             Ok(_) => {}

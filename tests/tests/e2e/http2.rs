@@ -54,7 +54,7 @@ fn run<T>(test: impl Future<Output = T>) -> T {
     // A tokio timeout can only be created inside a runtime.
     runtime
         .block_on(async { ::tokio::time::timeout(PATIENCE, test).await })
-        .expect("it ends in time")
+        .expect("the test finishes before the timeout")
 }
 
 impl Client {
@@ -226,7 +226,7 @@ fn trailers_pass_both_ways_and_between_nodes(on: Pair) {
         assert_eq!(caller.bytes(body.len()), body);
         let answer = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n\
                       2\r\nok\r\n0\r\nx-state: 7\r\n\r\n";
-        caller.send(answer).expect("it is taken");
+        caller.send(answer).expect("the write succeeds");
         // Keep the connection open until the agent has read the response and closed it.
         caller.until_closed();
     });
@@ -272,7 +272,11 @@ fn websocket_works_over_extended_connect(on: Pair) {
             ready.send_request(request.body(()).unwrap(), false).unwrap()
         };
         let (response, _body) = open("http://page.test/").await;
-        assert_eq!(Answer::of(response).await.status, 502, "a page is no WebSocket");
+        assert_eq!(
+            Answer::of(response).await.status,
+            502,
+            "a service that does not upgrade must cause a 502"
+        );
         let (response, mut body) = open("http://web.test/").await;
         let mut answer = Answer::of(response).await;
         assert_eq!(answer.status, 200);

@@ -27,7 +27,9 @@ fn play_exchanges(on: Pair, python: &Path) {
         let mut args = vec!["agent", "http", endpoint, service.as_str()];
         args.extend(["--connect.url", url.as_str(), "--service.protocol", protocol]);
         let mut agent = on.agent.run(&args);
-        agent.wait_for("its status", |line| behind_time(line)?.contains("online").then_some(()));
+        agent.wait_for("the agent to come online", |line| {
+            behind_time(line)?.contains("online").then_some(())
+        });
         agent
     });
     // The clients use a second node. It joins last, so it has both routes once it is ready.

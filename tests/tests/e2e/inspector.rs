@@ -94,7 +94,7 @@ fn the_inspector_cannot_be_reached_through_any_agent(on: &'static Runtime) {
     if cfg!(target_os = "linux") {
         let url = format!("http://{}", dead_address());
         let mut raw = on.run(&["agent", "tcp", "raw", &target, "--connect.url", &url]);
-        until("the mark", || api(inspector, "GET", "").0 == 403);
+        until("the inspector to be disabled", || api(inspector, "GET", "").0 == 403);
         let mut client = Client::connect(inspector);
         client.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         assert_eq!(client.response("GET").head.get("connection"), Some("close"));

@@ -37,7 +37,7 @@ impl Signer {
             Algorithm::RS256 => EncodingKey::from_rsa_pem(pem.as_bytes()),
             _ => EncodingKey::from_ec_pem(pem.as_bytes()),
         };
-        Self { id, algorithm, key: key.expect("its own key"), public }
+        Self { id, algorithm, key: key.expect("a valid signing key"), public }
     }
 
     /// Returns the public key as a JWK.
@@ -48,7 +48,7 @@ impl Signer {
         }
         let mut key = Jwk::from_encoding_key(&self.key, self.algorithm).expect("a public key");
         key.common.key_id = Some(self.id.to_owned());
-        serde_json::to_value(key).expect("it is JSON")
+        serde_json::to_value(key).expect("valid JSON")
     }
 
     pub(crate) fn set(&self) -> String {
@@ -78,7 +78,7 @@ impl Source {
     /// connections open without responding.
     pub(crate) fn start(status: u16, body: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = listener.local_addr().expect("its address");
+        let address = listener.local_addr().expect("the socket is bound");
         let count = Arc::new(AtomicUsize::new(0));
         let body = Arc::new(Mutex::new(body.to_owned()));
         let (asked, says) = (Arc::clone(&count), Arc::clone(&body));
@@ -89,10 +89,10 @@ impl Source {
                 while lines.next().is_some_and(|line| line.is_ok_and(|line| !line.is_empty())) {}
                 asked.fetch_add(1, Ordering::Relaxed);
                 if status == 0 {
-                    kept.lock().expect("one thread").push(stream);
+                    kept.lock().expect("the lock is not poisoned").push(stream);
                     continue;
                 }
-                let body = says.lock().expect("nobody panics").clone();
+                let body = says.lock().expect("the lock is not poisoned").clone();
                 let length = body.len();
                 let _ =
                     write!(stream, "HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}");
@@ -103,7 +103,7 @@ impl Source {
 
     /// Replaces the body of future responses.
     pub(crate) fn say(&self, body: &str) {
-        body.clone_into(&mut self.body.lock().expect("nobody panics"));
+        body.clone_into(&mut self.body.lock().expect("the lock is not poisoned"));
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -39,8 +39,12 @@ fn nodes_join_over_ipv6(on: Pair) {
     let join = first.gossip.to_string();
     assert!(join.starts_with("[::1]:"), "{join}");
     let mut second = Server::start_at(on.agent, "[::1]:0", &["--cluster.join", &join]);
-    second.process.wait_for("the other", |line| line.contains("node found").then_some(()));
+    second
+        .process
+        .wait_for("the other node to be found", |line| line.contains("node found").then_some(()));
     let _agent = Agent::start(on.agent, &first, "web", &service.target());
     let mut client = Client::connect(second.proxy);
-    until("answer from afar", || client.call("GET", "/", "web", "").text() == "far");
+    until("a response through the other node", || {
+        client.call("GET", "/", "web", "").text() == "far"
+    });
 }

@@ -45,7 +45,7 @@ fn start(runtime: &Runtime, id: &str, keys: &[&str], join: &[&Server]) -> Server
 
 /// Waits until the process logs that a peer is not trusted for the reason `why`.
 fn distrusts(process: &mut Process, why: &str) {
-    process.wait_for(&format!("distrust because {why:?}"), |line| {
+    process.wait_for(&format!("a peer to be rejected with {why:?}"), |line| {
         (line.contains("not trusted") && line.contains(why)).then_some(())
     });
 }
@@ -65,9 +65,9 @@ fn requests_cross_encrypted_links(on: Pair) {
         let head = client.response_head();
         assert_eq!(head.word(1), "200");
         let (mut got, mut meant) = (Vec::new(), Vec::new());
-        client.body(&head, "GET").read_to_end(&mut got).expect("all of it");
-        Pattern::new(5_000_000).read_to_end(&mut meant).expect("a pattern has no end too early");
-        assert!(got == meant, "{} bytes came", got.len());
+        client.body(&head, "GET").read_to_end(&mut got).expect("a complete body");
+        Pattern::new(5_000_000).read_to_end(&mut meant).expect("the pattern is readable");
+        assert!(got == meant, "received {} bytes", got.len());
         let none = client.call("GET", "/", "nobody", "");
         assert_eq!((none.status, none.code()), (502, "no_upstream".into()));
     }
@@ -126,7 +126,7 @@ fn keys_are_rotated_and_no_request_is_lost(on: Pair) {
         let (target, over, count) = (Arc::clone(&target), Arc::clone(&over), Arc::clone(&count));
         thread::spawn(move || {
             while !over.load(Ordering::Relaxed) {
-                let at = *target.lock().expect("nobody panics with it");
+                let at = *target.lock().expect("the lock is not poisoned");
                 let got = Client::connect(at).call("POST", "/", "web", "abc");
                 assert_eq!(got.status, 200, "{}", got.text());
                 count.fetch_add(1, Ordering::Relaxed);
@@ -141,7 +141,7 @@ fn keys_are_rotated_and_no_request_is_lost(on: Pair) {
             let id = format!("n{at}-{}", keys.len() + 10 * count.load(Ordering::Relaxed));
             let next = post(runtimes[at], &id, keys, &[&other.server]);
             // Move the load to the new node, and check that the other node serves the endpoint too.
-            *target.lock().expect("nobody panics with it") = next.server.proxy;
+            *target.lock().expect("the lock is not poisoned") = next.server.proxy;
             wait_until_served(other.server.proxy, "web");
             let before = count.load(Ordering::Relaxed);
             let old = std::mem::replace(&mut posts[at], next);
@@ -188,8 +188,8 @@ fn peer_without_the_cluster_key_gets_no_response(on: &'static Runtime) {
     let mut server = node(on, "n1", &[ONE], &[]);
     let gossip = server.gossip;
     let say = |words: &[u8]| {
-        let mut stream = TcpStream::connect(gossip).expect("somebody listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket has a time-out");
+        let mut stream = TcpStream::connect(gossip).expect("the port is open");
+        stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
         let _ = stream.write_all(words);
         let mut heard = Vec::new();
         // The server may close with either a reset or a FIN.

@@ -69,7 +69,7 @@ fn killing_an_agent_fails_requests_in_flight_and_reroutes_new_requests(on: Pair)
     for _ in 0..20 {
         assert_eq!(server.client().call("GET", "/", "pair", "").text(), "stays");
     }
-    assert_eq!(stays.requests(), 20, "none of the calls was made twice");
+    assert_eq!(stays.requests(), 20, "no failed call may be retried");
 }
 
 fn agent_reconnects_after_a_server_restart(on: Pair) {
@@ -94,7 +94,7 @@ fn agent_reconnects_after_a_server_restart(on: Pair) {
     let ended = agent.process.wait();
     let told = |lines: &[String]| lines.iter().any(|line| line.contains("offline"));
     assert!(told(&ended.stdout), "{ended:?}");
-    assert!(!told(&ended.stderr), "who sees both reads it once: {ended:?}");
+    assert!(!told(&ended.stderr), "stderr must not repeat the status: {ended:?}");
 }
 
 fn request_aborted_after_the_grace_period_is_logged(on: Pair) {
@@ -121,7 +121,7 @@ fn unreachable_service_returns_502_and_the_agent_keeps_running(on: Pair) {
         assert_eq!((got.status, got.code()), (502, "service_unreachable".to_owned()));
     }
     agent.process.terminate();
-    assert_eq!(agent.process.wait().status.code(), Some(0), "a signal is how an agent ends");
+    assert_eq!(agent.process.wait().status.code(), Some(0), "the agent must run until SIGTERM");
 }
 
 fn truncated_response_does_not_look_complete(on: Pair) {
@@ -136,12 +136,12 @@ fn truncated_response_does_not_look_complete(on: Pair) {
     std::io::Read::read_exact(&mut body, &mut first).expect("the first event");
     agent.process.kill();
     let rest = std::io::copy(&mut body, &mut std::io::sink());
-    assert!(rest.is_err(), "the end is missing, and seen to be: {rest:?}");
+    assert!(rest.is_err(), "the truncation must be detectable: {rest:?}");
 }
 
 fn port_in_use_prints_one_line_and_exits_with_2(on: &'static Runtime) {
     let holder = TcpListener::bind("127.0.0.1:0").expect("a loopback port can be bound");
-    let taken = holder.local_addr().expect("it is bound").to_string();
+    let taken = holder.local_addr().expect("the socket is bound").to_string();
     let ports = ["proxy", "upstream", "admin", "gossip"];
     for port in ports {
         let mut args = vec!["server".to_owned()];
@@ -165,7 +165,7 @@ fn unknown_config_key_is_rejected_with_a_suggestion(on: &'static Runtime) {
     assert_eq!(ended.status.code(), Some(2), "{ended:?}");
     let said = complaint(&ended).join("\n");
     assert!(said.contains("bind-adr") && said.contains("bind-addr"), "{said}");
-    assert!(said.contains('2'), "the line's number: {said}");
+    assert!(said.contains('2'), "the line number is missing: {said}");
 }
 
 fn an_unknown_flag_or_command_is_a_usage_error(on: &'static Runtime) {
@@ -195,7 +195,7 @@ fn help_and_version_are_not_errors(on: &'static Runtime) {
     }
     let version = on.run(&["--version"]).wait();
     assert_eq!(version.status.code(), Some(0));
-    assert!(version.stdout.join(" ").contains(on.name), "it names the runtime: {version:?}");
+    assert!(version.stdout.join(" ").contains(on.name), "the runtime is missing: {version:?}");
 }
 
 /// Returns the non-empty lines of a process's standard error.

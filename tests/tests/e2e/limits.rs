@@ -31,16 +31,16 @@ fn connection_limit_rejects_new_clients_and_evicts_idle_clients(on: Pair) {
     let request = b"GET / HTTP/1.1\r\nhost: localhost\r\nx-pico-endpoint: a\r\n\r\n";
     for port in [server.proxy, server.upstream] {
         let mut client = Client::connect(port);
-        client.send(request).expect("it is taken");
+        client.send(request).expect("the write succeeds");
         let got = client.response("GET");
         let code = if port == server.proxy { "overloaded" } else { "not_found" };
         assert_eq!(got.code(), code);
-        assert!(client.until_closed().is_empty(), "it is not kept");
+        assert!(client.until_closed().is_empty(), "the connection must be closed");
     }
     assert_eq!(Client::connect(server.admin).call("GET", "/ready", "", "").status, 200);
     busy.pop();
     // The node detects the closed connection asynchronously.
-    until("room", || said(server.proxy, request).ends_with(b"one"));
+    until("free capacity", || said(server.proxy, request).ends_with(b"one"));
     // An idle connection is evicted to make room for a new one.
     let mut idle = server.client();
     assert_eq!(idle.call("GET", "/", "a", "").text(), "one");
@@ -58,7 +58,10 @@ fn connections_are_spread_over_workers_and_every_worker_reaches_the_tunnel(on: P
     let mut clients: Vec<Client> = Vec::new();
     for _ in 0..100 {
         clients.push(server.client());
-        assert_eq!(clients.last_mut().expect("one").call("GET", "/", "a", "").text(), "one");
+        assert_eq!(
+            clients.last_mut().expect("a client was added").call("GET", "/", "a", "").text(),
+            "one"
+        );
     }
     let body = "x".repeat(300_000);
     for client in clients.iter_mut().step_by(3) {
@@ -70,7 +73,9 @@ fn connections_are_spread_over_workers_and_every_worker_reaches_the_tunnel(on: P
     // After a burst of connections, a worker must resume accepting on every port.
     drop(clients);
     drop((0..60).map(|_| server.client()).collect::<Vec<_>>());
-    until("room", || said(server.upstream, b"GET / HTTP/1.0\r\n\r\n").starts_with(b"HTTP/1.1 404"));
+    until("free capacity", || {
+        said(server.upstream, b"GET / HTTP/1.0\r\n\r\n").starts_with(b"HTTP/1.1 404")
+    });
 }
 
 fn stalled_client_is_evicted_at_the_connection_limit(on: Pair) {
@@ -84,7 +89,10 @@ fn stalled_client_is_evicted_at_the_connection_limit(on: Pair) {
     let load = Load::start_with(server.proxy, "a", &["one"], pace, "");
     load.wait_for_more(1);
     load.stop();
-    assert!(io::copy(&mut stalled.body(&head, "GET"), &mut io::sink()).is_err(), "it is cut");
+    assert!(
+        io::copy(&mut stalled.body(&head, "GET"), &mut io::sink()).is_err(),
+        "the stalled response must be aborted"
+    );
 }
 
 /// Sends `bytes` to `port` and returns everything received. Tolerates a reset, even one that
@@ -92,7 +100,7 @@ fn stalled_client_is_evicted_at_the_connection_limit(on: Pair) {
 fn said(port: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut answer = Vec::new();
     if let Ok(mut stream) = TcpStream::connect(port) {
-        stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
+        stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
         let _ = stream.write_all(bytes).and_then(|()| stream.shutdown(Shutdown::Write));
         let _ = stream.read_to_end(&mut answer);
     }
@@ -116,7 +124,7 @@ fn requests_over_the_tunnel_stream_limit_get_503_or_use_another_tunnel(on: Pair)
         assert_eq!((got.status, got.code()), (503, "overloaded".to_owned()));
         assert!(got.head.get("retry-after").is_some(), "{:?}", got.head);
     }
-    assert_eq!(full.requests(), 4, "what was refused has not run");
+    assert_eq!(full.requests(), 4, "rejected requests must not reach the service");
     let other = Agent::start(on.agent, &server, "a", &free.target());
     for method in ["GET", "POST", "GET", "POST", "GET", "POST"] {
         assert_eq!(server.client().call(method, "/", "a", "").text(), "free");
@@ -125,7 +133,7 @@ fn requests_over_the_tunnel_stream_limit_get_503_or_use_another_tunnel(on: Pair)
     drop(calls.pop());
     full.hung_up();
     let mut client = server.client();
-    until("room", || client.call("POST", "/", "a", "").text() == "full");
+    until("free capacity", || client.call("POST", "/", "a", "").text() == "full");
 }
 
 fn oversized_request_and_response_headers_are_rejected(on: Pair) {
@@ -160,7 +168,7 @@ fn oversized_request_and_response_headers_are_rejected(on: Pair) {
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").expect("it is taken");
+    local.send("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").expect("the write succeeds");
     assert_eq!(client.response("GET").text(), "ok");
 }
 
@@ -172,7 +180,7 @@ fn headers_of_the_maximum_configurable_size_pass_in_both_directions(on: Pair) {
     client.head("GET", "/", "a", &fields);
     let mut local = service.accept();
     assert_eq!(local.next_head().all("x-many").len(), 9_990);
-    local.send(format!("HTTP/1.1 204 No Content\r\n{fields}\r\n")).expect("it is taken");
+    local.send(format!("HTTP/1.1 204 No Content\r\n{fields}\r\n")).expect("the write succeeds");
     assert_eq!(client.response("GET").head.all("x-many").len(), 9_990);
 }
 
@@ -197,13 +205,13 @@ fn stalled_responses_share_the_tunnel_window_and_complete_later(on: Pair) {
     // Uploads must make progress too.
     client.head("POST", "/sink", "a", &format!("content-length: {BODY}\r\n"));
     let mut writer = client.writer();
-    io::copy(&mut Pattern::new(BODY), &mut writer).expect("it is taken");
+    io::copy(&mut Pattern::new(BODY), &mut writer).expect("the write succeeds");
     assert_eq!(client.response("POST").text(), BODY.to_string());
     thread::scope(|scope| {
         for (client, head) in stalled.iter_mut().zip(&heads) {
             scope.spawn(|| {
                 let mut check = Check::new();
-                io::copy(&mut client.body(head, "GET"), &mut check).expect("a whole body");
+                io::copy(&mut client.body(head, "GET"), &mut check).expect("a complete body");
                 assert_eq!(check.count(), BODY);
             });
         }

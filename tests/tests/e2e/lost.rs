@@ -42,14 +42,14 @@ fn heartbeat_detects_a_dead_tunnel_on_both_sides(on: Pair) {
     relay.fall_silent();
     let got = client.response("POST");
     assert_eq!((got.status, got.code()), (502, "upstream_lost".to_owned()));
-    server.process.wait_for("word of the loss", |line| {
+    server.process.wait_for("the heartbeat timeout", |line| {
         (line.contains("upstream gone") && line.contains("heartbeat_timeout")).then_some(())
     });
     wait_until(&mut agent, " offline ");
     service.hung_up();
     wait_until(&mut agent, " online ");
     assert_eq!(client.call("GET", "/", "a", "").text(), "far");
-    assert_eq!(service.requests(), 2, "nothing was made twice");
+    assert_eq!(service.requests(), 2, "no request may be retried");
 }
 
 fn dead_connection_between_nodes_is_detected_and_replaced(on: Pair) {
@@ -73,7 +73,7 @@ fn dead_connection_between_nodes_is_detected_and_replaced(on: Pair) {
     assert_eq!((got.status, got.code()), (502, "upstream_lost".to_owned()));
     service.hung_up();
     answered(&mut client, "far");
-    assert_eq!(service.arrival(), "/", "the call that was lost was not made again");
+    assert_eq!(service.arrival(), "/", "the lost call must not be retried");
 }
 
 fn frozen_agent_times_out_and_reconnects_when_resumed(on: Pair) {
@@ -121,15 +121,15 @@ fn service_outage_returns_502_until_the_service_is_back(on: Pair) {
             let got = client.call(method, "/", "a", "");
             assert_eq!((got.status, got.code()), (502, "service_unreachable".to_owned()));
         }
-        let back = TcpListener::bind(address).expect("it is free again");
+        let back = TcpListener::bind(address).expect("the port is free again");
         let answer = thread::spawn(move || {
-            let (mut stream, _) = back.accept().expect("somebody comes");
+            let (mut stream, _) = back.accept().expect("the agent connects");
             // Shut the listener down: a process being spawned by another test may hold a copy of
             // it.
             let _ = socket2::SockRef::from(&back).shutdown(std::net::Shutdown::Both);
             let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\nconnection: close\r\n\r\nback";
             io::Read::read(&mut stream, &mut [0; 4096]).expect("a request");
-            io::Write::write_all(&mut stream, answer).expect("it is taken");
+            io::Write::write_all(&mut stream, answer).expect("the write succeeds");
         });
         assert_eq!(client.call("POST", "/", "a", "").text(), "back");
         answer.join().expect("no panic");
@@ -138,7 +138,7 @@ fn service_outage_returns_502_until_the_service_is_back(on: Pair) {
     let said = agent.process.wait().stdout;
     let outage = |line: &&String| behind_time(line).is_some_and(|it| it.starts_with("Service "));
     let outages = said.iter().filter(outage).count();
-    assert_eq!(outages, 3, "each outage is said once: {said:?}");
+    assert_eq!(outages, 3, "each outage must be reported once: {said:?}");
 }
 
 fn killing_an_agent_under_load_fails_only_posts_in_flight(on: Pair) {
@@ -249,7 +249,7 @@ fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {
             failed += 1;
         }
     }
-    assert!(failed > 0 && service.requests() > 0, "some have found a place, and some have not");
+    assert!(failed > 0 && service.requests() > 0, "expected both forwarded and rejected calls");
     for writer in writers {
         // Ignore errors, because the connections of rejected calls may already be closed.
         let _ = writer.shutdown(std::net::Shutdown::Both);
@@ -259,7 +259,7 @@ fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {
 
 /// Repeats a request until the service called `name` responds.
 pub(crate) fn answered(client: &mut Client, name: &str) {
-    until(&format!("answer of {name}"), || client.call("GET", "/", "a", "").text() == name);
+    until(&format!("a response from {name}"), || client.call("GET", "/", "a", "").text() == name);
 }
 
 fn wait_until(process: &mut Process, word: &str) {

@@ -85,7 +85,7 @@ fn dual_stack_name_falls_back_to_the_reachable_address(on: Pair) {
         let [(server_at, _server_port), (service_at, _service_port)] = ips.map(|ip| {
             let reserved = listen::reserve((Ipv6Addr::UNSPECIFIED, 0).into()).expect("a port");
             let address = reserved.local_addr().ok().and_then(|address| address.as_socket());
-            (format!("{ip}:{}", address.expect("it is bound").port()), reserved)
+            (format!("{ip}:{}", address.expect("the socket is bound").port()), reserved)
         });
         let service = serve(&service_at, "both");
         let mut args = vec!["server", "--upstream.bind-addr", &server_at];
@@ -119,7 +119,7 @@ fn agents_spread_over_all_addresses_of_the_server_name(on: &'static Runtime) {
     let mut begun = BTreeSet::new();
     until("agent at each address", || {
         let _agent = hosts.run(on, &["agent", "http", "a", "1", "--connect.url", &url]);
-        begun.insert(asked.recv_timeout(PATIENCE).expect("it dials"));
+        begun.insert(asked.recv_timeout(PATIENCE).expect("the agent connects"));
         begun.len() == 2
     });
 }
@@ -217,7 +217,7 @@ fn name_server(ip: &str) -> Option<Places> {
                 ([0, 1, ..], Some(_)) => vec![vec![127, 0, 0, 99]],
                 _ => Vec::new(),
             };
-            let count = |count: usize| u8::try_from(count).expect("few");
+            let count = |count: usize| u8::try_from(count).expect("the count fits in a byte");
             let code = if records.is_empty() { 3 } else { 0 };
             let head = [0x81, 0x80 | code, 0, 1, 0, count(records.len()), 0, 0, 0, 0];
             let mut answer = [&query[..2], &head, question].concat();
@@ -277,7 +277,7 @@ impl Hosts {
 /// Starts a service that responds to each request with `name`, and stops after a DELETE request.
 fn serve(at: &str, name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind(at).expect("a port");
-    let address = listener.local_addr().expect("it is bound");
+    let address = listener.local_addr().expect("the socket is bound");
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let length = name.len();
@@ -304,7 +304,7 @@ fn serve(at: &str, name: &'static str) -> SocketAddr {
 
 /// Waits for the server to log the address of the named port, and returns the address.
 fn port(server: &mut Process, name: &str) -> SocketAddr {
-    server.wait_for("its port", |line| {
+    server.wait_for("the listening port", |line| {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;
         let address = event["address"].as_str()?.parse().ok()?;
         (event["port"] == name).then_some(address)

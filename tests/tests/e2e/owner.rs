@@ -30,15 +30,19 @@ fn paused_endpoint_returns_503_and_keeps_its_tunnel(on: Pair) {
     assert_eq!(ask().0, 200);
     for _ in 0..2 {
         agent.process.signal("USR1");
-        agent.process.wait_for_next("its pause", |line| line.contains("Paused").then_some(()));
+        agent
+            .process
+            .wait_for_next("the agent to pause", |line| line.contains("Paused").then_some(()));
         // The agent's worker applies the pause shortly after it is printed.
-        until("refusal", || ask().0 != 200);
+        until("a rejected request", || ask().0 != 200);
         assert_eq!(ask(), (503, "paused".into()));
         let tunnels = Client::connect(server.admin).call("GET", "/status/tunnels", "-", "").text();
         assert!(tunnels.contains("\"paused\": true"), "{tunnels}");
         agent.process.signal("USR2");
-        agent.process.wait_for_next("its end", |line| line.contains("Resumed").then_some(()));
-        until("answer", || ask().0 == 200);
+        agent
+            .process
+            .wait_for_next("the agent to resume", |line| line.contains("Resumed").then_some(()));
+        until("a successful request", || ask().0 == 200);
     }
     agent.process.terminate();
     let ended = agent.process.wait();
@@ -71,7 +75,7 @@ fn agent_in(
     let mut agent = on.run(&["agent", "start", "--config", &file]);
     for (endpoint, _) in all {
         let online = format!("{endpoint} online");
-        agent.wait_for("word that it is online", |line| line.contains(&online).then_some(()));
+        agent.wait_for("the agent to come online", |line| line.contains(&online).then_some(()));
     }
     agent
 }
@@ -99,7 +103,7 @@ fn requests_denied_by_agent_rules_do_not_reach_the_service(on: Pair) {
         assert_eq!(allowed, (status == 405).then_some("GET, HEAD, POST"));
     }
     client.head("POST", "/b", "shop", "content-length: 100000\r\n");
-    assert_eq!(client.response("POST").status, 404, "its body is not waited for");
+    assert_eq!(client.response("POST").status, 404, "the 404 must not wait for the body");
     assert_eq!(service.requests(), 0);
     let mut client = server.client();
     client.head("GET", "/head", "shop", &format!("{right}x-http-method: PUT\r\n"));
@@ -126,10 +130,10 @@ fn agent_reloads_a_changed_users_file(on: Pair) {
     };
     assert_eq!(asked(b"ann:open sesame"), [200, 200]);
     folder.write("users", "no password\n");
-    agent.wait_for("what is wrong", |line| line.contains("cannot be used").then_some(()));
-    assert_eq!(asked(b"ann:open sesame"), [200, 200], "they stay as they were");
+    agent.wait_for("the reload error", |line| line.contains("cannot be used").then_some(()));
+    assert_eq!(asked(b"ann:open sesame"), [200, 200], "the old users must remain valid");
     folder.write("users", "eve:plugh\n");
-    until("welcome for the new user", || asked(b"eve:plugh") == [200, 200]);
+    until("the new user to be accepted", || asked(b"eve:plugh") == [200, 200]);
     assert_eq!(asked(b"ann:open sesame"), [401, 401]);
 }
 
@@ -182,11 +186,11 @@ fn access_log_file_omits_the_query_by_default(on: &Runtime) {
         let args = ["agent", "http", "shop", &target, "--connect.url", &url, "--quiet"];
         let to_file = ["--access-log.file", &file, "--log.level", "warn,tunnel=info"];
         let mut agent = on.run(&[&args[..], &to_file, more].concat());
-        agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+        agent.wait_for("the agent to come online", |line| line.contains("online").then_some(()));
         assert_eq!(server.client().call("GET", "/?secret=1", "shop", "").text(), "one");
         agent.terminate();
         assert!(agent.wait().status.success());
-        fs::read_to_string(file).expect("it is there")
+        fs::read_to_string(file).expect("the file exists")
     };
     let text = line(&[]);
     assert!(text.contains("   shop  GET    /  200  ") && text.lines().count() == 1, "{text}");
@@ -202,7 +206,7 @@ fn agent_error_includes_the_request_id_when_request_logging_is_off(on: &Runtime)
     let file =
         folder.write("agent.yaml", &(url + listeners + "log: {level: \"warn,tunnel=info\"}"));
     let mut agent = on.run(&["agent", "start", "--config", &file, "--quiet"]);
-    agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains("online").then_some(()));
     let mut client = server.client();
     client.head("GET", "/", "shop", "X-Request-Id: mine\r\n");
     let refusal: Value = serde_json::from_str(&client.response("GET").text()).expect("JSON");
@@ -215,12 +219,12 @@ fn access_log_is_reopened_after_rotation(on: &Runtime) {
     let file = folder.write("requests.log", "");
     let to = ["--connect.url", &url, "--access-log.file", &file];
     let mut agent = on.run(&[&["agent", "http", "shop", &target], &to[..]].concat());
-    agent.wait_for("word that it is online", |line| line.contains(" online ").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
     let read = |name: &str| fs::read_to_string(name).unwrap_or_default();
     let old = format!("{file}.1");
     assert_eq!(server.client().call("GET", "/a", "shop", "").status, 404);
     until("line in the log", || !read(&file).is_empty());
-    fs::rename(&file, &old).expect("it is there");
+    fs::rename(&file, &old).expect("the file exists");
     assert_eq!(server.client().call("GET", "/b", "shop", "").status, 404);
     until("line in the log", || !read(&file).is_empty());
     assert!(read(&old).contains(" /a ") && read(&file).contains(" /b "));

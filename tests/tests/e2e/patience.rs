@@ -57,8 +57,8 @@ fn client_that_reads_only_after_uploading_receives_an_early_413(on: Pair) {
     let sending = thread::spawn(move || io::copy(&mut Pattern::new(BODY), &mut writer));
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 413 No\r\ncontent-length: 2\r\n\r\nno").expect("it is taken");
-    sending.join().expect("no panic").expect("all of it is taken");
+    local.send("HTTP/1.1 413 No\r\ncontent-length: 2\r\n\r\nno").expect("the write succeeds");
+    sending.join().expect("no panic").expect("the upload succeeds");
     assert_eq!(client.response("PUT").status, 413);
 }
 
@@ -70,7 +70,7 @@ fn service_can_pause_reading_the_upload_after_an_early_202(on: Pair) {
     thread::spawn(move || io::copy(&mut Pattern::new(BODY), &mut writer));
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").expect("it is taken");
+    local.send("HTTP/1.1 202 Accepted\r\ncontent-length: 2\r\n\r\nok").expect("the write succeeds");
     assert_eq!(client.next_head().word(1), "202");
     local.bytes(10_000_000);
     wait(on, &format!("{}ms", Limits::default().linger_timeout.as_millis() * 2));

@@ -40,7 +40,7 @@ fn stalled_service_blocks_no_requests_and_uses_bounded_memory(on: Pair) {
     let service = Service::start("small");
     // This service accepts connections but never reads from them.
     let deaf = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let deaf_at = deaf.local_addr().expect("it is bound").to_string();
+    let deaf_at = deaf.local_addr().expect("the socket is bound").to_string();
     let server = Server::start(on.server, &[]);
     let file = format!("{}/{}-{}-pressure.yaml", TMP, on.server.name, on.agent.name);
     let text = format!(
@@ -53,7 +53,7 @@ fn stalled_service_blocks_no_requests_and_uses_bounded_memory(on: Pair) {
     let mut agent = on.agent.run(&["agent", "start", "--config", &file]);
     for endpoint in ["small", "deaf"] {
         let online = format!("{endpoint} online");
-        agent.wait_for("word that it is online", |line| line.contains(&online).then_some(()));
+        agent.wait_for("the agent to come online", |line| line.contains(&online).then_some(()));
     }
     let before = [&server.process, &agent].map(peak_kib);
     let mut stalled = server.client();
@@ -89,7 +89,7 @@ fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
         return skip_without("jemalloc");
     }
     let server = Server::start(on, &[]);
-    let held = || kib(&server.process, "VmRSS:").expect("Linux tells");
+    let held = || kib(&server.process, "VmRSS:").expect("Linux reports VmRSS");
     let (before, deaf) = (held(), crate::hostile::bare_agent(&server, "deaf"));
     let clients = [(); 8].map(|()| {
         let mut client = server.client();
@@ -98,10 +98,10 @@ fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
         thread::spawn(move || io::copy(&mut io::Read::take(io::repeat(0), HUGE), &mut writer));
         client
     });
-    until("burst", || held() > before + 2 * ROOM_KIB);
+    until("memory use to grow", || held() > before + 2 * ROOM_KIB);
     drop(deaf);
     clients.iter().for_each(Client::finish);
-    until("return of memory", || held() < before + ROOM_KIB / 2);
+    until("memory use to shrink", || held() < before + ROOM_KIB / 2);
 }
 
 fn node_at_the_file_descriptor_limit_keeps_accepting_connections(on: Pair) {
@@ -133,7 +133,7 @@ fn requests_are_proxied_over_ipv6(on: Pair) {
     let Ok(listener) = TcpListener::bind("[::1]:0") else {
         return skip_without("IPv6");
     };
-    let service = listener.local_addr().expect("it is bound").to_string();
+    let service = listener.local_addr().expect("the socket is bound").to_string();
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nsix";
@@ -168,7 +168,7 @@ fn others_go_on(server: &Server, endpoint: &str, answer: &str) {
 
 /// Waits for the server to log the address of the named port, and returns the address.
 fn port(server: &mut Process, name: &str) -> SocketAddr {
-    server.wait_for("its port", |line| {
+    server.wait_for("the listening port", |line| {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;
         let address = event["address"].as_str()?.parse().ok()?;
         (event["port"] == name).then_some(address)
@@ -181,7 +181,7 @@ fn within(before: &[Option<u64>; 2], processes: [&Process; 2]) {
     for (before, process) in before.iter().zip(processes) {
         let (Some(before), Some(after)) = (before, peak_kib(process)) else { return };
         let grown = after.saturating_sub(*before);
-        assert!(grown < ROOM_KIB, "it has grown by {grown} KiB");
+        assert!(grown < ROOM_KIB, "peak memory grew by {grown} KiB");
     }
 }
 

@@ -44,7 +44,7 @@ fn generated_endpoint_name_is_kept_across_reconnects(on: Pair) {
     let (target, url) = (service.target(), format!("http://{}", server.upstream));
     let mut agent = on.agent.run(&["agent", "http", &target, "--connect.url", &url, "--json"]);
     let mut online = || {
-        agent.wait_for_next("word that it is online", |line| {
+        agent.wait_for_next("the agent to come online", |line| {
             let event: Value = serde_json::from_str(line).ok()?;
             let endpoint = event["endpoint"].as_str()?.to_owned();
             (event["event"] == "online").then_some(endpoint)

@@ -22,7 +22,7 @@ fn rate_limited_client_gets_429_with_retry_after(on: &Runtime) {
     let told = exceeded.text();
     assert!(told.contains("rate limit exceeded for your address"), "{told}");
     ask_until(&mut client, "", 502);
-    server.process.wait_for("the quota by its name", |line| {
+    server.process.wait_for("the quota's key in the log", |line| {
         let named = line.contains("a quota is used up") && line.contains("127.0.0.1");
         (named && line.contains("proxy.quota.address.requests")).then_some(())
     });
@@ -62,9 +62,9 @@ fn connections_per_address_are_limited(on: &Runtime) {
     assert_eq!(first.each_mut().map(|client| ask(client, "").status), [502; 2]);
     let mut more = server.client();
     assert_eq!(ask(&mut more, "").code(), "quota_exceeded");
-    assert!(more.until_closed().is_empty(), "it is not kept");
+    assert!(more.until_closed().is_empty(), "the connection must be closed");
     drop(first);
-    until("room", || ask(&mut server.client(), "").status == 502);
+    until("free capacity", || ask(&mut server.client(), "").status == 502);
 }
 
 fn endpoints_and_tunnels_per_token_subject_are_limited(on: &Runtime) {
@@ -82,7 +82,7 @@ fn endpoints_and_tunnels_per_token_subject_are_limited(on: &Runtime) {
              sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
              sec-websocket-protocol: pico.rpc.v1\r\nauthorization: Bearer {token}\r\n\r\n"
         );
-        agent.send(head).expect("it is taken");
+        agent.send(head).expect("the write succeeds");
         let status = agent.response_head().word(1).to_owned();
         (agent, status)
     };

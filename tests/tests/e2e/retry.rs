@@ -86,12 +86,14 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
     let order = Service::start("order");
     let _last = Agent::start(on.agent, far, "order", &order.target());
     // Gossip delivers endpoints in registration order, so `order` arrives after all the others.
-    until("upstream of order", || near.client().call("GET", "/", "order", "").status == 200);
+    until("a route to the endpoint `order`", || {
+        near.client().call("GET", "/", "order", "").status == 200
+    });
     let mut calls: Vec<(Client, Client)> = Vec::new();
     for (at, (method, moment, _)) in ROWS.into_iter().enumerate() {
         let mut client = near.client();
         client.head(method, &format!("/{at}"), &format!("row-{at}"), &fields(method, moment));
-        client.send(&body(moment)[..early(moment)]).expect("it is taken");
+        client.send(&body(moment)[..early(moment)]).expect("the write succeeds");
         let mut local = dies.accept();
         assert_eq!(local.next_head().word(1), format!("/{at}"));
         match moment {
@@ -100,11 +102,13 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
                 local.bytes(early(moment));
             }
             Moment::Interim => {
-                local.send("HTTP/1.1 103 Early Hints\r\n\r\n").expect("it is taken");
+                local.send("HTTP/1.1 103 Early Hints\r\n\r\n").expect("the write succeeds");
                 assert_eq!(client.next_head().word(1), "103");
             }
             Moment::Begun => {
-                local.send("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabcde").expect("taken");
+                local
+                    .send("HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nabcde")
+                    .expect("the write succeeds");
                 assert_eq!(client.next_head().word(1), "200");
                 assert_eq!(client.bytes(5), b"abcde");
             }
@@ -126,7 +130,7 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
     {
         let row = format!("{method} {moment:?}");
         if moment == Moment::Begun {
-            assert!(client.until_closed().len() < 5, "{row}: it must not look whole");
+            assert!(client.until_closed().len() < 5, "{row}: the response must not look complete");
             continue;
         }
         let got = client.response(method);
@@ -137,8 +141,8 @@ fn lose_all(on: Pair, near: &Server, far: &Server) {
             assert_eq!((got.status, got.code()), (502, "upstream_lost".to_owned()), "{row}");
         }
     }
-    assert!(lives.is_left_alone(), "nothing else was tried again");
-    assert!(dies.is_left_alone(), "nothing was tried again where it had been");
+    assert!(lives.is_left_alone(), "no other request may be retried");
+    assert!(dies.is_left_alone(), "no retry may go to the original service");
 }
 
 /// Reads each expected retry in full and responds with the request's path.
@@ -153,14 +157,14 @@ fn answer_again(lives: &Scripted) {
         let mut local = lives.accept();
         let head = local.next_head();
         let path = head.word(1);
-        let moment = missing.remove(path).unwrap_or_else(|| panic!("{head:?} may not run twice"));
+        let moment = missing.remove(path).unwrap_or_else(|| panic!("unexpected retry: {head:?}"));
         assert_eq!(local.bytes(body(moment).len()), body(moment), "{head:?}");
         let length = path.len();
         let answer =
             format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");
-        local.send(answer).expect("it is taken");
+        local.send(answer).expect("the write succeeds");
         if head.word(0) != "HEAD" {
-            local.send(path).expect("it is taken");
+            local.send(path).expect("the write succeeds");
         }
         local.finish();
     }
@@ -179,12 +183,12 @@ fn any_method_is_retried_on_another_agent_if_the_service_is_unreachable(on: Pair
             for _ in 0..10 {
                 let fields = format!("content-length: {}\r\n", body.len());
                 client.head(method, "/", "a", &fields);
-                client.send(body).expect("it is taken");
+                client.send(body).expect("the write succeeds");
                 let mut local = lives.accept();
                 assert_eq!(local.next_head().word(0), method);
                 assert_eq!(local.bytes(body.len()), body.as_bytes());
                 let answer = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-                local.send(answer).expect("it is taken");
+                local.send(answer).expect("the write succeeds");
                 assert_eq!(client.response(method).status, 200, "{method}");
             }
         }
@@ -202,10 +206,10 @@ fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pa
         client.head("GET", "/", "a", "");
         let mut kept = service.accept();
         kept.next_head();
-        kept.send(empty).expect("it is taken");
+        kept.send(empty).expect("the write succeeds");
         assert_eq!(client.response("GET").status, 200);
         client.head(method, "/", "a", "content-length: 5\r\n");
-        client.send("hello").expect("it is taken");
+        client.send("hello").expect("the write succeeds");
         if !may_run_twice {
             // A non-idempotent request uses a new connection, which cannot race with an idle close.
             kept = service.accept();
@@ -218,7 +222,7 @@ fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pa
             assert_eq!(fresh.next_head().word(0), method);
             assert_eq!(fresh.bytes(5), b"hello");
             let answer = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-            fresh.send(answer).expect("it is taken");
+            fresh.send(answer).expect("the write succeeds");
             assert_eq!(client.response(method).status, 200, "{method}");
         } else {
             let got = client.response(method);
@@ -232,7 +236,7 @@ fn only_idempotent_requests_are_retried_after_a_service_connection_breaks(on: Pa
 /// the close races with the next request.
 fn post_runs_exactly_once_when_the_service_closes_idle_connections(on: Pair) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("it is bound").to_string();
+    let address = listener.local_addr().expect("the socket is bound").to_string();
     let ran: Arc<Mutex<BTreeMap<String, usize>>> = Arc::default();
     let runs = Arc::clone(&ran);
     thread::spawn(move || {
@@ -277,7 +281,7 @@ fn agent(on: Pair, server: &Server, service: &Scripted, name: &str) -> Process {
     std::fs::write(&file, url + &rows.collect::<String>()).expect("a file can be written");
     let mut agent = on.agent.run(&["agent", "start", "--config", &file]);
     for _ in ROWS {
-        agent.wait_for_next("word that it is online", |line| {
+        agent.wait_for_next("the agent to come online", |line| {
             let said = behind_time(line)?;
             (said.starts_with("Status ") && said.contains(" online ")).then_some(())
         });

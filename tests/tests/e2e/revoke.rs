@@ -101,7 +101,7 @@ fn revocations_file_persists_revocations_across_a_restart(on: &Runtime) {
     .concat();
     // Backdate old tokens to this time, so that they predate every revocation even in a slow run.
     let begun = now();
-    let old = || begun.checked_signed_diff(now()).expect("not so long ago");
+    let old = || begun.checked_signed_diff(now()).expect("the difference fits in an i64");
     let ask = |server: &Server, issued| {
         let token = token("pico-proxy", issued);
         let head = format!("GET / HTTP/1.1\r\nhost: a.x\r\nauthorization: Bearer {token}\r\n\r\n");
@@ -115,14 +115,14 @@ fn revocations_file_persists_revocations_across_a_restart(on: &Runtime) {
     assert_eq!(ask(&server, old()), "no_upstream");
     let ended = operate(on, &server, &folder, &["revoke", "endpoint", "A"]);
     assert!(ended.status.success(), "{ended:?}");
-    until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
+    until("the endpoint to be rejected", || ask(&server, old()) == "forbidden");
     assert_eq!(ask(&server, 0), "no_upstream");
     server.process.kill();
     let server = Server::start(on, &args);
-    until("refusal of the endpoint", || ask(&server, old()) == "forbidden");
+    until("the endpoint to be rejected", || ask(&server, old()) == "forbidden");
     let ended = operate(on, &server, &folder, &["revoke", "token", "T1"]);
     assert!(ended.status.success(), "{ended:?}");
-    until("refusal of the token", || ask(&server, 0) == "unauthenticated");
+    until("the token to be rejected", || ask(&server, 0) == "unauthenticated");
 }
 
 fn revocations_survive_a_restart_of_all_nodes_with_a_state_dir(on: &Runtime) {

@@ -68,7 +68,7 @@ fn crowd(on: Pair, to: SocketAddr, service: &str) -> Process {
 fn all_online(crowd: &mut Process, node: &str) {
     let mut online = BTreeSet::new();
     while online.len() < MANY {
-        online.insert(crowd.wait_for_next("word that it is online", |line| {
+        online.insert(crowd.wait_for_next("the agent to come online", |line| {
             let words: Vec<_> = behind_time(line)?.split_whitespace().collect();
             let ["Status", endpoint, "online", "node", at, ..] = words[..] else { return None };
             (at == node).then(|| endpoint.to_owned())

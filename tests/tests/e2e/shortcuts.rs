@@ -45,11 +45,13 @@ fn busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent(on: Pair) {
     let mut writer = client.writer();
     let sender = thread::spawn(move || io::copy(&mut Pattern::new(len), &mut writer));
     let (head, mut check) = (client.response_head(), Check::new());
-    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the right bytes");
+    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the body matches the pattern");
     assert_eq!((check.count(), sender.join().expect("no panic").ok()), (len, Some(len)));
 
     drop(agent);
-    until("its end", || counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0"));
+    until("the shortcut to close", || {
+        counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0")
+    });
     // A released binary, which `PICO_BIN` selects, logs other messages.
     if std::env::var_os("PICO_BIN").is_some() {
         return;

@@ -26,7 +26,7 @@ fn second_sigterm_aborts_the_drain(on: Pair) {
             _ => (agent.process, server.process),
         };
         ends.terminate();
-        ends.wait_for("word of the drain", |line| {
+        ends.wait_for("the drain to start", |line| {
             (line.contains("draining") || line.contains("Stopping")).then_some(())
         });
         ends.terminate();
@@ -52,17 +52,17 @@ fn sighup_before_or_during_a_drain_aborts_no_request(on: Pair) {
     for (process, word) in both.iter_mut().zip(["Stopping", "draining"]) {
         // The process may have inherited an ignored SIGHUP from the test runner, as under `nohup`.
         process.signal(if pico_shell::platform::ignores_hangup() { "TERM" } else { "HUP" });
-        process.wait_for("word of the drain", |line| line.contains(word).then_some(()));
+        process.wait_for("the drain to start", |line| line.contains(word).then_some(()));
         process.hang_up();
         until("delivery of the signal", || !has_pending_signal(process));
         // Echo two bytes, because the first may pass in the same turn that receives the signal.
         for _ in 0..2 {
-            writer.write_all(b"1\r\nx\r\n").expect("it is not cut");
-            echo.read_exact(&mut [0]).expect("it is not cut");
+            writer.write_all(b"1\r\nx\r\n").expect("the call is not aborted");
+            echo.read_exact(&mut [0]).expect("the call is not aborted");
         }
     }
-    writer.write_all(b"0\r\n\r\n").expect("it is not cut");
-    io::copy(&mut echo.chain(writer), &mut io::sink()).expect("it is not cut");
+    writer.write_all(b"0\r\n\r\n").expect("the call is not aborted");
+    io::copy(&mut echo.chain(writer), &mut io::sink()).expect("the call is not aborted");
     for process in both {
         let ended = process.wait();
         assert!(ended.status.success(), "{ended:?}");
@@ -90,14 +90,18 @@ fn sighup_starts_a_drain_unless_the_signal_is_ignored(on: &'static Runtime) {
         let script = format!("{before}; {run} --drain-delay {delay}");
         command.args(["-c", &script]).env_remove("RUST_LOG");
         let mut server = Process::start("a server", &mut command);
-        server.wait_for("its being ready", |line| line.contains("ready").then_some(()));
+        server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         server.hang_up();
         if code == 1 {
-            server.wait_for("its drain", |line| line.contains("draining").then_some(()));
+            server.wait_for("the drain to start", |line| line.contains("draining").then_some(()));
         }
         server.terminate();
         let ended = server.wait();
-        assert_eq!(ended.status.code(), Some(code), "two signals end it at once: {ended:?}");
+        assert_eq!(
+            ended.status.code(),
+            Some(code),
+            "only a second signal aborts the drain: {ended:?}"
+        );
     }
 }
 
@@ -122,10 +126,12 @@ fn pending_dns_lookup_does_not_delay_agent_shutdown(on: &'static Runtime) {
     // Make the lookup take longer than the test's own timeout.
     command.env("RES_OPTIONS", "timeout:30 attempts:5").env("NO_COLOR", "1");
     let mut agent = Process::start("an agent without names", &mut command);
-    agent.wait_for("its endpoint", |line| line.contains("Endpoint").then_some(()));
+    agent.wait_for("the agent to start", |line| line.contains("Endpoint").then_some(()));
     // The lookup is in progress once the agent has a UDP socket to port 53.
     let sockets = format!("/proc/{}/net/udp", agent.id());
-    until("look-up", || fs::read_to_string(&sockets).expect("it runs").contains(":0035 "));
+    until("the DNS lookup", || {
+        fs::read_to_string(&sockets).expect("the agent is running").contains(":0035 ")
+    });
     agent.terminate();
     let ended = agent.wait();
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");

@@ -19,7 +19,7 @@ fn dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node(on: P
     let _after = Agent::start(on.agent, &new, "a", &service.target());
     for node in [&old, &third] {
         let mut admin = Client::connect(node.admin);
-        until("word of the new tunnel", || {
+        until("a route to the new tunnel", || {
             admin.call("GET", "/status/endpoints/a", "", "").text().contains("newer")
         });
     }

@@ -22,7 +22,7 @@ fn new_endpoint_is_reachable_through_another_node_on_the_first_request(on: &'sta
     // Register several endpoints in a row, because gossip delays an update that follows another.
     let mut endpoints = (0..).map(|at| format!("e{at}"));
     // Allow retries: on a busy machine, gossip may take longer than a request waits for a route.
-    until("five in a row", || {
+    until("five consecutive successes", || {
         endpoints.by_ref().take(5).all(|endpoint| {
             let mut agent = bare_agent(&far, &endpoint);
             thread::spawn(move || agent.until(b"/first"));
@@ -40,7 +40,9 @@ fn resumed_node_forwards_requests_that_arrived_while_it_was_frozen(on: &'static 
     let _agent = Agent::start(on, &well, "web", &service.target());
     wait_until_served(still.proxy, "web");
     still.process.pause();
-    well.process.wait_for("its death", |line| line.contains("node is dead").then_some(()));
+    well.process.wait_for("the node to be declared dead", |line| {
+        line.contains("node is dead").then_some(())
+    });
     let mut clients: Vec<Client> = (0..20).map(|_| still.client()).collect();
     for client in &mut clients {
         client.head("GET", "/", "web", "");
@@ -56,7 +58,7 @@ fn draining_node_keeps_serving_while_new_clients_arrive(on: Pair) {
     let mut server = Server::start(on.server, &["--drain-delay", "3s"]);
     let _agent = Agent::start(on.agent, &server, "a", &service.target());
     server.process.terminate();
-    server.process.wait_for("word of the drain", |line| line.contains("draining").then_some(()));
+    server.process.wait_for("the drain to start", |line| line.contains("draining").then_some(()));
     let clock = Clock::start();
     while clock.now() < Instant::ZERO + Duration::from_secs(4) {
         assert_eq!(server.client().call("POST", "/", "a", "abc").text(), "late");

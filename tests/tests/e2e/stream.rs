@@ -24,11 +24,11 @@ fn a_hundred_megabytes_arrive_unchanged_in_each_direction(on: Pair) {
     let head = client.response_head();
     assert_eq!(head.word(1), "200");
     let mut check = Check::new();
-    io::copy(&mut client.body(&head, "GET"), &mut check).expect("the right bytes");
+    io::copy(&mut client.body(&head, "GET"), &mut check).expect("the body matches the pattern");
     assert_eq!(check.count(), HUNDRED_MB);
 
     client.head("PUT", "/sink", "bulk", &format!("content-length: {HUNDRED_MB}\r\n"));
-    io::copy(&mut Pattern::new(HUNDRED_MB), &mut client.writer()).expect("it is taken");
+    io::copy(&mut Pattern::new(HUNDRED_MB), &mut client.writer()).expect("the write succeeds");
     let got = client.response("PUT");
     assert_eq!((got.status, got.text()), (200, HUNDRED_MB.to_string()));
 }
@@ -44,9 +44,9 @@ fn a_body_is_echoed_while_it_is_sent(on: Pair) {
     let sender = thread::spawn(move || io::copy(&mut Pattern::new(len), &mut writer));
     let head = client.response_head();
     let mut check = Check::new();
-    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the right bytes");
+    io::copy(&mut client.body(&head, "POST"), &mut check).expect("the body matches the pattern");
     assert_eq!(check.count(), len);
-    assert_eq!(sender.join().expect("no panic").expect("all is taken"), len);
+    assert_eq!(sender.join().expect("no panic").expect("the upload succeeds"), len);
 }
 
 fn server_sent_events_are_not_buffered(on: Pair) {

@@ -43,7 +43,7 @@ fn slow_half_closed_client_stays_connected_with_a_small_send_queue(on: Pair) {
     client.head("GET", "/", "a", "");
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 200 OK\r\n\r\n").expect("it is taken");
+    local.send("HTTP/1.1 200 OK\r\n\r\n").expect("the write succeeds");
     let mut writer = local.writer();
     thread::spawn(move || io::copy(&mut io::repeat(0), &mut writer));
     let stalled =

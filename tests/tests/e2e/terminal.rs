@@ -52,7 +52,7 @@ fn terminal_echo_is_restored_after_sigterm_and_sigquit(on: &'static Runtime) {
         let run =
             format!("ulimit -c 0; export TERM=vt100; exec {IN_A_SESSION} {agent} <>{name} >&0");
         let agent = Process::start("an agent", Command::new("sh").args(["-c", &run]));
-        until("end of the terminal's echo", || !echoes());
+        until("terminal echo to be disabled", || !echoes());
         agent.signal(signal);
         agent.wait();
         assert!(echoes(), "{signal}");
@@ -116,7 +116,7 @@ fn server_drains_when_its_terminal_closes_with_or_without_tls(on: &'static Runti
         let server = format!("{} server --drain-delay 0s {ports} {tls}", on.path().display());
         let run = format!("exec {IN_A_SESSION} {server} < {name}");
         let mut server = Process::start("a server", Command::new("sh").args(["-c", &run]));
-        server.wait_for("its being ready", |line| line.contains("ready").then_some(()));
+        server.wait_for("readiness", |line| line.contains("ready").then_some(()));
         drop(terminal);
         let ended = server.wait();
         assert_eq!(ended.status.code(), Some(0), "{tls:?} {ended:?}");

@@ -22,12 +22,12 @@ fn library(folder: &Path) -> Option<PathBuf> {
 fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
     let folder = Folder::new();
     let (keys, ahead) = (folder.write("keys", KEY), folder.write("ahead", "0"));
-    let near = Path::new(&ahead).parent().expect("it lies in a folder");
+    let near = Path::new(&ahead).parent().expect("the file has a parent directory");
     let Some(library) = library(near) else { return skip_without("cc") };
     let set = |seconds: &str| {
         // Replace the file atomically, so that the server never reads a partial value.
         let next = folder.write("next", seconds);
-        fs::rename(next, &ahead).expect("both are in one folder");
+        fs::rename(next, &ahead).expect("the file can be renamed");
     };
     let mut command = on.server.command();
     command.env("LD_PRELOAD", library).env("SECONDS_AHEAD", &ahead);
@@ -39,7 +39,7 @@ fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
     let target = service.target();
     let agent = ["agent", "http", "web", &target, "--connect.url", &url];
     let mut agent = on.agent.run(&[&agent[..], &["--connect.token-file", &token]].concat());
-    agent.wait_for("word that it is online", |line| line.contains(" online ").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
     let shown = format!("authorization: Bearer {}\r\n", own("pico-proxy", &["web"], 600));
     let ask = || {
         let mut client = server.client();
@@ -51,10 +51,14 @@ fn tokens_are_verified_again_after_a_wall_clock_jump(on: Pair) {
         set(wrong);
         if wrong == "3600" {
             until("401", || ask() == 401);
-            agent.wait_for_next("its end", |line| line.contains(" offline ").then_some(()));
+            agent.wait_for_next("the agent to go offline", |line| {
+                line.contains(" offline ").then_some(())
+            });
         } else {
             // A token without a start time is still valid when the clock is set back.
-            agent.wait_for_next("its return", |line| line.contains(" online ").then_some(()));
+            agent.wait_for_next("the agent to reconnect", |line| {
+                line.contains(" online ").then_some(())
+            });
         }
     }
     until("200", || ask() == 200);

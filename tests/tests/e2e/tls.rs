@@ -173,7 +173,9 @@ fn plain_http_on_a_tls_port_gets_400_with_an_https_hint(on: &'static Runtime) {
     let answer = rig.server.client().call("POST", "/", "a", &"x".repeat(100_000));
     assert_eq!((answer.status, answer.code().as_str()), (400, "bad_request"));
     assert!(answer.text().contains("https://"), "{}", answer.text());
-    rig.server.process.wait_for("word of it", |line| line.contains("plain HTTP").then_some(()));
+    rig.server
+        .process
+        .wait_for("the rejection in the log", |line| line.contains("plain HTTP").then_some(()));
 }
 
 fn certificate_is_selected_by_sni(on: &'static Runtime) {
@@ -211,7 +213,9 @@ fn certificate_reload_keeps_existing_connections_open(on: &'static Runtime) {
     std::fs::write(&rig.key, &new.key).unwrap();
     #[cfg(unix)]
     rig.server.process.hang_up();
-    rig.server.process.wait_for("word of them", |line| line.contains("are used").then_some(()));
+    rig.server
+        .process
+        .wait_for("the result of the reload", |line| line.contains("are used").then_some(()));
     assert_eq!(shown(&rig.connect()), new.chain());
     assert_eq!(call(&mut old).unwrap(), "service");
 }
@@ -220,7 +224,7 @@ fn failed_certificate_reload_keeps_the_old_certificate(on: &'static Runtime) {
     let mut rig = Rig::start(on, "unusable", &[]);
     let before = shown(&rig.connect());
     std::fs::write(&rig.cert, rig.ca.issue(&["localhost"]).cert).unwrap();
-    let why = rig.server.process.wait_for("word of them", |line| {
+    let why = rig.server.process.wait_for("the result of the reload", |line| {
         line.contains("keeps the old ones").then(|| line.to_owned())
     });
     assert!(why.contains("no private key matches"), "{why}");
@@ -248,7 +252,9 @@ fn client_certificates_are_verified_and_forwarded(on: &'static Runtime) {
         let why = ask(&rig, own).unwrap_err().to_string();
         assert!(why.contains(alert), "{why}");
     }
-    rig.server.process.wait_for("word of it", |line| line.contains("no certificate").then_some(()));
+    rig.server
+        .process
+        .wait_for("the rejection in the log", |line| line.contains("no certificate").then_some(()));
     let told = ["--proxy.tls.client-auth", "optional", "--proxy.tls.forward-client-cert", "true"];
     let rig = Rig::start(on, "optional", &[&flags[..], &told].concat());
     assert_eq!(ask(&rig, None).unwrap(), "service");

@@ -48,7 +48,7 @@ impl Rig {
         let trust = ["--connect.tls.root-cas", &ca, "--service.tls.root-cas", &ca];
         let trust = if service.starts_with("https://") { &trust[..] } else { &trust[..2] };
         let mut agent = on.run(&[&own[..], trust].concat());
-        agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+        agent.wait_for("the agent to come online", |line| line.contains("online").then_some(()));
         self.agent = Some(agent);
     }
 
@@ -137,7 +137,7 @@ fn around(on: &'static Runtime, program: &str, options: &[&str], write: fn(&Rig,
     let mut program =
         Program(command.args(options).arg(rig.file("configuration")).spawn().unwrap());
     until("open port of the program", || {
-        assert_eq!(program.0.try_wait().unwrap(), None, "it has ended");
+        assert_eq!(program.0.try_wait().unwrap(), None, "the program has exited");
         TcpStream::connect(at).is_ok()
     });
     rig.serve(on, &format!("https://{at}"));

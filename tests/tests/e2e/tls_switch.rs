@@ -77,7 +77,7 @@ pub(crate) fn restart_all(local: &mut Local) {
 }
 
 fn online(agent: &mut Process) {
-    agent.wait_for("word that it is online", |line| line.contains("online").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains("online").then_some(()));
 }
 
 /// A TLS client that sends requests continuously on a background thread.

@@ -69,29 +69,29 @@ fn jwt_signature_issuer_audience_and_expiry_are_verified(on: &Runtime) {
         sign(claims)
     };
     assert_eq!(tried(&with("aud", json!(["somebody", "pico"]))), IN);
-    assert_eq!(tried(&with("exp", json!(now() - 30))), IN, "clocks may differ by so much");
+    assert_eq!(tried(&with("exp", json!(now() - 30))), IN, "within the allowed clock skew");
     assert_eq!(tried(&with("exp", json!(now_with_a_fraction()))), IN);
     assert_eq!(tried(&with("nbf", json!(now() + 30))), IN);
     let wrong = [
         ("expired", with("exp", json!(now() - 120))),
-        ("without an end", without("exp")),
-        ("with a strange end", with("exp", json!("tomorrow"))),
-        ("early", with("nbf", json!(now() + 120))),
-        ("for somebody else", with("aud", json!("other"))),
-        ("for anybody", without("aud")),
-        ("of somebody else", with("iss", json!("https://other.test"))),
-        ("of nobody", without("iss")),
+        ("without exp", without("exp")),
+        ("non-numeric exp", with("exp", json!("tomorrow"))),
+        ("not valid yet", with("nbf", json!(now() + 120))),
+        ("wrong audience", with("aud", json!("other"))),
+        ("without audience", without("aud")),
+        ("wrong issuer", with("iss", json!("https://other.test"))),
+        ("without issuer", without("iss")),
         ("with other claims", with("team", json!("b"))),
-        ("with a key that there is not", keys[0].sign_as(Some("gone"), claims())),
-        ("with another's ID", keys[1].sign_as(Some("p256"), claims())),
-        ("signed by a stranger", Signer::new("p256", Algorithm::ES256).sign(claims())),
-        ("cut", sign(claims()).split_at(80).0.to_owned()),
-        ("cut in its signature", sign(claims()).trim_end_matches(char::is_alphanumeric).to_owned()),
+        ("unknown key ID", keys[0].sign_as(Some("gone"), claims())),
+        ("ID of another key", keys[1].sign_as(Some("p256"), claims())),
+        ("signed with an unknown key", Signer::new("p256", Algorithm::ES256).sign(claims())),
+        ("truncated", sign(claims()).split_at(80).0.to_owned()),
+        ("truncated signature", sign(claims()).trim_end_matches(char::is_alphanumeric).to_owned()),
         ("no token", "x".to_owned()),
         ("oversized", format!("{}{}", sign(claims()), "A".repeat(17_000))),
         ("not signed", unsigned("none", "")),
         ("not signed, in capitals", unsigned("NONE", "")),
-        ("signed by what everybody knows", confused(&keys[3])),
+        ("algorithm confusion", confused(&keys[3])),
     ];
     for (what, token) in wrong {
         assert_eq!(tried(&token), OUT, "{what}");
@@ -116,13 +116,13 @@ fn jwks_is_cached_and_refetched_for_an_unknown_key_id(on: &Runtime) {
         |key: &Signer| ask(&mut client, "team-a", &format!("Bearer {}", key.sign(claims())));
     assert_eq!(tried(&first).0, 502);
     source.say(&second.set());
-    assert_eq!(tried(&second).0, 502, "a key that is new is asked for");
+    assert_eq!(tried(&second).0, 502, "an unknown key ID must trigger a fetch");
     let asked = source.count();
     for _ in 0..3 {
         let unsure = (503, "verifier_unavailable");
-        assert_eq!(tried(&first), unsure, "it was not there a moment ago");
+        assert_eq!(tried(&first), unsure, "the last fetch did not return this key");
     }
-    assert_eq!(source.count(), asked, "an issuer is not asked for each token");
+    assert_eq!(source.count(), asked, "JWKS fetches must be rate limited");
 
     // Fetched keys stay cached while the rules file is temporarily invalid.
     source.say("gone");
@@ -150,7 +150,7 @@ fn tokens_are_rejected_if_the_jwks_is_unavailable_invalid_or_empty(on: &Runtime)
     let rules = folder.write("rules.yaml", &rule(&format!("http://{}/keys", source.address)));
     let server = Server::start(on, &["--proxy.auth.rules-file", &rules]);
     let token = format!("Bearer {}", key.sign(claims()));
-    assert_eq!(ask(&mut server.client(), "team-a", &token), OUT, "there is no key any more");
+    assert_eq!(ask(&mut server.client(), "team-a", &token), OUT, "the JWKS is empty");
 }
 
 fn x_pico_authorization_is_not_forwarded_to_the_service(on: &Runtime) {
@@ -213,7 +213,7 @@ fn agent_can_register_only_endpoints_that_its_token_allows(on: Pair) {
     let token = sign(&claims);
     let mut other = agent(on.agent, &server, "b", &service, &["--connect.token", &token]);
     wait_for(&mut other, "403 forbidden: the token is for a, team-*, not for b");
-    server.process.wait_for("who was refused", |line| {
+    server.process.wait_for("the rejected subject in the log", |line| {
         let names = ["\"endpoint\":\"b\"", "\"subject\":\"ops\"", "\"code\":\"forbidden\""];
         names.iter().all(|name| line.contains(name)).then_some(())
     });
@@ -256,13 +256,13 @@ fn expiring_token_is_reported_and_renewed_without_a_reconnect(on: Pair) {
         let told = format!("\npico_tunnels_ending {count}\n");
         client.call("GET", "/metrics", "a", "").text().contains(&told)
     };
-    until("tunnel that ends soon", || ending(1));
+    until("the tunnel to be counted as expiring", || ending(1));
     folder.write("token", &token(0));
-    until("renewal of its token", || ending(0));
+    until("the token to be renewed", || ending(0));
     agent.terminate();
     let ended = agent.wait();
     let moved = |line: &String| line.contains(" offline ") || line.contains(" moving ");
-    assert!(!ended.stdout.iter().any(moved), "the tunnel stays: {ended:?}");
+    assert!(!ended.stdout.iter().any(moved), "the tunnel must stay open: {ended:?}");
 }
 
 fn token_show_prints_the_result_of_each_rule(on: &Runtime) {
@@ -362,7 +362,7 @@ fn unsigned(algorithm: &str, signature: &str) -> String {
 /// Returns a token for an algorithm confusion attack: HS256 with an RSA public key as the secret.
 fn confused(key: &Signer) -> String {
     let public = key.public();
-    let secret = EncodingKey::from_secret(public["n"].as_str().expect("a number").as_bytes());
+    let secret = EncodingKey::from_secret(public["n"].as_str().expect("an RSA modulus").as_bytes());
     let header = Header { kid: Some(key.id.into()), ..Header::new(Algorithm::HS256) };
     encode(&header, &claims(), &secret.expect("a secret")).expect("a token")
 }
@@ -388,7 +388,7 @@ pub(crate) fn now() -> u64 {
 
 /// Returns a future timestamp with fractional seconds, as some JWT libraries write it.
 fn now_with_a_fraction() -> f64 {
-    f64::from(u32::try_from(now()).expect("a date of this century")) + 600.5
+    f64::from(u32::try_from(now()).expect("the timestamp fits in a u32")) + 600.5
 }
 
 /// A temporary directory that is removed on drop.

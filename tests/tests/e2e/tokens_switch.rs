@@ -18,7 +18,7 @@ fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
     let token = folder.write("token", &own("pico-upstream", &["web"], 600));
     let plain = ["agent", "http", "web", &target, "--connect.url", &url];
     let mut agent = on.agent.run(&[&plain[..], &["--connect.token-file", &token]].concat());
-    agent.wait_for("word that it is online", |line| line.contains(" online ").then_some(()));
+    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
     let shown = own("pico-proxy", &["web"], 600);
     let loads = loads(&local, &format!("x-pico-authorization: Bearer {shown}\r\n"));
     let wait = || loads.iter().for_each(|load| load.wait_for_more(20));
@@ -32,6 +32,8 @@ fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
         assert!(tally.failed.is_empty(), "{tally:?}");
     }
     let mut stranger = on.agent.run(&plain);
-    stranger.wait_for("its refusal", |line| line.contains("unauthenticated").then_some(()));
+    stranger.wait_for("the agent to be rejected", |line| {
+        line.contains("unauthenticated").then_some(())
+    });
     assert_eq!(Client::connect(local.proxy).call("GET", "/", "web", "").status, 401);
 }

@@ -31,7 +31,7 @@ fn any_node_diagnoses_dead_slow_and_failing_services(on: &Runtime) {
     client.head("GET", "/", "broken", "");
     let mut service = broken.accept();
     let _: Head = service.next_head();
-    service.send("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n").expect("the agent waits");
+    service.send("HTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n").expect("the write succeeds");
     assert_eq!(client.response("GET").status, 500);
 
     let has = |ended: &Ended, words: &[&str]| {

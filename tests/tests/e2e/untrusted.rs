@@ -12,7 +12,9 @@ pico_sim::once!(
 
 fn status(at: SocketAddr, path: &str, host: &str) -> u16 {
     let mut client = Client::connect(at);
-    client.send(format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n")).expect("it is sent");
+    client
+        .send(format!("GET {path} HTTP/1.1\r\nhost: {host}\r\n\r\n"))
+        .expect("the write succeeds");
     client.response("GET").status
 }
 

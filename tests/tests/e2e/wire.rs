@@ -92,7 +92,7 @@ fn request_smuggling_headers_are_rejected_before_the_service(on: Pair) {
     client.head("GET", "/plain", "a", "");
     let mut local = service.accept();
     assert_eq!(local.next_head().word(1), "/plain");
-    local.send(OK).expect("it is taken");
+    local.send(OK).expect("the write succeeds");
     assert_eq!(client.response("GET").text(), "ok");
 }
 
@@ -111,7 +111,7 @@ fn malformed_chunks_abort_the_request_and_close_the_connection(on: Pair) {
         "5\r\nhello\r\n0\r\nx: y\n\r\n",
     ] {
         let mut client = server.client();
-        client.send(post("transfer-encoding: chunked", "")).expect("it is taken");
+        client.send(post("transfer-encoding: chunked", "")).expect("the write succeeds");
         let mut local = service.accept();
         assert_eq!(local.next_head().word(1), "/x");
         let _ = client.send(format!("{body}{SMUGGLED}"));
@@ -120,7 +120,7 @@ fn malformed_chunks_abort_the_request_and_close_the_connection(on: Pair) {
         let heard = local.until_closed();
         let heard = String::from_utf8_lossy(&heard);
         assert!(!heard.contains("smuggled"), "{body:?}: {heard}");
-        assert!(!heard.ends_with("0\r\n\r\n"), "{body:?} looks whole: {heard}");
+        assert!(!heard.ends_with("0\r\n\r\n"), "{body:?} looks complete: {heard}");
     }
 }
 
@@ -140,7 +140,7 @@ fn header_case_and_order_are_preserved_and_pico_headers_are_stripped(on: Pair) {
             "HTTP/1.1 200 Fine Indeed\r\nSet-Cookie: b\r\nsET-cookie: a\r\nX-Pico-Secret: 1\r\n\
              x_pico_other: 1\r\nDate: x\r\nContent-LENGTH: 2\r\n\r\nok",
         )
-        .expect("it is taken");
+        .expect("the write succeeds");
     let told = raw_head(&mut client);
     let start = "HTTP/1.1 200 Fine Indeed\r\nSet-Cookie: b\r\nsET-cookie: a\r\nDate: x\r\n\
                  Content-LENGTH: 2\r\nVary: x-pico-endpoint\r\n\r\n";
@@ -155,7 +155,7 @@ fn early_response_during_an_upload_arrives_intact(on: Pair) {
     client.head("POST", "/", "a", "content-length: 100000000\r\n");
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 413 No\r\ncontent-length: 5\r\n\r\nlarge").expect("it is taken");
+    local.send("HTTP/1.1 413 No\r\ncontent-length: 5\r\n\r\nlarge").expect("the write succeeds");
     let mut writer = client.writer();
     let sending = std::thread::spawn(move || {
         let piece = [b'x'; 16 * 1024];
@@ -164,18 +164,20 @@ fn early_response_during_an_upload_arrives_intact(on: Pair) {
     let got = client.response("POST");
     assert_eq!((got.status, got.text()), (413, "large".into()));
     client.finish();
-    sending.join().expect("it stops");
+    sending.join().expect("the sender does not panic");
     // Second case: the client sends a FIN as soon as it receives the response headers.
     let mut client = server.client();
     client.head("POST", "/", "a", "content-length: 100000000\r\n");
     let mut local = service.accept();
     local.next_head();
-    local.send("HTTP/1.1 413 No\r\ntransfer-encoding: chunked\r\n\r\n").expect("it is taken");
+    local
+        .send("HTTP/1.1 413 No\r\ntransfer-encoding: chunked\r\n\r\n")
+        .expect("the write succeeds");
     let head = client.response_head();
     client.finish();
-    local.send("5\r\nlarge\r\n0\r\n\r\n").expect("it is taken");
+    local.send("5\r\nlarge\r\n0\r\n\r\n").expect("the write succeeds");
     let mut body = String::new();
-    client.body(&head, "POST").read_to_string(&mut body).expect("the whole of it");
+    client.body(&head, "POST").read_to_string(&mut body).expect("a complete body");
     assert_eq!((head.word(1), &*body), ("413", "large"));
 }
 
@@ -186,12 +188,12 @@ fn close_delimited_body_is_complete_on_fin_and_truncated_on_reset(on: Pair) {
         client.head("GET", "/", "a", "");
         let mut local = service.accept();
         local.next_head();
-        local.send("HTTP/1.1 200 OK\r\n\r\nuntil the end").expect("it is taken");
+        local.send("HTTP/1.1 200 OK\r\n\r\nuntil the end").expect("the write succeeds");
         let head = client.response_head();
         assert_eq!(head.get("transfer-encoding"), Some("chunked"));
         let mut body = client.body(&head, "GET");
         let mut text = [0; 13];
-        body.read_exact(&mut text).expect("what was said");
+        body.read_exact(&mut text).expect("the body arrives");
         assert_eq!(&text, b"until the end");
         let stream = local.writer();
         if !whole {
@@ -209,7 +211,7 @@ fn get_is_retried_and_post_is_not_when_the_service_closes_the_connection(on: Pai
         client.head("GET", "/first", "a", "");
         let mut kept = service.accept();
         kept.next_head();
-        kept.send(OK).expect("it is taken");
+        kept.send(OK).expect("the write succeeds");
         assert_eq!(client.response("GET").text(), "ok");
         let length = if method == "POST" { "content-length: 0\r\n" } else { "" };
         client.head(method, "/second", "a", length);
@@ -220,19 +222,23 @@ fn get_is_retried_and_post_is_not_when_the_service_closes_the_connection(on: Pai
         }
         assert_eq!(kept.next_head().word(1), "/second");
         // To the agent, this looks like a connection that closed just before the request.
-        kept.writer().shutdown(Shutdown::Both).expect("it is open");
+        kept.writer().shutdown(Shutdown::Both).expect("the socket is open");
         if method == "GET" {
             let mut other = service.accept();
-            assert_eq!(other.next_head().word(1), "/second", "once more");
-            other.send(OK).expect("it is taken");
+            assert_eq!(other.next_head().word(1), "/second", "the GET must be retried");
+            other.send(OK).expect("the write succeeds");
             assert_eq!(client.response("GET").text(), "ok");
         } else {
             let got = client.response("POST");
-            assert_eq!((got.status, got.code()), (502, "bad_response".into()), "it may have run");
+            assert_eq!(
+                (got.status, got.code()),
+                (502, "bad_response".into()),
+                "the POST may have run"
+            );
             client.head("GET", "/third", "a", "");
             let mut other = service.accept();
-            assert_eq!(other.next_head().word(1), "/third", "it was not sent again");
-            other.send(OK).expect("it is taken");
+            assert_eq!(other.next_head().word(1), "/third", "the POST must not be retried");
+            other.send(OK).expect("the write succeeds");
             assert_eq!(client.response("GET").text(), "ok");
         }
     }
@@ -242,14 +248,14 @@ fn response_completes_when_the_next_pipelined_request_is_truncated(on: Pair) {
     let (service, server, _agent) = patient_stage(on);
     let mut client = server.client();
     client.head("GET", "/first", "a", "");
-    client.send(post("content-length: 5", "hel")).expect("it is taken");
+    client.send(post("content-length: 5", "hel")).expect("the write succeeds");
     client.finish();
     let mut local = service.accept();
     assert_eq!(local.next_head().word(1), "/first");
     let body = "x".repeat(1_000_000);
     let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", body.len());
-    local.send(head + &body).expect("it is taken");
-    assert!(client.response("GET").text() == body, "the first answer is whole");
+    local.send(head + &body).expect("the write succeeds");
+    assert!(client.response("GET").text() == body, "the first response must be complete");
     // The truncated second request gets no response, and the connection ends with a FIN, not a
     // reset.
     let end = (&client.writer()).read(&mut [0]);
@@ -262,12 +268,12 @@ fn bytes_sent_right_after_the_upgrade_request_and_the_101_are_forwarded(on: Pair
     let offer = "connection: upgrade\r\nupgrade: raw/2, other\r\n";
     let all: Vec<u8> = (0..=255).collect();
     client.head("GET", "/", "a", offer);
-    client.send(&all).expect("it is taken");
+    client.send(&all).expect("the write succeeds");
     let mut local = service.accept();
     let asked = raw_head(&mut local);
     assert!(asked.contains("\r\nupgrade: raw/2, other\r\n"), "{asked}");
     let granted = b"HTTP/1.1 101 Raw\r\nconnection: upgrade\r\nupgrade: raw\r\n\r\n";
-    local.send([granted, &all[..]].concat()).expect("it is taken");
+    local.send([granted, &all[..]].concat()).expect("the write succeeds");
     let told = raw_head(&mut client);
     assert!(told.contains("\r\nupgrade: raw\r\n"), "{told}");
     assert_eq!(client.bytes(256), all);
@@ -283,7 +289,7 @@ fn te_header_and_response_trailers_are_forwarded(on: Pair) {
     assert!(asked.ends_with("\r\nConnection: TE\r\nTE: trailers\r\n\r\n"), "{asked}");
     let body = "2\r\nok\r\n0\r\nX-T: 1\r\n\r\n";
     let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
-    local.send([head, body].concat()).expect("it is taken");
+    local.send([head, body].concat()).expect("the write succeeds");
     raw_head(&mut client);
     assert_eq!(client.bytes(body.len()), body.as_bytes());
 }

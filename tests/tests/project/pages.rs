@@ -84,8 +84,8 @@ fn documented_commands_run_and_print_the_documented_output() {
         return skip_without("namespaces");
     }
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let docs = fs::read_dir(root.join("docs")).expect("there are pages");
-    let docs = docs.map(|entry| entry.expect("it can be read").path());
+    let docs = fs::read_dir(root.join("docs")).expect("the docs directory is readable");
+    let docs = docs.map(|entry| entry.expect("the path is readable").path());
     thread::scope(|scope| {
         for page in docs.filter(|path| path.is_file()).chain([root.join("README.md")]) {
             scope.spawn(move || play(&page));
@@ -110,7 +110,7 @@ enum Step {
 }
 
 fn play(page: &Path) {
-    let text = fs::read_to_string(page).expect("it can be read");
+    let text = fs::read_to_string(page).expect("the path is readable");
     let name = page.file_stem().expect("a name").to_string_lossy();
     for section in format!("\n{text}").split("\n## ") {
         let title = format!("{name}: {}", section.lines().next().unwrap_or_default());
@@ -186,7 +186,7 @@ impl Shell {
     /// command starts without waiting, because nodes wait for each other.
     fn run(&mut self, command: &str) {
         if !self.awaited.is_empty() && !command.starts_with("pico server") {
-            self.wait("word that all are up", |_, awaited| awaited.is_empty().then_some(()));
+            self.wait("all commands to be ready", |_, awaited| awaited.is_empty().then_some(()));
         }
         self.start_or_finish(command);
     }
@@ -198,8 +198,9 @@ impl Shell {
         }
         let ends = format!("{{ {command}\n}} >said 2>&1 </dev/null; echo \"ended with $?\"");
         self.process.tell(&ends);
-        let status =
-            self.wait("its end", |line, _| line.strip_prefix("ended with ").map(str::to_owned));
+        let status = self.wait("the command to exit", |line, _| {
+            line.strip_prefix("ended with ").map(str::to_owned)
+        });
         assert_eq!(status, "0", "{command}\n{}", self.said());
     }
 
@@ -224,13 +225,16 @@ impl Shell {
         let said = self.said();
         let [shown_words, said_words] =
             [shown, &said].map(|text| text.split_whitespace().collect::<Vec<_>>());
-        assert!(fits(&shown_words, &said_words), "the page shows\n{shown}\nand it says\n{said}");
+        assert!(
+            fits(&shown_words, &said_words),
+            "documented output:\n{shown}\nactual output:\n{said}"
+        );
     }
 
     fn write(&mut self, text: &str) {
         let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
         let name = name.unwrap_or("unnamed.yaml");
-        fs::write(self.folder.join(name), text).expect("it can be written");
+        fs::write(self.folder.join(name), text).expect("the file is writable");
         if !text.lines().any(|line| line.starts_with("- ")) {
             self.start_or_finish(&format!("pico config check {name}"));
         }

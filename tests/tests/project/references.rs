@@ -16,8 +16,8 @@ fn pages() -> Vec<PathBuf> {
     let mut folders: Vec<_> = ["", "spec", "tests", "docs"].map(|name| root().join(name)).into();
     let mut pages = Vec::new();
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of the tree") {
-            let path = entry.expect("it can be read").path();
+        for entry in fs::read_dir(&folder).expect("the directory is readable") {
+            let path = entry.expect("the path is readable").path();
             if path.is_dir() && folder.starts_with(root().join("docs")) {
                 folders.push(path);
             } else if path.extension().is_some_and(|end| end == "md") {
@@ -81,7 +81,7 @@ fn config_keys_and_metrics_mentioned_in_the_docs_exist() {
                 None if name.starts_with("pico_") && is_made_of("_") => metrics.contains(&quoted),
                 _ => true,
             };
-            assert!(is_there, "{} names {name}, which there is not", page.display());
+            assert!(is_there, "{} mentions {name}, which does not exist", page.display());
         }
     }
 }

@@ -20,9 +20,12 @@ fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Ru
     now.extend(["server", "agent"].iter().flat_map(|process| keys(on, process)));
     now.extend(told_by_a_node(on));
     now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.told().code)));
-    let released = fs::read_to_string(LIST).expect("there is a list");
+    let released = fs::read_to_string(LIST).expect("released.txt is readable");
     let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
-    assert!(released.lines().count() > 200 && gone.is_empty(), "gone: {gone:#?}");
+    assert!(
+        released.lines().count() > 200 && gone.is_empty(),
+        "released items are missing: {gone:#?}"
+    );
     if std::env::var_os("PICO_RELEASE").is_some() {
         let lines: Vec<&str> = now.iter().map(String::as_str).collect();
         fs::write(LIST, lines.join("\n") + "\n").expect("the list can be written");
@@ -30,7 +33,8 @@ fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Ru
 }
 
 fn output(on: &Runtime, arguments: &[&str]) -> String {
-    let output = on.command().args(arguments).stdin(Stdio::null()).output().expect("it runs");
+    let output =
+        on.command().args(arguments).stdin(Stdio::null()).output().expect("the command starts");
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
@@ -59,7 +63,8 @@ fn told_by_a_node(on: &Runtime) -> Vec<String> {
     let families = scrape::families(&get("/metrics").text());
     let mut lines: Vec<String> =
         families.iter().map(|family| format!("metric {} {}", family.name, family.kind)).collect();
-    let api: Value = serde_json::from_str(&get("/openapi.json").text()).expect("a description");
+    let api: Value =
+        serde_json::from_str(&get("/openapi.json").text()).expect("an OpenAPI document");
     let object = |value: &Value| value.as_object().cloned().unwrap_or_default();
     let described = object(&api["paths"]).into_iter().map(|(path, _)| path);
     let others = PATHS.iter().filter(|path| get(path).status != 404).map(|path| (*path).to_owned());

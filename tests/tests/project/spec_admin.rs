@@ -102,16 +102,19 @@ fn alerts_and_dashboard_query_only_existing_metrics() {
     for file in ["alerts.yaml", "dashboard.json"] {
         let text = table::page(&format!("../docs/deploy/monitoring/{file}")).replace('\\', "");
         let asked = asked(&text);
-        assert!(asked.len() > 15, "{file} was read");
+        assert!(asked.len() > 15, "too few queries found in {file}");
         for (name, labels) in asked {
-            assert!(body.contains(&format!("# TYPE {name} ")), "{file} asks for {name}");
+            assert!(
+                body.contains(&format!("# TYPE {name} ")),
+                "{file} queries the unknown metric {name}"
+            );
             for label in labels.split(", ").filter(|label| !label.is_empty()) {
                 let (label, values) = label.split_once(['=', '!']).unwrap();
                 for value in values.trim_matches(['=', '~', '"']).split('|') {
                     let said = format!("{label}=\"{value}\"");
                     let there = |line: &str| line.starts_with(name) && line.contains(&said);
                     let there = label == "job" || body.lines().any(there);
-                    assert!(there, "{file} asks for {name} with {said}");
+                    assert!(there, "{file} queries {name} with the unknown label {said}");
                 }
             }
         }
@@ -144,7 +147,7 @@ fn openmetrics_output_matches_the_spec_and_ends_with_eof() {
     for row in table::rows(&page, "metric").iter().filter(|row| row[2] != "-") {
         let name = row[0].trim_end_matches("_total");
         assert!(units.contains(&(name, row[2].as_str())), "{row:?}");
-        assert!(name.ends_with(&row[2]), "a unit is the end of a name: {row:?}");
+        assert!(name.ends_with(&row[2]), "the name must end with the unit: {row:?}");
     }
     assert_eq!(units.len(), table::rows(&page, "metric").iter().filter(|r| r[2] != "-").count());
 }
@@ -156,7 +159,7 @@ fn metric_names_and_labels_follow_prometheus_conventions() {
         assert!(plain(&row.name) && row.labels.iter().all(|label| plain(label)), "{row:?}");
         assert_eq!(row.kind == "counter", row.name.ends_with("_total"), "{row:?}");
         assert!(row.name.starts_with("pico_") || row.name == "process_start_time_seconds");
-        assert!(row.labels.iter().all(|label| label != "endpoint"), "endpoints are without bound");
+        assert!(row.labels.iter().all(|label| label != "endpoint"), "unbounded label cardinality");
     }
 }
 
@@ -229,7 +232,7 @@ fn status_responses_match_the_openapi_schemas() {
     let (none, described) = (Map::new(), description());
     let paths = described["paths"].as_object().unwrap_or(&none).values();
     let read = paths.filter(|path| path.get("get").is_some()).count();
-    assert_eq!(cases.len(), read, "each path that is described is asked for");
+    assert_eq!(cases.len(), read, "every documented path needs a test case");
     for (path, name) in cases {
         let (head, body) = get(&mut rig, path, "*/*");
         assert!(head.starts_with("HTTP/1.1 200 "), "{path}: {head}");
@@ -261,7 +264,7 @@ fn error_responses_match_the_openapi_schema() {
         let answer: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(faults("Error", &answer), [""; 0], "{target}: {body}");
         let responses = &described["paths"][path]["get"]["responses"];
-        assert!(responses.get(status.to_string()).is_some(), "{path} describes {status}");
+        assert!(responses.get(status.to_string()).is_some(), "{path} does not document {status}");
     }
 }
 
@@ -290,5 +293,8 @@ fn dashboard_loads_no_external_resources() {
     }
     // The content security policy would block inline styles and event handlers.
     assert!(!home.contains(" style=") && !home.contains("<style") && !home.contains(" onclick="));
-    assert!(!script.contains("innerHTML") && !script.contains("eval("), "names are texts");
+    assert!(
+        !script.contains("innerHTML") && !script.contains("eval("),
+        "the script can inject markup"
+    );
 }

@@ -58,7 +58,11 @@ fn error_codes_and_rpc_codes_are_unique() {
     let codes: BTreeSet<_> = coded().into_iter().map(|row| row.0).collect();
     assert_eq!(codes.len(), Reason::ALL.len());
     for (at, reason) in Reason::ALL.into_iter().enumerate() {
-        assert_eq!(usize::from(reason.told().rpc), at, "{reason:?} stands at its RPC code");
+        assert_eq!(
+            usize::from(reason.told().rpc),
+            at,
+            "the index of {reason:?} must be its RPC code"
+        );
         assert_eq!(Reason::from_rpc(u64::from(reason.told().rpc)), reason);
     }
 }
@@ -74,10 +78,10 @@ fn an_unknown_rpc_code_is_an_internal_error() {
 fn errors_have_snake_case_codes_and_valid_http_and_websocket_statuses() {
     for (code, status, close, _) in coded() {
         assert!(code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'), "{code}");
-        assert!((400..600).contains(&status), "{code} has the status of an error");
+        assert!((400..600).contains(&status), "{code} must have a 4xx or 5xx status");
         // RFC 6455, section 7.4.1: 1004 to 1006 and 1015 must not be sent.
         let sent = [1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 1012, 1013, 1014];
-        assert!(sent.contains(&close), "{code} has a close code that may be sent");
+        assert!(sent.contains(&close), "{code} has a reserved WebSocket close code");
     }
 }
 

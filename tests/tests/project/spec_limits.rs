@@ -96,7 +96,7 @@ fn written() -> Vec<(String, Value)> {
 fn value(text: &str) -> Value {
     let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
     let count: usize = number.parse().unwrap_or_else(|_| panic!("not a number: {text}"));
-    let long = u64::try_from(count).expect("fits");
+    let long = u64::try_from(count).expect("the count fits in a u64");
     match unit {
         "" => Value::Count(count),
         "KiB" => Value::Count(count * 1024),
@@ -104,7 +104,7 @@ fn value(text: &str) -> Value {
         "ms" => Value::Time(Duration::from_millis(long)),
         "s" => Value::Time(Duration::from_secs(long)),
         "min" => Value::Time(Duration::from_secs(long * 60)),
-        _ => panic!("a unit that the page does not use: {text}"),
+        _ => panic!("unknown unit: {text}"),
     }
 }
 

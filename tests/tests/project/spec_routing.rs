@@ -20,7 +20,7 @@ fn cases() -> Vec<Case> {
 }
 
 fn case(lines: &[&str]) -> Case {
-    let [first, fields @ .., last] = lines else { panic!("too short a case: {lines:?}") };
+    let [first, fields @ .., last] = lines else { panic!("incomplete test case: {lines:?}") };
     let name = first.strip_prefix("case: ").unwrap_or_else(|| panic!("no name: {first}"));
     let outcome = last.strip_prefix("=> ").unwrap_or_else(|| panic!("no outcome: {last}"));
     let (target, fields) = match fields {
@@ -52,7 +52,7 @@ fn bytes(text: &str) -> Vec<u8> {
             after
         } else {
             let escape = escape.strip_prefix('{').expect("a known escape");
-            let (inner, after) = escape.split_once('}').expect("a brace that closes");
+            let (inner, after) = escape.split_once('}').expect("a closing brace");
             let (count, what) = inner.split_once('*').expect("a count and a character");
             bytes.extend(what.repeat(count.parse().expect("a count")).bytes());
             after

@@ -66,14 +66,16 @@ fn third_party_state_machine_runs_on_a_third_party_runtime() {
     };
     let server = thread::spawn(|| {
         let run = async {
-            Driver::<Mine, _>::new(Bell::default(), wiring).expect("it has sockets").await;
+            Driver::<Mine, _>::new(Bell::default(), wiring)
+                .expect("the driver registers its sockets")
+                .await;
         };
         Mine::block_on(run)
     });
-    let mut client = TcpStream::connect(to).expect("somebody listens");
-    client.write_all(b"3").expect("it is taken");
+    let mut client = TcpStream::connect(to).expect("the port is open");
+    client.write_all(b"3").expect("the write succeeds");
     let mut heard = [0; 12];
-    client.read_exact(&mut heard).expect("it rings");
+    client.read_exact(&mut heard).expect("the server responds");
     assert_eq!(&heard, b"dingdingding");
     post.send(me, bell::Silence);
     server.join().expect("no panic").expect("a runtime");
