@@ -347,7 +347,7 @@
   file: core/src/agent/io.rs
   find: idle.then_some(Action::Finish(conn))
   replace: "(idle && cut).then_some(Action::Finish(conn))"
-  killed-by: { tests: [agent::forward::a_connection_to_a_service_that_is_done_with_ends_by_fin] }
+  killed-by: { tests: [agent::forward::finished_service_connection_is_closed_with_fin] }
 - name: a-date-is-written-beside-another
   file: core/src/http1/server/writing.rs
   find: self.wall.filter(|_| !dated)
@@ -609,7 +609,7 @@
   file: core/src/agent/calls/callers.rs
   find: call.response < Response::Begun {
   replace: call.response == Response::None {
-  killed-by: { tests: [agent::retry::a_call_is_tried_again_only_if_it_cannot_run_twice] }
+  killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: a-second-holds-twice-as-many-requests-as-a-quota-allows
   file: core/src/quotas/rates.rs
   find: if full > now + SECOND {

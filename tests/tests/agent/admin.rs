@@ -61,7 +61,7 @@ fn online(change: fn(&mut Status)) -> Status {
 }
 
 #[test]
-fn an_agent_is_ready_only_if_every_worker_is_but_healthy_regardless() {
+fn readiness_requires_every_worker_to_be_ready_but_liveness_does_not() {
     let mut rig = Rig::new();
     assert_eq!(rig.ask("GET /ready", "a", &[online(|_| ()), online(|_| ())]), "200 ready");
     let changes: [fn(&mut Status); 5] = [
@@ -79,7 +79,7 @@ fn an_agent_is_ready_only_if_every_worker_is_but_healthy_regardless() {
 }
 
 #[test]
-fn a_silent_worker_fails_both_probes_and_keeps_its_last_values() {
+fn unresponsive_worker_fails_both_probes_and_keeps_its_last_metrics() {
     let (mut rig, both) = (Rig::new(), [online(|_| ()), online(|_| ())]);
     assert_eq!(rig.ask("GET /metrics", "localhost", &both), "200 2");
     assert_eq!(rig.ask("GET /metrics", "localhost", &both[..1]), "200 2");
@@ -91,7 +91,7 @@ fn a_silent_worker_fails_both_probes_and_keeps_its_last_values() {
 }
 
 #[test]
-fn other_paths_methods_and_host_names_are_refused() {
+fn unknown_paths_methods_and_host_names_are_refused() {
     for (request, status) in
         [("GET /", "404"), ("POST /ready", "405"), ("GET /metrics", "403"), ("GET", "400")]
     {

@@ -89,7 +89,7 @@ impl World {
         }
         for note in self.rig.take_notes() {
             if let Note::Offline { retry, .. } = note {
-                assert!(self.attempts.is_empty(), "who says that it waits does not try");
+                assert!(self.attempts.is_empty(), "no attempt is in progress during a backoff");
                 self.dialled.clear();
                 self.waits_until = now + retry;
             }
@@ -98,10 +98,10 @@ impl World {
             self.rig.input(Input::Resolved { ask, result: Ok(self.addresses.clone()) });
         }
         while let Some((conn, to)) = self.rig.dials.pop_front() {
-            assert!(now >= self.waits_until, "it waits for as long as it has said");
+            assert!(now >= self.waits_until, "the agent waits for the reported backoff");
             self.dialled.push(to);
             let times = self.dialled.iter().filter(|other| **other == to).count();
-            assert!(times <= self.most, "{to} is dialled {times} times without a wait");
+            assert!(times <= self.most, "{to} is dialed {times} times without a backoff");
             let (outcome, after) = outcomes.next().unwrap();
             self.attempts.insert(conn, Some((now + Duration::from_millis(after), outcome)));
         }
@@ -149,7 +149,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn attempts_are_few_and_apart_and_end_in_one_tunnel_to_a_node(
+    fn connection_attempts_respect_limits_and_backoff_and_end_with_one_tunnel_per_node(
         (seed, by_proxy) in (any::<u64>(), proptest::bool::weighted(0.25)),
         (addresses, tunnels) in (1..=4_u8, 1..=4_usize),
         failures in proptest::collection::vec(failure(), 1..12),

@@ -82,7 +82,7 @@ fn trailers(name: &str, value: &str) -> Fields {
 }
 
 #[test]
-fn a_stream_is_shown_while_it_flows_and_is_forwarded_beyond_the_limit() {
+fn streaming_body_is_captured_live_and_forwarded_beyond_the_capture_limit() {
     let (mut rig, mut node, mut inspector) = start(|_| ());
     let call = node.call(&mut rig, "POST", &[("X-Forwarded-For", "192.0.2.7")], false);
     let local = accept(&mut rig);
@@ -139,7 +139,7 @@ fn a_stalled_inspector_delays_no_call_and_bounds_the_memory_of_a_worker() {
 }
 
 #[test]
-fn a_body_has_no_gap_after_a_batch_was_full() {
+fn captured_body_is_truncated_without_gaps_when_a_batch_fills_up() {
     let (mut rig, mut node, _) = start(|it| it.capture.as_mut().unwrap().body_bytes = 1 << 20);
     let mut inspector = Inspector::new(1 << 20, 1 << 22);
     let call = node.call(&mut rig, "PUT", &[], false);
@@ -266,7 +266,7 @@ fn replays_that_never_end_are_limited_and_do_not_delay_a_shutdown() {
 }
 
 #[test]
-fn a_refused_request_is_shown_with_the_response_of_the_agent() {
+fn refused_request_is_captured_with_the_agents_error_response() {
     let (mut rig, mut node, mut inspector) = start(|options| {
         options.listeners[0].rule = Some(pico_core::endpoints::EndpointRule {
             endpoint: pico_core::auth::EndpointPattern::parse("a").unwrap(),

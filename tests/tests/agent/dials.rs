@@ -38,7 +38,7 @@ fn online(rig: &mut Rig, conn: ConnId) -> Node {
 }
 
 #[test]
-fn no_more_than_so_many_attempts_are_under_way_and_they_begin_in_order() {
+fn concurrent_registrations_are_limited_and_start_in_order() {
     let (mut rig, count) = crowd(2);
     let limit = Limits::default().dials;
     assert_eq!(rig.dials.len(), limit);
@@ -54,7 +54,7 @@ fn no_more_than_so_many_attempts_are_under_way_and_they_begin_in_order() {
 }
 
 #[test]
-fn a_hundred_thousand_endpoints_come_online_by_one_agent() {
+fn one_agent_registers_100_000_endpoints() {
     let names: Vec<String> = (0..100_000).map(|at| format!("e-{at}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut rig = Rig::new(settings(&names));
@@ -68,17 +68,17 @@ fn a_hundred_thousand_endpoints_come_online_by_one_agent() {
 }
 
 #[test]
-fn an_attempt_counts_until_a_ping_has_crossed() {
+fn registration_holds_its_dial_slot_until_the_first_ping_completes() {
     let (mut rig, _) = crowd(1);
     let conn = take(&mut rig)[0];
     rig.connect(conn);
-    assert!(rig.dials.is_empty(), "connected is not online");
+    assert!(rig.dials.is_empty(), "a TCP connection alone does not free the slot");
     online(&mut rig, conn);
     assert_eq!(rig.dials.len(), 1);
 }
 
 #[test]
-fn a_server_that_says_nothing_keeps_others_away_for_a_second_only() {
+fn stalled_registration_frees_its_dial_slot_after_one_second() {
     let (mut rig, count) = crowd(1);
     let limits = Limits::default();
     for conn in take(&mut rig) {
@@ -88,11 +88,11 @@ fn a_server_that_says_nothing_keeps_others_away_for_a_second_only() {
     assert!(rig.dials.is_empty());
     rig.wait(Duration::from_millis(1));
     assert_eq!(rig.dials.len(), count - limits.dials);
-    assert_eq!(rig.take_notes(), [], "those that are slow go on");
+    assert_eq!(rig.take_notes(), [], "the slow attempts continue");
 }
 
 #[test]
-fn a_second_address_is_part_of_the_same_turn() {
+fn dial_to_a_second_address_reuses_the_same_dial_slot() {
     let names: Vec<String> = (0..=Limits::default().dials).map(|at| format!("e-{at}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut settings = settings(&names);
@@ -105,7 +105,7 @@ fn a_second_address_is_part_of_the_same_turn() {
     assert_eq!(first.len(), Limits::default().dials);
     rig.refuse(first[0]);
     let [(second, to)] = rig.dials.make_contiguous() else { panic!("{:?}", rig.dials) };
-    assert_eq!(to.ip().to_string(), "10.0.0.1", "it began with another, by lot");
+    assert_eq!(to.ip().to_string(), "10.0.0.1", "this seed starts with the other address");
     let second = *second;
     rig.refuse(second);
     assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
@@ -113,12 +113,12 @@ fn a_second_address_is_part_of_the_same_turn() {
     assert_eq!(to.ip().to_string(), "10.0.0.2");
     let next = *next;
     let last = format!("e-{}", Limits::default().dials);
-    assert_eq!(endpoint(&mut rig, next), last, "who waited for the first time comes first");
+    assert_eq!(endpoint(&mut rig, next), last, "a first attempt precedes a retry");
 }
 
 /// When a node dies, the agent has to reconnect all of its tunnels at the same time.
 #[test]
-fn after_a_loss_all_come_back_by_turns_though_some_fail_again_and_again() {
+fn failing_listeners_do_not_delay_the_reconnection_of_others() {
     let (mut rig, count) = crowd(2);
     let limit = Limits::default().dials;
     let mut held = Vec::new();
@@ -143,15 +143,18 @@ fn after_a_loss_all_come_back_by_turns_though_some_fail_again_and_again() {
             back += 1;
         }
     }
-    assert!(rig.now - begun <= Duration::from_millis(100), "nobody waits for those that fail");
-    assert!(dialled <= count + BROKEN, "and these do not crowd: {dialled}");
+    assert!(
+        rig.now - begun <= Duration::from_millis(100),
+        "failing listeners do not delay the others"
+    );
+    assert!(dialled <= count + BROKEN, "failing listeners redial too often: {dialled}");
 }
 
 /// The number of listeners whose reconnection attempts always fail.
 const BROKEN: usize = 100;
 
 #[test]
-fn who_waits_for_a_turn_does_not_keep_an_agent_from_ending() {
+fn queued_registrations_do_not_delay_shutdown() {
     let (mut rig, _) = crowd(1);
     let limit = rig.dials.len();
     rig.drain();

@@ -43,7 +43,7 @@ fn named_service() -> (Rig, Node, ConnId) {
 }
 
 #[test]
-fn an_idle_connection_is_closed_only_when_the_name_loses_its_address() {
+fn idle_connection_is_closed_only_when_its_address_leaves_dns() {
     for (hosts, stays) in [(&[2, 1][..], true), (&[2], false)] {
         let (mut rig, mut node, old) = named_service();
         rig.pass([&mut node], 30);
@@ -56,7 +56,7 @@ fn an_idle_connection_is_closed_only_when_the_name_loses_its_address() {
 }
 
 #[test]
-fn connections_to_a_lost_address_finish_their_requests_and_are_not_reused() {
+fn connections_to_an_address_removed_from_dns_finish_but_are_not_reused() {
     let (mut rig, mut node, busy) = named_service();
     rig.pass([&mut node], 30);
     let calls = [(); 2].map(|()| node.call(&mut rig, "GET", &[], true));
@@ -90,7 +90,7 @@ fn requests_do_not_wait_while_dns_is_down() {
 }
 
 #[test]
-fn an_unused_name_is_not_refreshed_and_its_next_lookup_delays_a_request_by_a_second_at_most() {
+fn unused_host_name_is_not_refreshed_and_its_next_lookup_waits_at_most_one_second() {
     let (mut rig, mut node, _) = named_service();
     rig.pass([&mut node], 16 * 60);
     rig.asks.clear();
@@ -119,7 +119,7 @@ fn named_server() -> (Rig, Node) {
 }
 
 #[test]
-fn a_tunnel_follows_the_name_of_the_server_but_not_constantly() {
+fn tunnel_follows_dns_changes_at_most_every_ten_minutes() {
     let (mut rig, mut old) = named_server();
     rig.pass([&mut old], 30);
     resolve(&mut rig, SERVER, &[2]);
@@ -142,7 +142,7 @@ fn a_tunnel_follows_the_name_of_the_server_but_not_constantly() {
 }
 
 #[test]
-fn a_tunnel_stays_while_the_new_address_does_not_work() {
+fn tunnel_stays_open_while_the_new_dns_address_is_unreachable() {
     let (mut rig, mut node) = named_server();
     for _ in 0..90 {
         rig.pass([&mut node], 1);

@@ -6,7 +6,7 @@ use pico_core::note::Note;
 use std::time::Duration;
 
 #[test]
-fn a_drain_lets_calls_finish_then_closes_and_ends() {
+fn drain_waits_for_calls_in_flight_and_then_exits() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut node = rig.online();
     let call = node.call(&mut rig, "GET", &[], true);
@@ -18,7 +18,7 @@ fn a_drain_lets_calls_finish_then_closes_and_ends() {
     assert!(node.peer_drains && !rig.done);
     rig.receive(local, OK);
     node.pump(&mut rig);
-    assert_eq!(node.heard(call), ["200", "hi."], "its last words are sent before the close");
+    assert_eq!(node.heard(call), ["200", "hi."], "the response is sent before the close");
     assert!(rig.done && node.closed);
     assert_eq!(rig.take_notes(), [Note::Drained { cut: 0 }]);
     assert!(rig.closed.contains(&local));
@@ -26,7 +26,7 @@ fn a_drain_lets_calls_finish_then_closes_and_ends() {
 }
 
 #[test]
-fn a_drain_cuts_what_does_not_end_within_the_grace_period() {
+fn drain_aborts_unfinished_calls_after_the_grace_period() {
     let mut settings = settings(&["a"]);
     settings.grace = Duration::from_secs(5);
     let mut rig = Rig::new(settings);
@@ -44,19 +44,19 @@ fn a_drain_cuts_what_does_not_end_within_the_grace_period() {
 }
 
 #[test]
-fn a_drain_at_any_earlier_moment_ends_at_once() {
+fn drain_before_the_agent_is_online_finishes_immediately() {
     let mut rig = Rig::new(settings(&["a"]));
     rig.drain();
-    assert!(rig.done, "while dialling");
+    assert!(rig.done, "while dialing");
     let mut rig = Rig::new(settings(&["a"]));
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
     rig.drain();
-    assert!(rig.done && rig.closed.contains(&conn), "while shaking hands");
+    assert!(rig.done && rig.closed.contains(&conn), "during the handshake");
     let mut rig = Rig::new(settings(&["a"]));
     let conn = rig.dialed(SERVER);
     rig.refuse(conn);
     rig.drain();
-    assert!(rig.done, "while waiting");
+    assert!(rig.done, "during the backoff");
     assert!(Rig::new(settings(&[])).done, "without listeners");
 }

@@ -19,7 +19,7 @@ fn accepted(duplex: bool, response: &[u8]) -> (Rig, Node, ConnId, StreamId) {
 }
 
 #[test]
-fn the_response_ends_at_once_and_the_body_follows() {
+fn early_response_completes_and_the_request_body_is_still_delivered() {
     let (mut rig, mut node, local, call) = accepted(true, OK);
     assert_eq!(node.heard(call), ["200", "hi."]);
     rig.pass([&mut node], 70);
@@ -29,7 +29,7 @@ fn the_response_ends_at_once_and_the_body_follows() {
 }
 
 #[test]
-fn the_node_is_stopped_when_the_service_closes_without_reading() {
+fn upload_is_reset_when_the_service_closes_without_reading_it() {
     for duplex in [false, true] {
         let (mut rig, mut node, conn, call) = accepted(duplex, OK);
         rig.input(Input::Eof { conn });
@@ -39,7 +39,7 @@ fn the_node_is_stopped_when_the_service_closes_without_reading() {
 }
 
 #[test]
-fn an_old_node_gets_the_end_of_the_response_after_the_body() {
+fn end_of_an_early_response_waits_for_the_request_body_on_a_non_duplex_node() {
     let chunked = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nA: b\r\n\r\n";
     let empty = b"HTTP/1.1 204 No Content\r\n\r\n";
     for (response, before, after) in
@@ -56,7 +56,7 @@ fn an_old_node_gets_the_end_of_the_response_after_the_body() {
 }
 
 #[test]
-fn an_old_node_gets_the_end_of_the_response_if_its_client_waits() {
+fn early_response_ends_on_a_non_duplex_node_when_the_request_body_stalls() {
     let (mut rig, mut node, _, call) = accepted(false, OK);
     rig.pass([&mut node], Limits::default().linger_timeout.as_secs());
     assert_eq!(node.heard(call).concat(), "200hi.");

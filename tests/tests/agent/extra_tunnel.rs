@@ -46,14 +46,14 @@ fn extra(rig: &mut Rig) -> Node {
 }
 
 #[test]
-fn the_driver_is_told_the_shortest_round_trip_of_a_tunnel_and_of_nothing_else() {
+fn min_rtt_is_reported_for_tunnels_but_not_service_connections() {
     let (mut rig, mut node) = at(FAR);
     let local = download(&mut rig, &mut node);
     assert_eq!([node.conn, local].map(|conn| rig.agent.min_rtt(conn)), [Some(FAR), None]);
 }
 
 #[test]
-fn a_large_body_over_a_long_way_leaves_a_second_tunnel_to_small_calls() {
+fn large_download_with_high_latency_opens_a_temporary_extra_tunnel() {
     let (mut rig, mut node) = at(FAR);
     let local = download(&mut rig, &mut node);
     let mut other = extra(&mut rig);
@@ -77,7 +77,7 @@ fn a_large_body_over_a_long_way_leaves_a_second_tunnel_to_small_calls() {
 }
 
 #[test]
-fn near_its_node_an_agent_has_one_tunnel() {
+fn no_extra_tunnel_opens_with_low_latency() {
     let (mut rig, mut node) = at(Duration::from_millis(1));
     download(&mut rig, &mut node);
     rig.wait(Duration::from_secs(1));
@@ -85,7 +85,7 @@ fn near_its_node_an_agent_has_one_tunnel() {
 }
 
 #[test]
-fn when_there_is_another_node_the_second_tunnel_goes_there() {
+fn extra_tunnel_is_replaced_by_a_tunnel_to_a_newly_joined_node() {
     let (mut rig, mut node) = at(FAR);
     download(&mut rig, &mut node);
     let mut other = extra(&mut rig);
@@ -98,7 +98,7 @@ fn when_there_is_another_node_the_second_tunnel_goes_there() {
 }
 
 #[test]
-fn the_last_tunnel_stays_whatever_it_was_for() {
+fn extra_tunnel_stays_open_when_it_is_the_only_tunnel_left() {
     let (mut rig, mut node) = at(FAR);
     download(&mut rig, &mut node);
     let mut other = extra(&mut rig);
@@ -106,13 +106,13 @@ fn the_last_tunnel_stays_whatever_it_was_for() {
     rig.pass([&mut other], 300);
     assert!(!other.peer_drains);
     let call = other.call(&mut rig, "GET", &[], true);
-    assert!(other.heard(call).is_empty(), "it is served");
+    assert!(other.heard(call).is_empty(), "the call is not refused");
     rig.lose(other.conn);
     assert!(rig.take_notes().iter().any(|note| matches!(note, Note::Offline { .. })));
 }
 
 #[test]
-fn a_listener_that_lost_its_tunnel_is_online_by_the_next_whatever_that_was_for() {
+fn pending_extra_tunnel_brings_an_offline_listener_back_online() {
     let (mut rig, mut node) = at(FAR);
     download(&mut rig, &mut node);
     rig.redial();
@@ -123,7 +123,7 @@ fn a_listener_that_lost_its_tunnel_is_online_by_the_next_whatever_that_was_for()
 }
 
 #[test]
-fn a_second_tunnel_that_is_refused_is_no_trouble_and_not_asked_for_again_at_once() {
+fn refused_extra_tunnel_is_not_logged_and_is_retried_after_a_minute() {
     let (mut rig, mut node) = at(FAR);
     let local = download(&mut rig, &mut node);
     rig.redial();
@@ -140,7 +140,7 @@ fn a_second_tunnel_that_is_refused_is_no_trouble_and_not_asked_for_again_at_once
 }
 
 #[test]
-fn who_may_have_three_tunnels_keeps_two_nodes_and_the_one_beside() {
+fn limit_of_three_tunnels_allows_two_nodes_and_one_extra_tunnel() {
     let mut rig = Rig::new(with_tunnels(3));
     let mut first = rig.reach(1);
     first.pump_far(&mut rig, FAR);
@@ -161,7 +161,7 @@ fn who_may_have_three_tunnels_keeps_two_nodes_and_the_one_beside() {
 }
 
 #[test]
-fn an_agent_that_always_comes_to_the_same_of_two_nodes_has_a_second_tunnel_there_too() {
+fn extra_tunnel_opens_when_only_one_of_two_nodes_is_reachable() {
     let (mut rig, mut node) = at(FAR);
     node.rpc(&mut rig, rpc::Input::Nodes(2));
     rig.redial();

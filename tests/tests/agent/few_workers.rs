@@ -45,7 +45,7 @@ fn start() -> (Rig, Node) {
 }
 
 #[test]
-fn an_idle_connection_makes_way_for_a_new_one() {
+fn idle_connection_is_closed_when_a_new_connection_stalls() {
     let (mut rig, mut node, idle) = pooled();
     let call = node.call(&mut rig, "POST", &[], true);
     // Leave the dial pending: with TLS, a connection in the service's backlog cannot even complete
@@ -65,7 +65,7 @@ fn an_idle_connection_makes_way_for_a_new_one() {
 }
 
 #[test]
-fn it_does_so_when_an_answer_is_later_than_the_last_and_soon_once_that_has_helped() {
+fn idle_eviction_delay_adapts_to_the_response_time_of_the_service() {
     let (mut rig, mut node) = start();
     let mut busy = post(&mut rig, &mut node).0;
     rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
@@ -85,7 +85,7 @@ fn it_does_so_when_an_answer_is_later_than_the_last_and_soon_once_that_has_helpe
 }
 
 #[test]
-fn after_one_wait_a_burst_keeps_all_workers_busy() {
+fn burst_keeps_all_service_workers_busy_after_the_first_eviction_delay() {
     let (mut rig, mut node) = start();
     let all = [0; 20].map(|_| post(&mut rig, &mut node).0);
     for (round, batch) in all.chunks(4).enumerate() {
@@ -99,7 +99,7 @@ fn after_one_wait_a_burst_keeps_all_workers_busy() {
 }
 
 #[test]
-fn one_does_for_each_that_waits_and_one_that_the_service_closes_counts() {
+fn one_idle_connection_is_closed_per_stalled_connection_including_service_closes() {
     let (mut rig, mut node) = start();
     let (idle, _) = lasting::<4, 2>(&mut rig, &mut node);
     rig.input(Input::Eof { conn: idle[0] });
@@ -108,7 +108,7 @@ fn one_does_for_each_that_waits_and_one_that_the_service_closes_counts() {
 }
 
 #[test]
-fn one_on_which_a_client_has_signed_in_is_the_last_to_do_so() {
+fn ntlm_authenticated_connection_is_evicted_last() {
     let (mut rig, mut node) = start();
     let fields = [("Authorization", "NTLM TlRMTVNTUAAB"), ("x-pico-connection", "1")];
     node.call(&mut rig, "GET", &fields, true);
@@ -123,7 +123,7 @@ fn one_on_which_a_client_has_signed_in_is_the_last_to_do_so() {
 }
 
 #[test]
-fn it_does_so_though_it_is_used_now_and_then_and_another_was_taken_for_a_long_call() {
+fn ntlm_connection_is_evicted_for_a_stalled_connection_despite_occasional_use() {
     let fields = [("Authorization", "NTLM TlRMTVNTUAAB"), ("x-pico-connection", "1")];
     for polls in [false, true] {
         let (mut rig, mut node) = start();
@@ -147,7 +147,7 @@ fn it_does_so_though_it_is_used_now_and_then_and_another_was_taken_for_a_long_ca
 
 /// Sends 400 requests in ten seconds, after an initial request that takes 350 ms.
 #[test]
-fn a_service_that_is_only_slow_keeps_its_connections() {
+fn slow_service_does_not_cause_connection_churn() {
     for ticks in [2, 13, 15, 20, 24] {
         let (mut rig, mut node) = start();
         let (mut open, mut busy) =
@@ -180,7 +180,7 @@ fn a_service_that_is_only_slow_keeps_its_connections() {
 }
 
 #[test]
-fn a_service_is_told_that_no_connection_is_kept() {
+fn disabled_pool_sends_connection_close() {
     let limits = Limits { pool_idle: 0, ..Limits::default() };
     let mut rig = Rig::limited(settings(&["a"]), 7, limits);
     let mut node = rig.online();
@@ -191,7 +191,7 @@ fn a_service_is_told_that_no_connection_is_kept() {
 }
 
 #[test]
-fn a_service_that_reads_no_more_and_closes_later_costs_one_request_and_no_other() {
+fn posts_stop_reusing_connections_after_a_delayed_close_loses_a_request() {
     let (mut rig, mut node) = start();
     let ([kept], []) = lasting(&mut rig, &mut node);
     rig.wait(PATIENCE);
@@ -214,7 +214,7 @@ fn a_service_that_reads_no_more_and_closes_later_costs_one_request_and_no_other(
 }
 
 #[test]
-fn a_call_that_is_given_up_frees_no_worker() {
+fn canceled_call_does_not_count_as_freeing_a_service_worker() {
     let (mut rig, mut node) = start();
     let (busy, call) = post(&mut rig, &mut node);
     rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
@@ -225,7 +225,7 @@ fn a_call_that_is_given_up_frees_no_worker() {
 }
 
 #[test]
-fn neither_a_restart_long_ago_nor_an_answer_that_breaks_off_is_held_against_a_service() {
+fn old_restart_or_truncated_response_does_not_stop_posts_from_reusing_connections() {
     let (mut rig, mut node) = start();
     let ([conn], []) = lasting(&mut rig, &mut node);
     rig.input(Input::Eof { conn });
@@ -246,7 +246,7 @@ fn neither_a_restart_long_ago_nor_an_answer_that_breaks_off_is_held_against_a_se
 }
 
 #[test]
-fn that_connections_of_one_endpoint_last_says_nothing_of_another_s() {
+fn keep_alive_support_is_learned_separately_for_each_endpoint() {
     let mut rig = Rig::new(settings(&["a", "b"]));
     let (mut a, mut b) = (rig.online(), rig.online());
     let ([kept], []) = lasting(&mut rig, &mut a);

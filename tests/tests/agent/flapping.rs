@@ -28,23 +28,23 @@ fn longest_wait(end: impl Fn(&mut Rig, &mut kit::Node)) -> Duration {
 }
 
 #[test]
-fn waits_grow_while_no_tunnel_holds() {
+fn backoff_grows_while_tunnels_close_right_after_opening() {
     let longest = longest_wait(|rig, node| rig.lose(node.conn));
     assert!(longest > Duration::from_secs(12), "{longest:?}");
 }
 
 #[test]
-fn waits_grow_to_a_second_while_each_node_is_leaving() {
+fn backoff_is_capped_at_one_second_while_every_node_drains() {
     let longest = longest_wait(|rig, node| {
         node.rpc(rig, rpc::Input::Drain);
-        assert!(node.drained, "nothing is under way");
+        assert!(node.drained, "no calls are in flight");
     });
     let second = Duration::from_secs(1);
     assert!(longest > second * 9 / 10 && longest <= second, "{longest:?}");
 }
 
 #[test]
-fn who_is_asked_to_leave_soon_after_an_outage_loses_no_time() {
+fn node_drain_soon_after_an_outage_reconnects_without_the_long_backoff() {
     for seed in 0..64 {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         let begun = rig.now;
@@ -67,7 +67,7 @@ fn who_is_asked_to_leave_soon_after_an_outage_loses_no_time() {
 }
 
 #[test]
-fn who_was_served_does_not_give_up_where_nobody_understands_it_any_more() {
+fn agent_that_was_online_keeps_retrying_after_a_400() {
     let mut rig = Rig::new(settings(&["a"]));
     let node = rig.online();
     rig.lose(node.conn);

@@ -12,7 +12,7 @@ use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 #[test]
-fn calls_share_a_connection_one_after_the_other_the_last_used_first() {
+fn pool_reuses_the_most_recently_used_connection_first() {
     let (mut rig, mut node, first) = pooled();
     let one = node.call(&mut rig, "GET", &[], true);
     let two = node.call(&mut rig, "GET", &[], true);
@@ -28,7 +28,7 @@ fn calls_share_a_connection_one_after_the_other_the_last_used_first() {
 }
 
 #[test]
-fn a_paused_agent_refuses_new_calls_and_goes_on_with_those_under_way() {
+fn paused_agent_refuses_new_calls_and_finishes_calls_in_flight() {
     let (mut rig, mut node, local) = pooled();
     let first = node.call(&mut rig, "GET", &[], true);
     rig.input(Input::Letter(Message::Pause(true)));
@@ -42,7 +42,7 @@ fn a_paused_agent_refuses_new_calls_and_goes_on_with_those_under_way() {
 }
 
 #[test]
-fn a_connection_whose_keys_will_be_used_up_finishes_its_call_and_is_closed() {
+fn connection_with_expiring_keys_is_closed_after_its_call() {
     let (mut rig, _, idle) = pooled();
     rig.input(Input::Expiring { conn: idle });
     assert!(rig.closed.contains(&idle));
@@ -58,7 +58,7 @@ fn a_connection_whose_keys_will_be_used_up_finishes_its_call_and_is_closed() {
 /// NTLM and Negotiate authenticate the whole connection, not just one request (RFC 4559, section
 /// 6).
 #[test]
-fn a_connection_on_which_somebody_signed_in_is_lent_to_nobody() {
+fn ntlm_or_negotiate_connection_is_not_reused_for_other_clients() {
     for (field, lent) in [
         (("Authorization", "NTLM TlRMTVNTUAAB"), false),
         (("authorization", "negotiate  YII="), false),
@@ -90,7 +90,7 @@ fn a_connection_on_which_somebody_signed_in_is_lent_to_nobody() {
 }
 
 #[test]
-fn of_more_idle_connections_than_are_kept_the_oldest_stays_to_show_how_long_they_last() {
+fn full_pool_keeps_its_oldest_connection_to_measure_keep_alive() {
     let limits = Limits { pool_idle: 2, ..Limits::default() };
     let mut rig = Rig::limited(settings(&["a"]), 7, limits);
     let mut node = rig.online();
@@ -109,7 +109,7 @@ fn of_more_idle_connections_than_are_kept_the_oldest_stays_to_show_how_long_they
 }
 
 #[test]
-fn idle_connections_close_in_time() {
+fn idle_connections_close_before_the_keep_alive_timeout_of_the_service() {
     for (field, ms) in [
         ("", 1000),
         ("Keep-Alive: timeout=5\r\n", 4000),
@@ -136,7 +136,7 @@ fn idle_connections_close_in_time() {
 
 /// See RFC 9112, section 9.5. A service logs a connection reset as an error of its client.
 #[test]
-fn a_connection_to_a_service_that_is_done_with_ends_by_fin() {
+fn finished_service_connection_is_closed_with_fin() {
     for (field, wait) in
         [("", 1000), ("Keep-Alive: timeout=0\r\n", 0), ("Connection: close\r\n", 0)]
     {
@@ -155,11 +155,14 @@ fn a_connection_to_a_service_that_is_done_with_ends_by_fin() {
     rig.connect(local);
     rig.receive(local, b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
     rig.input(Input::Eof { conn: local });
-    assert!(rig.finished.contains(&local) && rig.closed.contains(&local), "it has finished");
+    assert!(
+        rig.finished.contains(&local) && rig.closed.contains(&local),
+        "the service closed first"
+    );
 }
 
 #[test]
-fn nonsense_and_silence_from_the_service_are_bad_responses() {
+fn malformed_or_missing_service_response_is_reported_as_bad_response() {
     for (answer, why) in [
         (&b"SSH-2.0-OpenSSH\r\n\r\n"[..], "line 1, SSH-2.0-OpenSSH: expected a status line like "),
         (
@@ -224,7 +227,7 @@ fn a_truncated_body_never_looks_complete() {
 }
 
 #[test]
-fn words_that_come_before_the_connection_are_held() {
+fn request_body_is_buffered_until_the_service_connects() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "POST", &[("Content-Length", "8")], false);
     node.say(&mut rig, call, data(b"abcd", false));
@@ -236,7 +239,7 @@ fn words_that_come_before_the_connection_are_held() {
 }
 
 #[test]
-fn a_call_that_is_given_up_is_aborted_wherever_it_is() {
+fn canceled_call_closes_its_pending_or_open_service_connection() {
     for connected in [false, true] {
         let (mut rig, mut node) = up();
         let call = node.call(&mut rig, "GET", &[], true);
@@ -263,7 +266,7 @@ fn a_tunnel_that_dies_aborts_its_calls() {
 }
 
 #[test]
-fn an_answer_before_the_end_of_the_request_stops_the_request() {
+fn early_response_and_close_end_an_unfinished_upload() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "POST", &[("Content-Length", "99")], false);
     let local = rig.dialed(SERVICE);
@@ -273,11 +276,11 @@ fn an_answer_before_the_end_of_the_request_stops_the_request() {
     node.pump(&mut rig);
     assert_eq!(node.heard(call)[..2], ["413", "no."]);
     assert_eq!(rig.agent.calls(), 0);
-    assert!(rig.closed.contains(&local), "it cannot carry another request");
+    assert!(rig.closed.contains(&local), "the connection is not reusable");
 }
 
 #[test]
-fn upgrades_carry_raw_bytes_and_fins_each_way() {
+fn upgraded_stream_forwards_bytes_and_fin_in_both_directions() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "GET", &[("Upgrade", "echo")], false);
     node.say(&mut rig, call, data(b"early ", false));
@@ -285,7 +288,7 @@ fn upgrades_carry_raw_bytes_and_fins_each_way() {
     rig.connect(local);
     let asked = rig.text(local);
     assert!(asked.contains("Upgrade: echo\r\n") && asked.contains("Connection: Upgrade\r\n"));
-    assert!(!asked.contains("early"), "not before the service agrees");
+    assert!(!asked.contains("early"), "early data waits for the 101");
     rig.receive(
         local,
         b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: echo\r\n\r\nfirst",
@@ -304,7 +307,7 @@ fn upgrades_carry_raw_bytes_and_fins_each_way() {
 }
 
 #[test]
-fn an_upgrade_that_is_refused_is_an_ordinary_answer() {
+fn declined_upgrade_is_an_ordinary_response_and_keeps_the_connection() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "GET", &[("Upgrade", "echo")], false);
     let local = rig.dialed(SERVICE);
@@ -314,11 +317,11 @@ fn an_upgrade_that_is_refused_is_an_ordinary_answer() {
     assert_eq!(rig.agent.calls(), 0);
     rig.text(local);
     node.call(&mut rig, "GET", &[], true);
-    assert!(rig.text(local).starts_with("GET "), "the connection is good for more");
+    assert!(rig.text(local).starts_with("GET "), "the connection is reused");
 }
 
 #[test]
-fn the_service_sees_the_host_that_the_listener_wants() {
+fn host_header_follows_the_listener_setting() {
     for (header, host) in [
         (HostHeader::Keep, "example.com"),
         (HostHeader::Rewrite, "127.0.0.1:3000"),
@@ -337,7 +340,7 @@ fn the_service_sees_the_host_that_the_listener_wants() {
 }
 
 #[test]
-fn who_names_no_host_is_served_under_that_of_the_service() {
+fn request_without_host_gets_the_service_address_or_the_configured_host() {
     for (header, host) in [
         (HostHeader::Keep, " 127.0.0.1:3000"),
         (HostHeader::Rewrite, " 127.0.0.1:3000"),
@@ -377,7 +380,7 @@ fn bodies_larger_than_any_window_pass_both_ways() {
 }
 
 #[test]
-fn interim_responses_that_nobody_takes_are_left_out() {
+fn excess_interim_responses_are_dropped_when_the_tunnel_is_congested() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
@@ -388,7 +391,7 @@ fn interim_responses_that_nobody_takes_are_left_out() {
         rig.receive(local, hint.as_bytes());
     }
     let waits = rig.agent.outbox(node.conn).unwrap().len();
-    assert!(waits < 300_000, "{waits} bytes wait");
+    assert!(waits < 300_000, "{waits} bytes are queued");
     // The first `100 Continue` must be forwarded, because the client may be waiting for it.
     for _ in 0..9 {
         rig.receive(local, b"HTTP/1.1 100 Continue\r\n\r\n");
@@ -399,19 +402,19 @@ fn interim_responses_that_nobody_takes_are_left_out() {
     rig.settle();
     node.pump(&mut rig);
     let heard = node.heard(call);
-    assert!(heard.len() > 10, "the first are passed on");
+    assert!(heard.len() > 10, "the first interim responses are forwarded");
     assert_eq!(heard[heard.len() - 4..], ["103", "100", "200", "hi."]);
 }
 
 #[test]
-fn trailers_of_an_upgraded_request_are_its_end() {
+fn trailers_on_an_upgraded_request_half_close_the_connection() {
     for early in [true, false] {
         let (mut rig, mut node) = up();
         let call = node.call(&mut rig, "POST", &[("Upgrade", "echo")], false);
         let local = rig.dialed(SERVICE);
         rig.connect(local);
         let asked = rig.text(local);
-        assert!(asked.contains("Connection: Upgrade\r\n"), "whatever the method: {asked}");
+        assert!(asked.contains("Connection: Upgrade\r\n"), "a POST can upgrade too: {asked}");
         let trailers = || Word::Trailers(pico_core::head::Fields::new());
         if early {
             node.say(&mut rig, call, trailers());
@@ -432,7 +435,7 @@ fn trailers_of_an_upgraded_request_are_its_end() {
 }
 
 #[test]
-fn fields_that_are_picos_own_pass_in_no_direction() {
+fn x_pico_headers_and_trailers_are_stripped_in_both_directions() {
     let (mut rig, mut node) = up();
     let call = node.call(&mut rig, "POST", &[("x-pico-a", "1")], false);
     let mut trailers = pico_core::head::Fields::new();
@@ -453,7 +456,7 @@ fn fields_that_are_picos_own_pass_in_no_direction() {
 }
 
 #[test]
-fn the_driver_is_told_while_the_rest_of_a_response_is_due() {
+fn awaits_rest_is_true_only_while_a_response_is_incomplete() {
     let (mut rig, mut node, local) = pooled();
     node.call(&mut rig, "GET", &[], true);
     rig.text(local);

@@ -33,7 +33,7 @@ fn forward(host_header: HostHeader, forwarded: ForwardedHost, origin: &str) -> (
 }
 
 #[test]
-fn with_local_all_headers_name_the_origin_of_the_service() {
+fn forwarded_host_local_rewrites_headers_to_the_service_origin() {
     for (host_header, host) in [
         (HostHeader::Keep, "127.0.0.1:3000"),
         (HostHeader::Rewrite, "127.0.0.1:3000"),
@@ -55,7 +55,7 @@ fn with_local_all_headers_name_the_origin_of_the_service() {
 }
 
 #[test]
-fn a_foreign_origin_stays_foreign_and_the_default_names_the_public_origin() {
+fn foreign_origin_is_not_rewritten_and_public_mode_keeps_x_forwarded_host() {
     let (head, _) = forward(HostHeader::Rewrite, ForwardedHost::Local, "https://other.test");
     assert!(head.contains("origin: https://other.test\r"), "{head}");
     let (head, _) = forward(HostHeader::Rewrite, ForwardedHost::Public, "https://example.com");

@@ -72,7 +72,7 @@ fn health_changes_only_after_consecutive_results() {
 }
 
 #[test]
-fn the_request_has_the_path_and_the_host_that_the_service_expects() {
+fn health_check_uses_the_configured_path_and_host() {
     let mut options = http();
     options.listeners[0].host_header = HostHeader::Value("app.test".into());
     let (mut rig, _) = online(options);
@@ -97,7 +97,7 @@ fn an_http2_service_is_checked_over_http2() {
 }
 
 #[test]
-fn each_kind_of_response_has_one_result_and_ends_its_connection() {
+fn health_check_classifies_each_response_and_closes_its_connection() {
     let cases: [(&[u8], &str); 7] = [
         (b"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n", "healthy"),
         (b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 204 OK\r\n\r\n", "healthy"),
@@ -130,7 +130,7 @@ fn a_tcp_check_sends_nothing_and_fails_if_no_connection_is_established() {
 }
 
 #[test]
-fn a_check_tries_every_address_of_a_name() {
+fn health_check_tries_every_resolved_address() {
     let mut options = checked(HealthProbe::Tcp);
     options.listeners[0].service.host = "localhost".into();
     let (mut rig, _) = online(options);
@@ -155,7 +155,7 @@ fn an_unhealthy_agent_forwards_the_calls_that_it_receives() {
 }
 
 #[test]
-fn checks_end_with_their_listener() {
+fn health_checks_stop_when_their_listener_is_removed() {
     let mut options = http();
     options.keep_running = true;
     let (mut rig, mut node) = online(options);

@@ -33,7 +33,7 @@ fn refuse_for(rig: &mut Rig, node: &mut Node, steps: usize) -> usize {
 }
 
 #[test]
-fn held_requests_share_attempts_and_each_arrives_once_with_its_body() {
+fn requests_held_for_a_down_service_share_dials_and_are_delivered_once() {
     let (mut rig, mut node) = patient();
     let length = [("Content-Length", "4")];
     let calls: Vec<_> = (0..20).map(|_| node.call(&mut rig, "POST", &length, false)).collect();
@@ -62,7 +62,7 @@ fn held_requests_share_attempts_and_each_arrives_once_with_its_body() {
 }
 
 #[test]
-fn each_request_fails_when_its_own_time_is_up_and_can_be_retried_elsewhere() {
+fn each_held_request_fails_as_retryable_at_its_own_deadline() {
     for fields in [&[][..], &[("Content-Type", "application/grpc")]] {
         let (mut rig, mut node) = patient();
         let early = node.call(&mut rig, "POST", fields, true);
@@ -95,7 +95,7 @@ fn a_canceled_request_is_not_sent_later() {
 }
 
 #[test]
-fn a_request_that_the_service_may_have_seen_is_not_held() {
+fn request_that_reached_the_service_is_not_held_for_a_retry() {
     let (mut rig, mut node) = patient();
     let call = node.call(&mut rig, "POST", &[], true);
     let local = rig.dialed(SERVICE);

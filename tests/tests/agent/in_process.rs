@@ -35,7 +35,7 @@ fn grpc(client: &str) -> [(&str, &str); 2] {
 }
 
 #[test]
-fn the_peer_is_the_address_that_the_node_reports() {
+fn in_process_service_sees_the_client_address_as_its_peer() {
     let chain = ("X-Forwarded-For", "198.51.100.1, 192.0.2.7");
     for (fields, client) in [
         (&[("X-Forwarded-For", "2001:db8::1")][..], "[2001:db8::1]:0"),
@@ -80,7 +80,7 @@ fn an_http2_connection_is_shared_only_by_the_same_client() {
 }
 
 #[test]
-fn a_withdrawn_request_has_not_started() {
+fn request_that_the_service_never_read_is_reported_as_not_started() {
     for (fault, result) in
         [(Fault::Refused, "ServiceUnreachable false"), (Fault::Reset, "BadResponse true")]
     {
@@ -104,7 +104,7 @@ fn a_withdrawn_request_has_not_started() {
 }
 
 #[test]
-fn an_http2_request_waits_for_the_preface_and_has_not_started_without_it() {
+fn http2_request_is_not_started_until_the_server_preface_arrives() {
     let (mut rig, mut node) = online();
     let [(lost, first), (served, second)] = ["192.0.2.1", "192.0.2.2"].map(|client| {
         let call = node.call(&mut rig, "POST", &grpc(client), true);

@@ -25,7 +25,7 @@ fn ids(list: &Value) -> Vec<u64> {
 }
 
 #[test]
-fn only_direct_requests_from_local_programs_and_the_page_are_served() {
+fn inspector_refuses_foreign_hosts_cross_origin_and_proxied_requests() {
     for (headers, status) in [
         ("Host: 127.0.0.1:4040", 204),
         ("Host: LOCALHOST:9\r\nOrigin: http://localhost:9\r\nSec-Fetch-Site: same-origin", 204),
@@ -82,7 +82,7 @@ fn requests_are_filtered_paged_and_deleted() {
 }
 
 #[test]
-fn a_list_with_since_waits_for_a_matching_change_or_a_deletion() {
+fn long_poll_returns_on_a_matching_change_or_a_deletion() {
     let mut inspector = with_request("/hook", &[], b"");
     let since = inspector.get("")["version"].take();
     let [hook, idle] = ["hook", "idle"]
@@ -188,7 +188,7 @@ fn forms_are_split_into_their_fields() {
 }
 
 #[test]
-fn bodies_are_decompressed_within_a_bound() {
+fn bodies_are_decompressed_up_to_a_size_limit() {
     let decoded = |encoding, bytes: &[u8]| body(("Content-Encoding", encoding), bytes);
     let sample = |text: &str| BASE64.decode(text.as_bytes()).unwrap();
     let zstd = |window: u8, blocks: &[u8]| [b"\x28\xb5\x2f\xfd\0", &[window][..], blocks].concat();

@@ -99,7 +99,7 @@ impl Rig {
     /// Performs the agent's pending actions.
     pub fn settle(&mut self) {
         while let Some(action) = self.agent.poll() {
-            assert!(!self.done, "{action:?} after the end");
+            assert!(!self.done, "{action:?} after `Done`");
             self.trace.push(format!("{} {action:?}", self.now.as_nanos()));
             match action {
                 Action::Dial { conn, to, .. } => self.dials.push_back((conn, to)),
@@ -116,7 +116,7 @@ impl Rig {
                 }
                 Action::Letter { to: INSPECTOR, letter } => self.captures.push(letter),
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
-                    panic!("not an agent's business")
+                    panic!("unexpected action from an agent")
                 }
                 Action::Note(note) => self.notes.push(note),
                 Action::Done => self.done = true,
@@ -144,7 +144,7 @@ impl Rig {
     }
 
     pub fn receive(&mut self, conn: ConnId, bytes: &[u8]) {
-        assert!(self.agent.room(conn) > 0, "no room on {conn:?}");
+        assert!(self.agent.room(conn) > 0, "no read capacity on {conn:?}");
         self.input(Input::Received { conn, bytes: BytesMut::from(bytes) });
     }
 
@@ -188,7 +188,8 @@ impl Rig {
     /// Advances time until the agent dials.
     pub fn redial(&mut self) {
         while self.dials.is_empty() {
-            self.now = self.agent.deadline().expect("an agent that is down waits to dial");
+            self.now =
+                self.agent.deadline().expect("an offline agent has a deadline for its next dial");
             self.agent.tick(self.now);
             self.settle();
         }
@@ -197,7 +198,7 @@ impl Rig {
     /// Takes the oldest pending dial to `port`, and returns its connection.
     pub fn dialed(&mut self, port: u16) -> ConnId {
         let at = self.dials.iter().position(|(_, to)| to.port() == port);
-        let at = at.unwrap_or_else(|| panic!("nobody dials {port}: {:?}", self.dials));
+        let at = at.unwrap_or_else(|| panic!("no pending dial to port {port}: {:?}", self.dials));
         self.dials.remove(at).unwrap().0
     }
 
@@ -215,7 +216,7 @@ impl Rig {
         let mut node = self.reach(0);
         node.pump(self);
         let online = |note: &Note| matches!(note, Note::Online { .. });
-        assert!(self.take_notes().iter().any(online), "online when a ping has crossed");
+        assert!(self.take_notes().iter().any(online), "the agent is online after the first ping");
         node
     }
 

@@ -101,7 +101,10 @@ impl World {
         let now = self.rig.now;
         self.rig.agent.tick(now);
         self.rig.settle();
-        assert!(self.rig.agent.deadline().is_none_or(|at| at > now), "time goes on");
+        assert!(
+            self.rig.agent.deadline().is_none_or(|at| at > now),
+            "a tick leaves no expired deadline"
+        );
     }
 
     /// Completes the next dial. If `fluent` is false, the peer on the server's port is not a Pico
@@ -170,7 +173,7 @@ impl World {
         self.free();
         self.rig.drain();
         self.rig.wait(Duration::from_mins(1));
-        assert!(self.rig.done, "an agent that is drained ends");
+        assert!(self.rig.done, "a drained agent exits");
         assert_eq!((self.rig.agent.calls(), self.rig.agent.deadline()), (0, None));
         for conn in self.locals {
             assert!(self.rig.agent.outbox(conn).is_none());
@@ -197,12 +200,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn whatever_happens_it_does_the_same_again_and_ends(
+    fn agent_is_deterministic_and_always_completes_shutdown(
         seed: u64,
         steps in proptest::collection::vec(any::<Step>(), 0..120),
     ) {
         let once = play(seed, &steps, false);
-        prop_assert_eq!(&once, &play(seed, &steps, false), "played again");
-        prop_assert_eq!(&once, &play(seed, &steps, true), "with ticks that nobody asked for");
+        prop_assert_eq!(&once, &play(seed, &steps, false), "a second run differs");
+        prop_assert_eq!(&once, &play(seed, &steps, true), "a run with spurious ticks differs");
     }
 }

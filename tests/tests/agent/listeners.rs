@@ -105,7 +105,7 @@ fn removing_the_last_listener_finishes_the_agent_unless_it_keeps_running() {
 }
 
 #[test]
-fn removal_passes_the_turn_to_dial_to_the_next_remaining_listener() {
+fn removing_a_dialing_listener_gives_its_dial_slot_to_the_next_listener() {
     let limits = Limits { dials: 1, ..Limits::default() };
     let mut rig = Rig::limited(settings(&["a", "b", "c"]), 7, limits);
     remove(&mut rig, 1);
@@ -188,7 +188,7 @@ fn a_new_rule_for_the_same_service_applies_before_the_handover() {
 }
 
 #[test]
-fn invalid_options_are_an_error_and_pointless_messages_are_ignored() {
+fn invalid_listener_options_fail_and_redundant_messages_are_ignored() {
     let invalid = Message::add_listener(ListenerId(1), options("b", "no host"));
     assert_eq!(invalid, Err(SettingsError::Host("no host".into())));
     let mut rig = Rig::new(settings(&["a"]));

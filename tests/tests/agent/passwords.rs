@@ -32,7 +32,7 @@ fn dials_service(rig: &Rig) -> bool {
 }
 
 #[test]
-fn a_request_and_its_body_reach_the_service_only_after_the_check() {
+fn request_reaches_the_service_only_after_the_password_check() {
     let (mut rig, mut node) = protected();
     let headers = [("Authorization", &*basic("ann:password")), ("Content-Length", "4")];
     let call = node.call(&mut rig, "POST", &headers, false);

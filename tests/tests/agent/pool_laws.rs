@@ -35,7 +35,7 @@ impl Service {
             self.backlog.push_back(conn);
         }
         for conn in rig.closed.drain(..) {
-            assert_eq!(self.taken.remove(&conn), Some(None), "only idle ones are closed");
+            assert_eq!(self.taken.remove(&conn), Some(None), "only idle connections are closed");
         }
         while self.taken.len() < self.workers
             && let Some(conn) = self.backlog.pop_front()
@@ -58,7 +58,12 @@ impl Service {
         if !self.backlog.is_empty() && self.taken.values().any(Option::is_none) {
             self.wasted += STEP;
         }
-        assert!(self.wasted <= PATIENCE, "{:?} wait beside {:?}", self.backlog, self.taken);
+        assert!(
+            self.wasted <= PATIENCE,
+            "backlog {:?} waits although a worker is idle: {:?}",
+            self.backlog,
+            self.taken
+        );
     }
 }
 
@@ -80,7 +85,7 @@ fn span() -> impl Strategy<Value = u64> {
 
 proptest! {
     #[test]
-    fn no_worker_idles_for_a_second_while_a_call_waits_and_no_connection_serves_two_endpoints(
+    fn idle_connections_never_starve_a_service_and_are_not_shared_between_endpoints(
         workers in 1..=4_usize,
         calls in proptest::collection::vec((0..2_usize, any::<bool>(), span(), span()), 1..30),
     ) {
@@ -95,7 +100,7 @@ proptest! {
             pass(Duration::from_millis(*pause), &mut rig, &mut nodes, &mut service);
         }
         while service.answered < calls.len() {
-            prop_assert!(rig.now < Instant::ZERO + Duration::from_mins(2), "all are answered");
+            prop_assert!(rig.now < Instant::ZERO + Duration::from_mins(2), "all calls are answered in time");
             pass(STEP, &mut rig, &mut nodes, &mut service);
         }
     }

@@ -38,7 +38,7 @@ fn let_through(rig: &mut Rig, conn: ConnId) {
 }
 
 #[test]
-fn a_password_that_is_refused_is_shown_ever_less_often_for_however_many_endpoints() {
+fn rejected_proxy_password_is_retried_with_one_backoff_for_all_endpoints() {
     let mut rig = Rig::new(behind("127.0.0.1", &["a", "b", "c"]));
     let (mut shown, mut promised) = (Vec::new(), 0);
     while shown.len() < 6 {
@@ -49,7 +49,7 @@ fn a_password_that_is_refused_is_shown_ever_less_often_for_however_many_endpoint
         refuse(&mut rig);
         let notes = rig.take_notes();
         let [Note::Offline { why: Why::Fault(UNAUTHORIZED), retry, .. }] = notes[..] else {
-            panic!("it is said once: {notes:?}");
+            panic!("expected exactly one event: {notes:?}");
         };
         promised = now + retry.as_secs();
     }
@@ -57,7 +57,7 @@ fn a_password_that_is_refused_is_shown_ever_less_often_for_however_many_endpoint
 }
 
 #[test]
-fn who_is_let_through_shows_that_the_others_may_come() {
+fn other_listeners_dial_only_after_one_proxy_login_succeeds() {
     let mut rig = Rig::new(behind("127.0.0.1", &["a", "b", "c"]));
     refuse(&mut rig);
     rig.redial();
@@ -83,7 +83,7 @@ fn who_is_let_through_shows_that_the_others_may_come() {
 }
 
 #[test]
-fn a_password_is_not_tried_at_the_next_address_of_the_proxy() {
+fn rejected_password_is_not_retried_at_the_next_proxy_address() {
     let mut rig = Rig::new(behind("proxy.test", &["a"]));
     let (ask, _) = rig.asks.pop_front().unwrap();
     let result = Ok(vec!["10.0.0.1:3128".parse().unwrap(), "10.0.0.2:3128".parse().unwrap()]);

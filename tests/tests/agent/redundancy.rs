@@ -16,7 +16,7 @@ fn at_one_of_two() -> (Rig, Node) {
     first.pump(&mut rig);
     assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
     pass(&mut rig, &mut first, 60);
-    assert_eq!(rig.dials.len(), 0, "nobody has spoken of another node");
+    assert_eq!(rig.dials.len(), 0, "no other node has been announced");
     first.rpc(&mut rig, rpc::Input::Nodes(2));
     rig.redial();
     (rig, first)
@@ -49,7 +49,7 @@ fn an_endpoint_stays_online_when_one_of_two_nodes_dies() {
     assert_eq!(node, "node");
     let call = second.call(&mut rig, "GET", &[], true);
     rig.dialed(kit::SERVICE);
-    assert!(second.heard(call).is_empty(), "it is served");
+    assert!(second.heard(call).is_empty(), "the call is not refused");
     rig.redial();
     let mut third = rig.reach(3);
     third.pump(&mut rig);
@@ -57,7 +57,7 @@ fn an_endpoint_stays_online_when_one_of_two_nodes_dies() {
 }
 
 #[test]
-fn a_second_tunnel_to_the_same_node_is_let_go_before_anything_is_said_and_tried_again() {
+fn duplicate_tunnel_to_the_same_node_is_closed_before_hello_and_retried() {
     let (mut rig, mut first) = at_one_of_two();
     let mut waits = Vec::new();
     for _ in 0..12 {
@@ -73,13 +73,13 @@ fn a_second_tunnel_to_the_same_node_is_let_go_before_anything_is_said_and_tried_
     }
     assert!(waits[..2].iter().all(|wait| *wait <= Duration::from_secs(5)), "{waits:?}");
     assert!(waits.iter().any(|wait| *wait > Duration::from_secs(30)), "{waits:?}");
-    assert_eq!(rig.take_notes(), [], "nothing is wrong");
+    assert_eq!(rig.take_notes(), [], "duplicate tunnels are not logged");
     rig.reach(2).pump(&mut rig);
     assert!(matches!(rig.take_notes()[..], [Note::TunnelUp { .. }]));
 }
 
 #[test]
-fn who_has_no_node_to_go_to_rests_until_there_is_one() {
+fn second_tunnel_is_not_dialed_until_another_node_joins() {
     let (mut rig, mut first, second) = at_two();
     first.rpc(&mut rig, rpc::Input::Nodes(1));
     rig.lose(second.conn);
@@ -88,11 +88,14 @@ fn who_has_no_node_to_go_to_rests_until_there_is_one() {
     first.rpc(&mut rig, rpc::Input::Nodes(2));
     let since = rig.now;
     rig.redial();
-    assert!(rig.now - since < Duration::from_secs(3), "it is told of the new node");
+    assert!(
+        rig.now - since < Duration::from_secs(3),
+        "the agent dials soon after the announcement"
+    );
 }
 
 #[test]
-fn while_nobody_serves_an_endpoint_it_is_dialled_once_and_not_twice() {
+fn offline_endpoint_dials_one_tunnel_at_a_time() {
     let (mut rig, first, second) = at_two();
     rig.lose(first.conn);
     rig.lose(second.conn);
@@ -114,7 +117,7 @@ fn while_nobody_serves_an_endpoint_it_is_dialled_once_and_not_twice() {
 }
 
 #[test]
-fn an_endpoint_that_has_been_online_outlasts_refusals() {
+fn endpoint_that_was_online_keeps_retrying_after_refusals() {
     const NO: &str = "HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}";
     let (mut rig, first) = at_one_of_two();
     rig.answer(NO);
@@ -131,14 +134,14 @@ fn an_endpoint_that_has_been_online_outlasts_refusals() {
 }
 
 #[test]
-fn who_is_asked_to_leave_one_of_two_nodes_does_so_soon_though_there_is_no_third() {
+fn agent_leaves_a_draining_node_without_a_replacement_if_another_tunnel_is_up() {
     let (mut rig, mut first, mut second) = at_two();
     second.rpc(&mut rig, rpc::Input::Nodes(1));
     first.rpc(&mut rig, rpc::Input::Drain);
     assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }]));
     rig.wait(Duration::from_secs(6));
     first.pump(&mut rig);
-    assert!(first.peer_drains, "the second serves");
+    assert!(first.peer_drains, "the second tunnel makes a replacement unnecessary");
     let call = second.call(&mut rig, "GET", &[], true);
     assert!(second.heard(call).is_empty());
 }
@@ -161,7 +164,7 @@ fn resolve(rig: &mut Rig) {
 }
 
 #[test]
-fn an_address_that_says_nothing_costs_a_second() {
+fn next_address_is_dialed_after_one_second_without_a_response() {
     for accepts in [false, true] {
         let mut rig = dialling_one_of_two(2);
         let (silent, address) = rig.dials.pop_front().unwrap();
@@ -181,7 +184,7 @@ fn an_address_that_says_nothing_costs_a_second() {
 }
 
 #[test]
-fn of_two_addresses_of_one_slow_node_one_tunnel_stays_whether_it_names_itself_or_not() {
+fn racing_two_addresses_of_one_node_keeps_one_tunnel() {
     for boot in [1, 0] {
         let mut rig = dialling_one_of_two(2);
         rig.wait(Duration::from_secs(1));
@@ -199,7 +202,7 @@ fn of_two_addresses_of_one_slow_node_one_tunnel_stays_whether_it_names_itself_or
 }
 
 #[test]
-fn a_refusal_at_the_second_address_costs_no_tunnel_if_the_first_serves() {
+fn refusal_at_one_address_is_not_fatal_if_another_address_accepts() {
     let mut rig = dialling_one_of_two(2);
     rig.wait(Duration::from_secs(1));
     rig.dials.swap(0, 1);
@@ -213,7 +216,7 @@ fn a_refusal_at_the_second_address_costs_no_tunnel_if_the_first_serves() {
 }
 
 #[test]
-fn addresses_that_all_say_nothing_have_two_attempts_at_once_and_each_wait_is_as_was_said() {
+fn unresponsive_addresses_get_two_concurrent_attempts_and_the_reported_backoff() {
     let mut rig = dialling_one_of_two(8);
     let mut waits = Vec::new();
     for _ in 0..12 {
@@ -235,7 +238,7 @@ fn addresses_that_all_say_nothing_have_two_attempts_at_once_and_each_wait_is_as_
 }
 
 #[test]
-fn the_second_attempt_is_not_raced_in_turn_when_the_first_has_failed() {
+fn no_third_attempt_starts_while_the_second_is_pending() {
     let mut rig = dialling_one_of_two(2);
     let half = Duration::from_millis(500);
     let first = rig.dialed(SERVER);

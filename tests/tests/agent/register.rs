@@ -13,7 +13,7 @@ use std::time::Duration;
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
 
 #[test]
-fn it_asks_for_its_endpoint_with_its_token_below_the_prefix() {
+fn registration_request_has_the_path_prefix_endpoint_and_token() {
     let mut settings = settings(&["my-end"]);
     settings.server.prefix = "/below/".into();
     settings.token = Some(Token("secret".into()));
@@ -27,13 +27,13 @@ fn it_asks_for_its_endpoint_with_its_token_below_the_prefix() {
 }
 
 #[test]
-fn it_is_online_when_a_ping_has_crossed() {
+fn agent_is_online_after_the_first_ping() {
     let mut rig = Rig::new(settings(&["a"]));
     rig.online();
 }
 
 #[test]
-fn people_are_told_by_which_urls_clients_come_once_it_is_online_and_when_that_changes() {
+fn public_urls_are_logged_once_online_and_on_each_change() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut node = rig.reach(0);
     let urls = |list: &[&str]| list.iter().map(|url| (*url).to_owned()).collect::<Vec<_>>();
@@ -50,7 +50,7 @@ fn people_are_told_by_which_urls_clients_come_once_it_is_online_and_when_that_ch
 }
 
 #[test]
-fn refusals_that_do_not_heal_end_the_listener_and_others_are_tried_again() {
+fn permanent_refusals_stop_the_listener_and_temporary_ones_are_retried() {
     let body = "{\"error\":\"no\", \"code\" : \"forbidden\",\"request_id\":\"1\"}";
     for (status, ends) in [
         (400, true),
@@ -81,7 +81,7 @@ fn refusals_that_do_not_heal_end_the_listener_and_others_are_tried_again() {
 }
 
 #[test]
-fn a_refusal_without_a_code_is_no_nodes_word_and_not_final() {
+fn refusal_without_a_complete_error_code_is_retried() {
     for how in ["eof", "lost", "silence"] {
         let mut rig = Rig::new(settings(&["a"]));
         let conn = rig.answer("HTTP/1.1 401 No\r\nContent-Length: 99\r\n\r\n{\"code\":\"unau");
@@ -97,7 +97,7 @@ fn a_refusal_without_a_code_is_no_nodes_word_and_not_final() {
 }
 
 #[test]
-fn the_code_of_a_gateway_is_no_nodes_word() {
+fn refusal_is_permanent_only_if_its_body_has_picos_error_format() {
     for (code, more, ends) in [
         ("invalid_token", "error", false),
         ("invalid_token", "request_id", true),
@@ -112,7 +112,7 @@ fn the_code_of_a_gateway_is_no_nodes_word() {
 }
 
 #[test]
-fn one_refused_listener_does_not_end_the_others() {
+fn one_refused_listener_does_not_stop_the_others() {
     let mut rig = Rig::new(settings(&["a", "b"]));
     rig.answer("HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}");
     assert!(!rig.done);
@@ -125,11 +125,11 @@ fn one_refused_listener_does_not_end_the_others() {
 }
 
 #[test]
-fn addresses_are_tried_in_turn_and_asked_for_again_when_none_works() {
+fn addresses_are_tried_in_order_and_resolved_again_when_all_fail() {
     let mut settings = settings(&["a", "b"]);
     settings.server.host = "pico.test".into();
     let mut rig = Rig::new(settings);
-    assert_eq!(rig.asks.len(), 1, "one question serves all");
+    assert_eq!(rig.asks.len(), 1, "the listeners share one lookup");
     let (ask, host) = rig.asks.pop_front().unwrap();
     assert_eq!(host, "pico.test");
     let result = Ok(vec!["10.0.0.1:8002".parse().unwrap(), "10.0.0.2:8002".parse().unwrap()]);
@@ -152,11 +152,11 @@ fn addresses_are_tried_in_turn_and_asked_for_again_when_none_works() {
     let timed = |n: &Note| matches!(n, Note::Offline { why: Why::Fault(Fault::TimedOut), .. });
     assert!(why.iter().any(timed), "{why:?}");
     rig.wait(Duration::from_secs(1));
-    assert!(!rig.asks.is_empty(), "asked again");
+    assert!(!rig.asks.is_empty(), "the name is resolved again");
 }
 
 #[test]
-fn a_name_that_is_never_answered_is_a_failed_attempt() {
+fn dns_timeout_counts_as_a_failed_attempt() {
     let mut settings = settings(&["a"]);
     settings.server.host = "pico.test".into();
     let mut rig = Rig::new(settings);
@@ -166,13 +166,13 @@ fn a_name_that_is_never_answered_is_a_failed_attempt() {
     let [Note::Offline { service, server, .. }] = &notes[..] else { panic!("{notes:?}") };
     assert_eq!((&**service, &**server), (&*place(SERVICE), &*format!("pico.test:{SERVER}")));
     rig.input(Input::Resolved { ask, result: Ok(vec!["10.0.0.1:8002".parse().unwrap()]) });
-    assert!(rig.dials.is_empty(), "too late");
+    assert!(rig.dials.is_empty(), "a late DNS answer is ignored");
     rig.wait(Duration::from_secs(1));
     assert_eq!(rig.asks.len(), 1);
 }
 
 #[test]
-fn a_server_that_accepts_and_says_nothing_is_given_up() {
+fn handshake_with_a_silent_server_times_out() {
     let mut rig = Rig::new(settings(&["a"]));
     let conn = rig.dialed(SERVER);
     rig.connect(conn);
@@ -193,7 +193,7 @@ fn a_silent_node_is_noticed_by_the_heartbeat() {
 }
 
 #[test]
-fn a_node_that_drains_is_left_only_when_another_is_found() {
+fn calls_finish_on_a_draining_node_while_a_new_tunnel_opens() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut old = rig.online();
     let call = old.call(&mut rig, "GET", &[], true);
@@ -207,19 +207,23 @@ fn a_node_that_drains_is_left_only_when_another_is_found() {
     assert!(!rig.closed.contains(&old.conn));
     rig.wait(Duration::from_millis(100));
     let mut new = rig.online();
-    assert!(!rig.closed.contains(&old.conn), "calls under way finish there");
+    assert!(!rig.closed.contains(&old.conn), "calls in flight finish on the old tunnel");
     rig.receive(local, OK);
     old.pump(&mut rig);
     assert_eq!(old.heard(call), ["200", "hi."]);
     rig.input(Input::Eof { conn: old.conn });
     rig.lose(old.conn);
-    assert_eq!(rig.take_notes(), [], "the old one going is no news");
+    assert_eq!(rig.take_notes(), [], "closing the old tunnel is not logged");
     new.call(&mut rig, "GET", &[], true);
-    assert_eq!(rig.text(local).matches("GET ").count(), 2, "one pool serves both");
+    assert_eq!(
+        rig.text(local).matches("GET ").count(),
+        2,
+        "both tunnels share one connection pool"
+    );
 }
 
 #[test]
-fn a_tunnel_that_the_node_asked_to_leave_is_drained_once_the_others_have_heard_of_the_new_one() {
+fn old_tunnel_drains_only_after_its_replacement_has_had_time_to_propagate() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut old = rig.online();
     old.rpc(&mut rig, rpc::Input::Drain);
@@ -230,7 +234,7 @@ fn a_tunnel_that_the_node_asked_to_leave_is_drained_once_the_others_have_heard_o
         rig.refuse(conn);
         old.pump(&mut rig);
     }
-    assert!(!old.peer_drains, "there is no other yet");
+    assert!(!old.peer_drains, "there is no replacement tunnel yet");
     rig.redial();
     rig.take_notes();
     let mut new = rig.online();
@@ -242,19 +246,19 @@ fn a_tunnel_that_the_node_asked_to_leave_is_drained_once_the_others_have_heard_o
         old.pump(&mut rig);
         new.pump(&mut rig);
     }
-    assert!(!old.peer_drains, "others have yet to hear of the new one");
+    assert!(!old.peer_drains, "the new route has not propagated yet");
     rig.wait(Duration::from_secs(1));
     old.pump(&mut rig);
-    assert!(old.peer_drains && !old.closed, "calls under way finish there");
+    assert!(old.peer_drains && !old.closed, "calls in flight finish on the old tunnel");
     rig.receive(local, OK);
     old.pump(&mut rig);
     assert_eq!(old.heard(call), ["200", "hi."]);
     assert!(old.closed && !new.peer_drains);
-    assert_eq!(rig.take_notes(), [], "the old one going is no news");
+    assert_eq!(rig.take_notes(), [], "closing the old tunnel is not logged");
 }
 
 #[test]
-fn a_tunnel_that_the_node_asked_to_leave_is_kept_while_the_new_one_is_down() {
+fn old_tunnel_to_a_draining_node_is_kept_while_its_replacement_is_down() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut old = rig.online();
     old.rpc(&mut rig, rpc::Input::Drain);
@@ -278,7 +282,7 @@ fn place(port: u16) -> String {
 const DRAINING: &str = "HTTP/1.1 503 No\r\nRetry-After: 1\r\nContent-Length: 0\r\n\r\n";
 
 #[test]
-fn a_draining_node_is_not_pestered_and_serving_by_it_is_not_called_an_outage() {
+fn reconnects_during_a_node_drain_are_paced_and_not_logged_as_an_outage() {
     for seed in 0..64 {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         let mut node = rig.online();
@@ -290,20 +294,20 @@ fn a_draining_node_is_not_pestered_and_serving_by_it_is_not_called_an_outage() {
             if rig.now - told >= Duration::from_secs(5) {
                 break;
             }
-            assert!(rig.now - last <= Duration::from_millis(1500), "it has no time to lose");
+            assert!(rig.now - last <= Duration::from_millis(1500), "the agent retries promptly");
             last = rig.now;
             rig.answer(DRAINING);
             asked += 1;
         }
         assert!((4..=6).contains(&asked), "{asked} times");
-        assert_eq!(rig.take_notes(), [moving()], "the old tunnel serves");
+        assert_eq!(rig.take_notes(), [moving()], "the old tunnel keeps the endpoint online");
         rig.lose(node.conn);
         assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
     }
 }
 
 #[test]
-fn who_is_refused_at_one_address_asks_at_the_next_at_once() {
+fn next_address_is_tried_immediately_after_a_503() {
     let mut settings = settings(&["a"]);
     settings.server.host = "pico.test".into();
     let mut rig = Rig::new(settings);
@@ -312,7 +316,7 @@ fn who_is_refused_at_one_address_asks_at_the_next_at_once() {
     rig.input(Input::Resolved { ask, result });
     let begun = rig.now;
     rig.answer(DRAINING);
-    assert_eq!(rig.dials.front().unwrap().1.ip().to_string(), "10.0.0.1", "the other one");
+    assert_eq!(rig.dials.front().unwrap().1.ip().to_string(), "10.0.0.1", "the other address");
     rig.answer(DRAINING);
     assert_eq!((rig.now, rig.dials.len()), (begun, 0));
     let notes = rig.take_notes();
@@ -323,7 +327,7 @@ fn who_is_refused_at_one_address_asks_at_the_next_at_once() {
 }
 
 #[test]
-fn a_wait_that_one_address_asked_for_is_kept_though_another_cannot_be_dialled() {
+fn retry_after_from_one_address_is_honored_when_the_next_address_fails() {
     let fails: [fn(&mut Rig); 3] = [
         |rig| {
             let conn = rig.dialed(SERVER);
@@ -356,7 +360,7 @@ fn a_wait_that_one_address_asked_for_is_kept_though_another_cannot_be_dialled() 
 }
 
 #[test]
-fn a_wait_that_is_asked_for_is_kept_and_grows_and_is_bounded() {
+fn retry_after_is_honored_with_bounded_backoff_and_ignored_if_invalid() {
     let waits = |said: &str| {
         let mut rig = Rig::new(settings(&["a"]));
         let answer = format!("HTTP/1.1 503 No\r\nRetry-After: {said}\r\nContent-Length: 0\r\n\r\n");
@@ -377,11 +381,11 @@ fn a_wait_that_is_asked_for_is_kept_and_grows_and_is_bounded() {
     for nothing in ["", "-1", "1.5", "soon", "Fri, 31 Dec 1999 23:59:59 GMT", "0"] {
         assert!(waits(nothing)[0] <= 100, "{nothing:?}");
     }
-    assert!(waits("99999999999999999999999")[0] <= 100, "more than a number holds");
+    assert!(waits("99999999999999999999999")[0] <= 100, "an overflowing value is ignored");
 }
 
 #[test]
-fn an_old_tunnel_that_ends_early_changes_nothing_but_its_calls() {
+fn losing_a_draining_tunnel_does_not_change_the_scheduled_reconnect() {
     let mut rig = Rig::new(settings(&["a"]));
     let mut old = rig.online();
     old.rpc(&mut rig, rpc::Input::Drain);
@@ -392,14 +396,14 @@ fn an_old_tunnel_that_ends_early_changes_nothing_but_its_calls() {
     let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
     assert!(rig.dials.is_empty());
     rig.redial();
-    assert_eq!(rig.now, told + retry, "when it said that it would");
+    assert_eq!(rig.now, told + retry, "the agent redials at the reported time");
     rig.wait(Duration::from_secs(1));
     rig.online();
 }
 
 proptest! {
     #[test]
-    fn waits_are_full_jitter_that_doubles_up_to_its_bound(seed: u64) {
+    fn backoff_is_exponential_with_full_jitter_and_a_cap(seed: u64) {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         let mut cap = Duration::from_millis(100);
         for _ in 0..14 {
@@ -418,7 +422,7 @@ proptest! {
     }
 
     #[test]
-    fn the_wait_starts_over_only_after_a_tunnel_has_held(seed: u64, held_ms in 0_u64..20_000) {
+    fn backoff_resets_only_after_a_tunnel_stays_up_for_ten_seconds(seed: u64, held_ms in 0_u64..20_000) {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         for _ in 0..8 {
             let conn = rig.dialed(SERVER);
@@ -440,7 +444,7 @@ proptest! {
 }
 
 #[test]
-fn long_waits_do_happen() {
+fn jittered_backoff_gets_close_to_its_cap() {
     let longest = (0..64).map(|seed| {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         for _ in 0..9 {

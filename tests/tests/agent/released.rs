@@ -18,7 +18,7 @@ fn released(endpoints: &[&str]) -> Settings {
 }
 
 #[test]
-fn lists_are_matched_to_listeners_by_index_and_may_be_short() {
+fn compat_settings_lists_map_to_listeners_by_index_and_may_be_short() {
     let (service_wires, service_protocols) = (vec![Wire::Profile(1)], vec![Protocol::Http1]);
     let converted = Settings { service_wires, service_protocols, ..released(&["a", "b"]) };
     let mut expected = settings(&["a", "b"]);

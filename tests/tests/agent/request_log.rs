@@ -34,7 +34,7 @@ fn an_abandoned_call_is_logged_as_canceled() {
 }
 
 #[test]
-fn a_response_that_the_node_does_not_take_is_logged_as_failed_and_why() {
+fn response_over_the_nodes_header_limits_is_logged_as_failed_with_the_cause() {
     let long = format!("A: {}\r\n", "a".repeat(70_000));
     for fields in [long, "A: a\r\n".repeat(1100)] {
         for answer in [
@@ -60,7 +60,7 @@ fn a_response_that_the_node_does_not_take_is_logged_as_failed_and_why() {
 }
 
 #[test]
-fn each_finished_call_is_logged_if_that_is_asked_for() {
+fn finished_call_is_logged_when_request_logging_is_enabled() {
     let (mut rig, mut node, local, call) = logged_post();
     rig.wait(Duration::from_millis(8));
     answered(&mut rig, &mut node, local, call);

@@ -11,7 +11,7 @@ use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 #[test]
-fn a_dead_service_is_a_reset_and_one_note_until_it_is_back() {
+fn unreachable_service_resets_calls_and_is_logged_once_per_outage() {
     let (mut rig, mut node) = up();
     for _ in 0..2 {
         let call = node.call(&mut rig, "POST", &[], false);
@@ -36,13 +36,13 @@ fn a_dead_service_is_a_reset_and_one_note_until_it_is_back() {
     let local = rig.dialed(SERVICE);
     rig.wait(Duration::from_secs(5));
     node.pump(&mut rig);
-    assert!(rig.closed.contains(&local), "dialling takes only so long");
+    assert!(rig.closed.contains(&local), "the dial times out");
     assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
-    assert_eq!(rig.take_notes().len(), 1, "it was back, and is gone again");
+    assert_eq!(rig.take_notes().len(), 1, "the second outage is logged");
 }
 
 #[test]
-fn a_service_that_stops_reading_has_timed_out_and_is_not_lost() {
+fn service_that_stops_reading_is_reported_as_a_timeout() {
     let write_timeout = Duration::from_secs(1);
     let mut rig = Rig::limited(settings(&["a"]), 1, Limits { write_timeout, ..Limits::default() });
     let mut node = rig.online();
@@ -57,7 +57,7 @@ fn a_service_that_stops_reading_has_timed_out_and_is_not_lost() {
 }
 
 #[test]
-fn a_service_that_moved_is_found_within_the_call() {
+fn failed_dial_resolves_the_service_again_within_the_same_call() {
     let mut settings = settings(&["a"]);
     settings.listeners[0].service.host = "service.test".into();
     let mut rig = Rig::new(settings);
@@ -89,11 +89,15 @@ fn a_service_that_moved_is_found_within_the_call() {
     let result = Ok(vec!["10.0.0.2:3000".parse().unwrap()]);
     rig.input(Input::Resolved { ask, result });
     node.pump(&mut rig);
-    assert_eq!(node.heard(call), ["ServiceUnreachable false"], "the same address again");
+    assert_eq!(
+        node.heard(call),
+        ["ServiceUnreachable false"],
+        "the failed address is not dialed again"
+    );
 }
 
 #[test]
-fn only_an_end_that_was_not_announced_keeps_posts_from_the_pool() {
+fn only_an_unannounced_close_stops_posts_from_reusing_connections() {
     for end in ["canceled", "announced", "unannounced"] {
         let (mut rig, mut node, first) = pooled();
         rig.wait(Duration::from_millis(600));
@@ -127,7 +131,7 @@ enum Moment {
 }
 
 #[test]
-fn a_call_is_tried_again_only_if_it_cannot_run_twice() {
+fn call_is_retried_only_if_unsent_or_idempotent_and_unanswered() {
     use Moment::{Interim, Sent, Unsent};
     for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS", "POST", "PATCH", "BREW"] {
         let idempotent = !matches!(method, "POST" | "PATCH" | "BREW");
@@ -208,7 +212,7 @@ fn a_call_is_tried_at_most_twice() {
 }
 
 #[test]
-fn a_second_try_does_not_hide_that_the_first_had_started() {
+fn failed_retry_still_reports_that_the_first_attempt_started() {
     let (mut rig, mut node, first) = pooled();
     let call = node.call(&mut rig, "GET", &[], true);
     rig.lose(first);
@@ -219,7 +223,7 @@ fn a_second_try_does_not_hide_that_the_first_had_started() {
 }
 
 #[test]
-fn a_reset_ends_the_refusal_of_a_body_and_no_other_answer() {
+fn tcp_reset_completes_a_close_delimited_response_only_if_it_rejects_an_upload() {
     for (status, has_body, whole) in [(413, true, true), (200, true, false), (413, false, false)] {
         let (mut rig, mut node) = up();
         let call = node.call(&mut rig, "POST", &[], !has_body);

@@ -91,14 +91,14 @@ fn each_hears(node: &mut Node, calls: &[id::StreamId], word: &str) {
 }
 
 #[test]
-fn calls_by_grpc_share_connections_and_all_else_goes_by_http_1() {
+fn grpc_calls_share_http2_connections_and_other_calls_use_http1() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..3).map(|_| call(&mut rig, &mut node)).collect();
     // The agent opens one connection at a time, however many calls are waiting.
     let mut first = Service::accept(&mut rig, 2);
-    assert_eq!(first.asked.len(), 2, "the service has refused one");
+    assert_eq!(first.asked.len(), 2, "the service refused one call");
     let mut second = Service::accept(&mut rig, 2);
-    assert_eq!(second.asked.len(), 1, "which is made elsewhere");
+    assert_eq!(second.asked.len(), 1, "the refused call moves to a new connection");
     first.answer(&mut rig);
     first.answer(&mut rig);
     second.answer(&mut rig);
@@ -117,7 +117,7 @@ fn calls_by_grpc_share_connections_and_all_else_goes_by_http_1() {
 }
 
 #[test]
-fn what_a_service_has_not_taken_is_asked_again_more_than_once() {
+fn calls_refused_over_the_stream_limit_are_retried_repeatedly() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..5).map(|_| call(&mut rig, &mut node)).collect();
     let services: Vec<_> = calls.iter().map(|_| Service::accept(&mut rig, 1)).collect();
@@ -129,7 +129,7 @@ fn what_a_service_has_not_taken_is_asked_again_more_than_once() {
 }
 
 #[test]
-fn a_service_that_refuses_although_it_has_room_is_asked_twice() {
+fn refused_stream_below_the_stream_limit_is_retried_once() {
     let (mut rig, mut node) = up();
     let refused = call(&mut rig, &mut node);
     let service = Service::accept(&mut rig, 100);
@@ -143,7 +143,7 @@ fn a_service_that_refuses_although_it_has_room_is_asked_twice() {
 }
 
 #[test]
-fn a_call_that_is_given_up_takes_no_other_with_it() {
+fn canceled_call_does_not_affect_others_on_a_shared_connection() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..4).map(|_| call(&mut rig, &mut node)).collect();
     let cancel = || Word::Reset(Reset { reason: Reason::Canceled, started: true });
@@ -164,14 +164,14 @@ fn a_call_that_is_given_up_takes_no_other_with_it() {
 }
 
 #[test]
-fn whoever_waits_for_a_service_that_is_gone_hears_of_it_at_once() {
+fn failed_dial_fails_all_waiting_calls_and_connection_loss_retries_unsent_calls() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..3).map(|_| call(&mut rig, &mut node)).collect();
     let dialed = rig.dialed(SERVICE);
     rig.refuse(dialed);
     node.pump(&mut rig);
     each_hears(&mut node, &calls, "ServiceUnreachable false");
-    assert!(rig.dials.is_empty(), "nobody else has to find out");
+    assert!(rig.dials.is_empty(), "the other calls do not dial again");
     // The service is back. Its connection then breaks with two calls in flight, of which the
     // service has received only one.
     let seen = call(&mut rig, &mut node);
@@ -194,7 +194,7 @@ fn fall_silent(rig: &mut Rig, node: &mut Node) {
 }
 
 #[test]
-fn a_service_that_vanished_gets_no_further_calls() {
+fn unresponsive_http2_connection_gets_no_new_calls() {
     let (mut rig, mut node) = up();
     let one = call(&mut rig, &mut node);
     let mut old = Service::accept(&mut rig, 100);
@@ -210,7 +210,7 @@ fn a_service_that_vanished_gets_no_further_calls() {
     new.answer(&mut rig);
     node.pump(&mut rig);
     each_hears(&mut node, &[one, two, three], "200.");
-    assert_eq!(node.heard(lost), [""; 0], "nobody knows whether it is answered");
+    assert_eq!(node.heard(lost), [""; 0], "the call may still get a response");
     // The operating system finally reports the old connection as broken.
     rig.lose(old.conn);
     node.pump(&mut rig);
@@ -218,7 +218,7 @@ fn a_service_that_vanished_gets_no_further_calls() {
 }
 
 #[test]
-fn a_busy_service_loses_no_call() {
+fn calls_survive_a_temporarily_unresponsive_http2_service() {
     let (mut rig, mut node) = up();
     let one = call(&mut rig, &mut node);
     let mut busy = Service::accept(&mut rig, 100);
@@ -294,7 +294,7 @@ fn grpc_streams_fail_when_their_service_freezes() {
 }
 
 #[test]
-fn who_signs_in_on_a_connection_shares_none() {
+fn connection_bound_authentication_uses_http1_instead_of_shared_http2() {
     let protocol = Protocol::Http2(Wire::Plain);
     let mut options = settings(&["a"]);
     options.listeners[0].protocol = Some(protocol);
@@ -311,7 +311,7 @@ fn who_signs_in_on_a_connection_shares_none() {
 }
 
 #[test]
-fn a_service_that_speaks_something_else_is_named() {
+fn service_without_http2_support_is_reported() {
     let (mut rig, mut node) = up();
     let asked = call(&mut rig, &mut node);
     let local = rig.dialed(SERVICE);
@@ -324,7 +324,7 @@ fn a_service_that_speaks_something_else_is_named() {
 }
 
 #[test]
-fn an_idle_connection_is_kept_for_a_while_and_left_when_the_service_leaves() {
+fn idle_http2_connection_is_reused_until_goaway_or_the_idle_timeout() {
     let (mut rig, mut node) = up();
     let one = call(&mut rig, &mut node);
     let mut service = Service::accept(&mut rig, 100);
@@ -349,7 +349,7 @@ fn an_idle_connection_is_kept_for_a_while_and_left_when_the_service_leaves() {
 }
 
 #[test]
-fn whoever_takes_connections_for_a_service_that_is_gone_is_tried_twice() {
+fn calls_fail_after_two_replacement_connections_close_before_the_preface() {
     let (mut rig, mut node) = up();
     call(&mut rig, &mut node);
     let _gone = Service::accept(&mut rig, 100);
@@ -374,7 +374,7 @@ fn whoever_takes_connections_for_a_service_that_is_gone_is_tried_twice() {
 }
 
 #[test]
-fn a_connection_that_has_yet_to_greet_outlives_the_call_that_it_was_made_for() {
+fn connection_awaiting_its_preface_survives_cancellation_of_the_call_that_dialed_it() {
     let (mut rig, mut node) = up();
     call(&mut rig, &mut node);
     let _gone = Service::accept(&mut rig, 100);
@@ -392,7 +392,7 @@ fn a_connection_that_has_yet_to_greet_outlives_the_call_that_it_was_made_for() {
 }
 
 #[test]
-fn a_connection_to_an_address_that_the_name_has_lost_gets_no_new_calls() {
+fn http2_connection_to_an_address_removed_from_dns_gets_no_new_calls() {
     for busy in [true, false] {
         let mut options = settings(&["a"]);
         options.listeners[0].service.host = "service.test".into();

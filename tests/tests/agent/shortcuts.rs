@@ -33,7 +33,7 @@ fn opened() -> (Rig, Node, Node) {
 }
 
 #[test]
-fn it_tries_for_the_first_node_then_for_a_splice_and_then_not_for_a_minute() {
+fn shortcut_is_tried_directly_then_spliced_then_paused_for_a_minute() {
     let (mut rig, mut holder) = offered(settings(&["a"]));
     for asks in ["", " splice"].into_iter().flat_map(|asks| [asks; 4]) {
         let conn = rig.dialed(SERVER);
@@ -64,7 +64,7 @@ fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
 }
 
 #[test]
-fn neither_a_refusal_nor_a_loss_changes_anything_else() {
+fn refused_or_lost_shortcut_does_not_affect_the_regular_tunnel() {
     let (mut rig, mut holder, first) = opened();
     rig.lose(first.conn);
     holder.rpc(&mut rig, Input::Shortcut(Boot(3), true));
@@ -74,7 +74,7 @@ fn neither_a_refusal_nor_a_loss_changes_anything_else() {
 }
 
 #[test]
-fn calls_under_way_are_answered_whyever_it_is_left() {
+fn closing_shortcut_finishes_its_calls_in_flight() {
     let causes: [fn(&mut Rig, &mut Node, &mut Node); 4] = [
         |rig, holder, _| rig.lose(holder.conn),
         |rig, holder, _| holder.rpc(rig, Input::Drain),
@@ -95,7 +95,7 @@ fn calls_under_way_are_answered_whyever_it_is_left() {
 }
 
 #[test]
-fn it_is_kept_while_it_brings_a_hundred_calls_in_a_minute() {
+fn shortcut_stays_open_with_at_least_100_calls_per_minute() {
     let (mut rig, mut holder, mut first) = opened();
     for (calls, left) in [(100, false), (100, false), (99, true)] {
         for _ in 0..calls {
@@ -112,7 +112,7 @@ fn it_is_kept_while_it_brings_a_hundred_calls_in_a_minute() {
 }
 
 #[test]
-fn it_is_kept_while_it_is_offered_or_a_call_is_under_way() {
+fn shortcut_stays_open_while_it_is_offered_or_has_a_call_in_flight() {
     let (mut rig, mut holder, mut first) = opened();
     for _ in 0..3 {
         rig.pass([&mut holder, &mut first], 50);
@@ -126,7 +126,7 @@ fn it_is_kept_while_it_is_offered_or_a_call_is_under_way() {
 }
 
 #[test]
-fn the_holder_has_a_spliced_one_left_and_no_direct_one() {
+fn withdrawn_offer_closes_a_spliced_shortcut_but_not_a_direct_one() {
     for (node, spliced) in [(FIRST.0, false), (2, true)] {
         let (mut rig, mut holder) = offered(settings(&["a"]));
         (0..4).for_each(|_| rig.reach(2).pump(&mut rig));
@@ -139,7 +139,7 @@ fn the_holder_has_a_spliced_one_left_and_no_direct_one() {
 }
 
 #[test]
-fn an_agent_that_stops_waits_for_one_no_longer_than_for_any_tunnel() {
+fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
     let (mut rig, mut holder, mut first) = opened();
     first.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
@@ -153,7 +153,7 @@ fn an_agent_that_stops_waits_for_one_no_longer_than_for_any_tunnel() {
 }
 
 #[test]
-fn it_opens_one_at_a_time_one_to_each_node_and_32_at_most() {
+fn shortcuts_open_one_at_a_time_with_one_per_node_and_32_at_most() {
     let (mut rig, mut holder, mut first) = opened();
     first.rpc(&mut rig, Input::Shortcut(Boot(99), true));
     for boot in [1, 3].into_iter().chain(3..50) {
@@ -167,13 +167,13 @@ fn it_opens_one_at_a_time_one_to_each_node_and_32_at_most() {
 }
 
 #[test]
-fn an_agent_that_is_to_have_one_tunnel_opens_none() {
+fn agent_limited_to_one_tunnel_opens_no_shortcut() {
     let (rig, _) = offered(with_tunnels(1));
     assert!(rig.dials.is_empty());
 }
 
 #[test]
-fn opening_and_closing_are_each_reported_once() {
+fn shortcut_opening_and_closing_are_each_reported_once() {
     for (node, kind) in [(FIRST.0, ShortcutKind::Direct), (2, ShortcutKind::Spliced)] {
         let (mut rig, mut holder) = offered(settings(&["a"]));
         (0..4).for_each(|_| rig.reach(2).pump(&mut rig));

@@ -140,7 +140,7 @@ fn bodies_that_fit_the_window_share_a_connection() {
 }
 
 #[test]
-fn uploads_that_wait_for_a_connection_delay_no_other_call_and_share_one_if_they_must() {
+fn uploads_awaiting_a_new_connection_block_no_calls_and_share_one_if_the_dial_fails() {
     let mut stage = Stage::new(65_535);
     stage.post(&[]);
     for _ in 0..2 {

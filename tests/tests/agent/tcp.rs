@@ -44,7 +44,7 @@ fn connect(rig: &mut Rig, node: &mut Node) -> (StreamId, ConnId) {
 }
 
 #[test]
-fn the_service_speaks_first_and_each_direction_ends_on_its_own() {
+fn service_can_send_first_and_half_close_is_forwarded() {
     for service_first in [true, false] {
         let (mut rig, mut node) = online(options(None));
         let (call, local) = connect(&mut rig, &mut node);
@@ -67,7 +67,7 @@ fn the_service_speaks_first_and_each_direction_ends_on_its_own() {
 }
 
 #[test]
-fn a_reset_stays_a_reset_in_both_directions() {
+fn tcp_reset_is_propagated_in_both_directions() {
     let (mut rig, mut node) = online(options(None));
     let [(one, first), (other, second), (_, third)] =
         [(); 3].map(|()| connect(&mut rig, &mut node));
@@ -81,7 +81,7 @@ fn a_reset_stays_a_reset_in_both_directions() {
 }
 
 #[test]
-fn the_proxy_header_precedes_the_data() {
+fn proxy_protocol_header_precedes_the_data() {
     let v2 = encode_v2("192.0.2.7:5".parse().unwrap(), "192.0.2.1:22".parse().unwrap());
     let v1 = b"PROXY TCP4 192.0.2.7 192.0.2.1 5 22\r\n".to_vec();
     for (version, header) in [(ProxyProtocol::V1, v1), (ProxyProtocol::V2, v2)] {
@@ -94,7 +94,7 @@ fn the_proxy_header_precedes_the_data() {
 }
 
 #[test]
-fn a_call_of_the_other_protocol_never_reaches_the_service() {
+fn http_call_to_a_tcp_listener_and_the_reverse_are_refused() {
     let (mut rig, mut node) = online(options(None));
     for (method, end) in [("GET", false), ("CONNECT", true)] {
         let call = node.call(&mut rig, method, &FIELDS, end);
@@ -107,7 +107,7 @@ fn a_call_of_the_other_protocol_never_reaches_the_service() {
 }
 
 #[test]
-fn a_refused_call_has_not_started() {
+fn forbidden_or_unreachable_tcp_call_is_reported_as_not_started() {
     let open = EndpointRule {
         endpoint: EndpointPattern::parse("a").unwrap(),
         access: Access::Public,
@@ -147,7 +147,7 @@ fn shutdown_waits_until_the_service_has_the_last_bytes() {
 }
 
 #[test]
-fn a_server_without_tcp_support_is_given_up_unless_another_node_has_it() {
+fn missing_tcp_support_on_the_server_is_fatal_unless_the_listener_was_online() {
     let body = r#"{"error":"","code":"invalid_endpoint","request_id":""}"#;
     let old = format!("HTTP/1.1 400 Bad Request\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     let mut rig = Rig::new(options(None));

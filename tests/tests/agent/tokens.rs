@@ -47,7 +47,7 @@ fn tick(rig: &mut Rig) {
 }
 
 #[test]
-fn whoever_was_refused_for_a_token_shows_another_at_once() {
+fn new_token_is_tried_immediately_after_an_auth_refusal() {
     for (status, code) in [(401, "unauthenticated"), (403, "forbidden")] {
         let mut rig = rig(&["a", "b"]);
         // Reject enough attempts for the backoff to become long.
@@ -62,7 +62,7 @@ fn whoever_was_refused_for_a_token_shows_another_at_once() {
         assert!(!rig.done && notes.iter().all(|note| matches!(note, Note::Offline { .. })));
         take(&mut rig, "old");
         tick(&mut rig);
-        assert_eq!(rig.dials.len(), 0, "it is no other");
+        assert_eq!(rig.dials.len(), 0, "an unchanged token triggers no retry");
         take(&mut rig, "new");
         tick(&mut rig);
         assert_eq!((shown(&mut rig), shown(&mut rig)), ("new".into(), "new".into()));
@@ -70,7 +70,7 @@ fn whoever_was_refused_for_a_token_shows_another_at_once() {
 }
 
 #[test]
-fn a_refusal_that_another_token_has_overtaken_is_no_reason_to_wait() {
+fn refusal_of_an_already_replaced_token_is_retried_without_backoff() {
     let mut rig = rig(&["a"]);
     for _ in 0..20 {
         rig.redial();
@@ -86,7 +86,7 @@ fn a_refusal_that_another_token_has_overtaken_is_no_reason_to_wait() {
 }
 
 #[test]
-fn who_waits_for_another_reason_goes_on_waiting() {
+fn new_token_does_not_shorten_a_backoff_with_another_cause() {
     let mut rig = rig(&["a"]);
     rig.answer("HTTP/1.1 503 No\r\nRetry-After: 4\r\nContent-Length: 0\r\n\r\n");
     take(&mut rig, "new");
@@ -97,7 +97,7 @@ fn who_waits_for_another_reason_goes_on_waiting() {
 }
 
 #[test]
-fn a_tunnel_that_is_closed_because_its_token_has_ended_is_dialled_again() {
+fn agent_reconnects_with_a_new_token_after_its_token_expires() {
     let mut rig = rig(&["a"]);
     let mut node = rig.online();
     node.tunnel.handle(rig.now, tunnel::Input::Close(Reason::Unauthenticated));
