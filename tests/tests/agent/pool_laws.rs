@@ -100,7 +100,7 @@ proptest! {
             pass(Duration::from_millis(*pause), &mut rig, &mut nodes, &mut service);
         }
         while service.answered < calls.len() {
-            prop_assert!(rig.now < Instant::ZERO + Duration::from_mins(2), "all calls are answered in time");
+            prop_assert!(rig.now < Instant::ZERO + Duration::from_mins(2), "calls timed out");
             pass(STEP, &mut rig, &mut nodes, &mut service);
         }
     }

@@ -422,7 +422,7 @@ proptest! {
     }
 
     #[test]
-    fn backoff_resets_only_after_a_tunnel_stays_up_for_ten_seconds(seed: u64, held_ms in 0_u64..20_000) {
+    fn backoff_resets_only_after_a_stable_connection(seed: u64, held_ms in 0_u64..20_000) {
         let mut rig = Rig::seeded(settings(&["a"]), seed);
         for _ in 0..8 {
             let conn = rig.dialed(SERVER);
