@@ -20,7 +20,7 @@ pico_sim::once!(
     cluster_keeps_serving_after_three_of_ten_nodes_are_killed,
     invalid_console_command_prints_an_error_and_changes_nothing,
     nodes_exit_when_the_parent_process_is_killed,
-    nodes_do_not_inherit_pico_environment_variables,
+    nodes_do_not_inherit_the_config_and_advertise_addr_variables,
 );
 
 /// Starts a load of 500 requests per second, half of them non-idempotent POSTs.
@@ -274,7 +274,7 @@ fn nodes_exit_when_the_parent_process_is_killed(on: &'static Runtime) {
     }
 }
 
-fn nodes_do_not_inherit_pico_environment_variables(on: &'static Runtime) {
+fn nodes_do_not_inherit_the_config_and_advertise_addr_variables(on: &'static Runtime) {
     let folder = PathBuf::from(env!("CARGO_TARGET_TMPDIR"));
     let file = folder.join(format!("{}-cluster.yaml", on.name));
     fs::write(&file, "nodes: 2\n").expect("the file is writable");
