@@ -16,7 +16,7 @@ fn case(nodes: usize, seed: u64) -> Case {
 const MINUTE: Duration = Duration::from_mins(1);
 
 #[test]
-fn nodes_find_each_other_by_one_seed() {
+fn nodes_discover_each_other_through_one_seed() {
     for nodes in [2, 3, 10, 40] {
         let cluster = Cluster::whole(&case(nodes, 1), Pace::default());
         assert!(cluster.agrees());
@@ -24,7 +24,7 @@ fn nodes_find_each_other_by_one_seed() {
 }
 
 #[test]
-fn a_change_is_known_by_every_node() {
+fn endpoint_change_propagates_to_every_node() {
     for nodes in [3, 10, 40] {
         let mut cluster = Cluster::whole(&case(nodes, 2), Pace::default());
         cluster.serve(0, "web", 1);
@@ -35,7 +35,7 @@ fn a_change_is_known_by_every_node() {
 }
 
 #[test]
-fn a_crashed_node_is_found_dead_by_every_node() {
+fn every_node_detects_a_crashed_node() {
     for nodes in [3, 10, 40] {
         let mut cluster = Cluster::whole(&case(nodes, 3), Pace::default());
         cluster.serve(1, "web", 1);
@@ -49,7 +49,7 @@ fn a_crashed_node_is_found_dead_by_every_node() {
 }
 
 #[test]
-fn a_quiet_cluster_suspects_nobody() {
+fn healthy_cluster_raises_no_suspicions() {
     let mut cluster = Cluster::whole(&case(20, 4), Pace::default());
     let before = cluster.bytes_each();
     cluster.pass(10 * MINUTE);
@@ -60,18 +60,18 @@ fn a_quiet_cluster_suspects_nobody() {
 }
 
 #[test]
-fn nobody_misses_a_death_among_a_few() {
+fn every_node_of_a_small_cluster_detects_a_crash_quickly() {
     for seed in 40..60 {
         let latency = Span::millis(1);
         let setting = Setting { nodes: 10, loss: Chance::NEVER, latency, seed };
-        let sample = measure(Subject::Detection, &setting).expect("it is found dead");
+        let sample = measure(Subject::Detection, &setting).expect("the crash is detected");
         let soon = sample.spans.iter().all(|span| *span < Duration::from_millis(4_500));
         assert!(soon, "seed {seed}: {:?}", sample.spans);
     }
 }
 
 #[test]
-fn the_few_that_live_find_the_many_dead_soon() {
+fn cluster_converges_quickly_after_hundreds_of_restarts() {
     let mut cluster = Cluster::whole(&case(6, 11), Pace::default());
     for step in 0..600 {
         let at = step % 6;
@@ -88,7 +88,7 @@ fn the_few_that_live_find_the_many_dead_soon() {
 }
 
 #[test]
-fn a_node_that_leaves_is_known_to_have_left() {
+fn graceful_leave_propagates_to_every_node() {
     let mut cluster = Cluster::whole(&case(10, 5), Pace::default());
     cluster.order(3, Order::Leave);
     let took = cluster.until(MINUTE, |cluster| cluster.up().len() == 9 && cluster.agrees());
@@ -97,7 +97,7 @@ fn a_node_that_leaves_is_known_to_have_left() {
 }
 
 #[test]
-fn loss_is_not_death() {
+fn packet_loss_causes_no_false_deaths() {
     let mut lossy = case(10, 6);
     lossy.link.loss = Chance::percent(10);
     let mut cluster = Cluster::whole(&lossy, Pace::default());
@@ -118,7 +118,7 @@ fn cut(nodes: usize, lasts: Duration, seed: u64) -> (Cluster, Option<Duration>) 
     for at in 0..nodes {
         cluster.serve(at, &format!("web-{at}"), 1);
     }
-    cluster.until(MINUTE, Cluster::agrees).expect("they agree before");
+    cluster.until(MINUTE, Cluster::agrees).expect("the cluster converges first");
     let now = cluster.world.now();
     cluster.pass((Instant::ZERO + at.0 + lasts).since(now));
     cluster.serve(0, "late", 1);
@@ -127,7 +127,7 @@ fn cut(nodes: usize, lasts: Duration, seed: u64) -> (Cluster, Option<Duration>) 
 }
 
 #[test]
-fn a_cluster_that_was_cut_in_two_grows_together() {
+fn partitioned_cluster_converges_after_healing() {
     for (nodes, lasts) in [(2, MINUTE), (5, MINUTE), (10, 5 * MINUTE), (40, 2 * MINUTE)] {
         let (cluster, took) = cut(nodes, lasts, 7);
         println!("{nodes} nodes: {took:?}");
@@ -136,7 +136,7 @@ fn a_cluster_that_was_cut_in_two_grows_together() {
 }
 
 #[test]
-fn nodes_that_start_together_have_all_caught_up_soon() {
+fn nodes_started_together_become_ready_in_time() {
     for (nodes, loss) in [(2, 0), (10, 0), (40, 10)] {
         let mut case = case(nodes, 8);
         case.link.loss = Chance::percent(loss);
@@ -150,7 +150,7 @@ fn nodes_that_start_together_have_all_caught_up_soon() {
 }
 
 #[test]
-fn where_datagrams_do_not_get_through_consultations_do_it_all() {
+fn membership_works_over_tcp_sync_when_udp_is_blocked() {
     let mut case = case(6, 9);
     let (only, flaps) = (Traffic::Datagrams, None);
     let (from, to) = ("all".to_owned(), "all".to_owned());
@@ -174,7 +174,7 @@ fn where_datagrams_do_not_get_through_consultations_do_it_all() {
 }
 
 #[test]
-fn a_partition_heals_where_datagrams_do_not_get_through() {
+fn partition_heals_when_udp_is_blocked() {
     let mut case = case(4, 10);
     case.shape.zones = 2;
     let cut = |from: &str, to: &str, only, at, lasts| {
@@ -187,7 +187,7 @@ fn a_partition_heals_where_datagrams_do_not_get_through() {
     ];
     let mut cluster = Cluster::whole(&case, Pace::default());
     cluster.pass(3 * MINUTE);
-    assert!(!cluster.agrees(), "they were cut in two");
+    assert!(!cluster.agrees(), "the cluster should be partitioned");
     let took = cluster.until(5 * MINUTE, |cluster| cluster.agrees() && cluster.trusts());
     println!("{took:?}");
     assert!(took.is_some(), "{:?}", cluster.differs());

@@ -14,7 +14,7 @@ type State = BTreeMap<EndpointId, u8>;
 /// Returns the test endpoint with number `n`. The names vary in length.
 fn endpoint(n: u8) -> EndpointId {
     let name = format!("{}{n}", "service-".repeat(usize::from(n % 4)));
-    EndpointId::parse(name.as_bytes()).expect("it is well-formed")
+    EndpointId::parse(name.as_bytes()).expect("valid endpoint ID")
 }
 
 fn op(n: u8, weight: u8) -> Op {
@@ -38,7 +38,7 @@ fn number(len: usize) -> u64 {
 }
 
 fn length(number: u64) -> usize {
-    usize::try_from(number).expect("a length")
+    usize::try_from(number).expect("the number fits in usize")
 }
 
 /// Returns the state that results from applying the first `head` ops of a log.
@@ -62,7 +62,7 @@ fn state(replica: &Replica) -> State {
 /// Builds a replica that has applied the whole log.
 fn replica(log: &[Op], limits: RingLimits) -> Replica {
     let mut replica = Replica::new(limits);
-    replica.apply(1, log.iter().cloned(), &mut Vec::new()).expect("it starts at the start");
+    replica.apply(1, log.iter().cloned(), &mut Vec::new()).expect("the log starts at op 1");
     replica
 }
 
@@ -86,7 +86,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_replica_is_a_prefix_whatever_comes_in_whatever_order(
+    fn replica_holds_a_log_prefix_under_any_delivery_order(
         log in any_log(40),
         deliveries in prop::collection::vec((any::<prop::sample::Index>(), 0..12_usize), 0..30),
         limits in any_ring(),
@@ -120,7 +120,7 @@ proptest! {
     }
 
     #[test]
-    fn a_ring_holds_as_many_of_the_last_ops_as_its_limits_allow(
+    fn ring_buffer_keeps_the_latest_ops_that_fit_its_limits(
         log in any_log(60),
         limits in any_ring(),
     ) {
@@ -130,7 +130,7 @@ proptest! {
             let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
             ops.len() <= limits.ops && bytes <= limits.bytes
         };
-        let floor = (0..=log.len()).find(|from| fits(*from)).expect("none always fit");
+        let floor = (0..=log.len()).find(|from| fits(*from)).expect("an empty suffix always fits");
         for seq in 0..=log.len() + 2 {
             let after = number(seq);
             match replica.after(after) {
@@ -150,7 +150,10 @@ proptest! {
     }
 
     #[test]
-    fn pages_are_full_and_together_they_are_the_state(log in any_log(40), bytes in 0..120_usize) {
+    fn snapshot_pages_are_full_and_cover_the_whole_state(
+        log in any_log(40),
+        bytes in 0..120_usize,
+    ) {
         let replica = replica(&log, RingLimits::default());
         let (mut after, mut found): (Option<EndpointId>, _) = (None, Vec::new());
         loop {
@@ -164,14 +167,14 @@ proptest! {
             }
             after = found.last().map(|op| op.endpoint.clone());
             let next = replica.page(after.as_ref(), 0).entries;
-            prop_assert!(cost + next[0].wire_bytes() > bytes, "there was room for one more");
+            prop_assert!(cost + next[0].wire_bytes() > bytes, "the page is not full");
         }
         let found: Vec<_> = found.into_iter().map(|op| (op.endpoint, op.weight)).collect();
         prop_assert_eq!(found, fold(&log, replica.head()).into_iter().collect::<Vec<_>>());
     }
 
     #[test]
-    fn fuzzy_pages_and_the_ops_since_are_what_the_writer_had(
+    fn snapshot_fetched_during_writes_matches_the_log_after_replay(
         log in any_log(120),
         known in 0..120_usize,
         start in 0..120_usize,
@@ -191,8 +194,8 @@ proptest! {
         for (added, bytes, count) in turns {
             let head = length(peer.head());
             let more = log[head..log.len().min(head + added)].iter().cloned();
-            peer.apply(number(head) + 1, more, &mut Vec::new()).expect("it is next");
-            match fetch.next().expect("nothing failed yet") {
+            peer.apply(number(head) + 1, more, &mut Vec::new()).expect("the ops follow the head");
+            match fetch.next().expect("the fetch has not failed") {
                 Step::Page { after } => {
                     let page = peer.page(after, bytes);
                     prop_assert_eq!(fetch.page(page), Ok(()));
@@ -230,8 +233,8 @@ proptest! {
         // The fetched replica must behave like one that applied every op: it serves its recent ops
         // to peers, and accepts further ops.
         let head = old.head();
-        let floor = (0..=head).find(|seq| old.after(*seq).is_ok()).expect("none are held");
-        let held = old.after(floor).expect("it was found").map(|(_, op)| op.clone());
+        let floor = (0..=head).find(|seq| old.after(*seq).is_ok()).expect("head is valid");
+        let held = old.after(floor).expect("floor is valid").map(|(_, op)| op.clone());
         let held: Vec<_> = held.collect();
         prop_assert_eq!(&held[..], &log[length(floor)..length(head)]);
         prop_assert!(held.len() <= own_limits.ops);
@@ -242,7 +245,7 @@ proptest! {
     }
 
     #[test]
-    fn a_fetch_bears_any_answer_and_a_failed_one_changes_nothing(
+    fn snapshot_fetch_tolerates_any_response_and_failure_changes_nothing(
         answers in prop::collection::vec(any_answer(), 0..12),
         log in any_log(20),
     ) {
@@ -257,7 +260,7 @@ proptest! {
                 Answer::Behind => fetch.behind(),
             };
             prop_assert!(fetch.len() <= 6);
-            prop_assert!(failed.is_none() || result == Err(failed.expect("it is some")));
+            prop_assert!(failed.is_none() || result == Err(failed.expect("the fetch has failed")));
             failed = failed.or(result.err());
             prop_assert_eq!(fetch.next().err(), failed);
         }
@@ -273,7 +276,7 @@ proptest! {
     }
 
     #[test]
-    fn a_commit_writes_what_differs_and_nothing_else(
+    fn commit_writes_only_changed_endpoints(
         commits in prop::collection::vec(
             prop::collection::vec((0..12_u8, 0..6_u32), 0..20), 0..10),
     ) {
@@ -293,7 +296,7 @@ proptest! {
             prop_assert_eq!(written.start, head + 1);
             prop_assert_eq!(written.end, own.log().head() + 1);
             prop_assert_eq!(own.pending(), 0);
-            let ops = own.log().after(head).expect("it was just written");
+            let ops = own.log().after(head).expect("the committed ops are available");
             let ops: Vec<_> = ops.map(|(_, op)| op.clone()).collect();
             assert_leads(&before, &ops, &wanted);
             let named: BTreeSet<_> = ops.iter().map(|op| &op.endpoint).collect();
@@ -304,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn more_upstreams_never_weigh_less(few in any::<u32>(), more in any::<u32>()) {
+    fn weight_is_monotonic_in_the_upstream_count(few in any::<u32>(), more in any::<u32>()) {
         let (few, more) = (few.min(more), few.max(more));
         prop_assert!(weight_of(few) <= weight_of(more));
         prop_assert!(u32::from(weight_of(few)) <= few);
@@ -336,7 +339,7 @@ fn any_answer() -> impl Strategy<Value = Answer> {
 }
 
 #[test]
-fn weights_are_coarse_and_0_only_for_none() {
+fn weights_are_quantized_and_zero_only_without_upstreams() {
     let weights: BTreeSet<_> = (0..100_000).map(weight_of).collect();
     let steps = [0, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96, 128, 192, 255];
     assert_eq!(weights.into_iter().collect::<Vec<_>>(), steps);
@@ -349,7 +352,7 @@ fn weights_are_coarse_and_0_only_for_none() {
 }
 
 #[test]
-fn flaps_within_one_commit_cancel_out() {
+fn endpoint_flapping_within_one_commit_writes_no_ops() {
     let mut own = Own::new(RingLimits::default());
     own.set(&endpoint(1), 1);
     assert_eq!(own.commit(), 1..2);
@@ -371,18 +374,21 @@ fn flaps_within_one_commit_cancel_out() {
 }
 
 #[test]
-fn numbers_at_the_end_of_all_numbers_are_borne() {
+fn maximum_sequence_numbers_do_not_overflow() {
     let mut replica = replica(&[op(1, 1)], RingLimits::default());
     let ops = [op(2, 1), op(3, 1)];
     let gap = Gap { head: 1, first: u64::MAX };
     assert_eq!(replica.apply(u64::MAX, ops.clone(), &mut Vec::new()), Err(gap));
     let expected = format!("gap in the log: expected op 2 or earlier, got {}", u64::MAX);
     assert_eq!(gap.to_string(), expected);
-    assert_eq!(replica.after(u64::MAX).expect("nothing is behind it").count(), 0);
+    assert_eq!(
+        replica.after(u64::MAX).expect("the last sequence number is a valid cursor").count(),
+        0
+    );
     let mut fetch = fetch(9);
     let last = Page { entries: vec![op(1, 1)], head: u64::MAX, last: true };
-    fetch.page(last).expect("it is the only one");
-    fetch.finish(&mut replica, &mut Vec::new()).expect("it is newer");
+    fetch.page(last).expect("a single page is valid");
+    fetch.finish(&mut replica, &mut Vec::new()).expect("the snapshot is newer than the replica");
     assert_eq!(replica.apply(u64::MAX, ops, &mut Vec::new()), Ok(()));
     assert_eq!((replica.head(), replica.len()), (u64::MAX, 1));
 }
@@ -392,9 +398,9 @@ fn numbers_at_the_end_of_all_numbers_are_borne() {
 fn after_a_page(answer: impl FnOnce(&mut Fetch) -> Result<(), FetchError>) -> FetchError {
     let mut fetch = fetch(2);
     let first = Page { entries: vec![op(4, 1)], head: 7, last: false };
-    fetch.page(first).expect("it is the first one");
+    fetch.page(first).expect("the first page is valid");
     assert_eq!(fetch.next(), Ok(Step::Page { after: Some(&endpoint(4)) }));
-    let error = answer(&mut fetch).expect_err("it is no answer to that");
+    let error = answer(&mut fetch).expect_err("the response is invalid");
     assert_eq!((fetch.next(), fetch.len()), (Err(error), 0));
     let mut old = replica(&[op(9, 1)], RingLimits::default());
     let mut changed = Vec::new();
@@ -408,7 +414,7 @@ fn page(entries: &[Op], head: u64) -> Page {
 }
 
 #[test]
-fn a_page_that_does_not_follow_fails_the_fetch() {
+fn inconsistent_page_fails_the_snapshot_fetch() {
     let failure = |entries: &[Op], head| after_a_page(|fetch| fetch.page(page(entries, head)));
     assert_eq!(failure(&[op(4, 1)], 7), FetchError::OutOfOrder);
     assert_eq!(failure(&[op(0, 1)], 7), FetchError::OutOfOrder);
@@ -420,13 +426,13 @@ fn a_page_that_does_not_follow_fails_the_fetch() {
 }
 
 #[test]
-fn an_answer_out_of_turn_fails_the_fetch() {
+fn unexpected_response_fails_the_snapshot_fetch() {
     assert_eq!(after_a_page(|fetch| fetch.ops(8, [op(1, 1)])), FetchError::OutOfTurn);
     assert_eq!(after_a_page(Fetch::behind), FetchError::OutOfTurn);
     let second = |head| Page { entries: vec![op(8, 1)], head, last: true };
     let then = |answer: fn(&mut Fetch) -> Result<(), FetchError>| {
         after_a_page(|fetch| {
-            fetch.page(second(9)).expect("it follows");
+            fetch.page(second(9)).expect("the next page is valid");
             assert_eq!(fetch.next(), Ok(Step::Ops { after: 7 }));
             answer(fetch)
         })
@@ -441,7 +447,7 @@ fn an_answer_out_of_turn_fails_the_fetch() {
     // A completed fetch also rejects any further response.
     let done = |answer: fn(&mut Fetch) -> Result<(), FetchError>| {
         after_a_page(|fetch| {
-            fetch.page(second(7)).expect("it follows");
+            fetch.page(second(7)).expect("the next page is valid");
             assert_eq!(fetch.next(), Ok(Step::Done));
             answer(fetch)
         })
@@ -451,12 +457,12 @@ fn an_answer_out_of_turn_fails_the_fetch() {
 }
 
 #[test]
-fn a_fetch_never_takes_a_replica_back() {
+fn older_snapshot_never_replaces_a_newer_replica() {
     let log = [op(1, 1), op(2, 1), op(3, 1)];
     let mut old = replica(&log, RingLimits::default());
     let stale = replica(&log[..2], RingLimits::default());
     let mut fetch = fetch(9);
-    fetch.page(stale.page(None, 999)).expect("it is the only one");
+    fetch.page(stale.page(None, 999)).expect("a single page is valid");
     let unfinished = Fetch::new(FetchLimits::default());
     let mut changed = Vec::new();
     let error = fetch.finish(&mut old, &mut changed);
@@ -466,19 +472,21 @@ fn a_fetch_never_takes_a_replica_back() {
 }
 
 #[test]
-fn a_fetch_starts_over_if_the_peer_has_forgotten_the_ops() {
+fn snapshot_fetch_restarts_if_the_peer_has_discarded_the_needed_ops() {
     let mut peer = replica(&[op(1, 1), op(2, 1)], RingLimits { bytes: 999, ops: 1 });
     let mut fetch = fetch(9);
-    fetch.page(peer.page(None, 0)).expect("it is the first one");
-    peer.apply(3, [op(1, 0), op(3, 2)], &mut Vec::new()).expect("they are next");
-    let Step::Page { after } = fetch.next().expect("it goes on") else { panic!("{fetch:?}") };
+    fetch.page(peer.page(None, 0)).expect("the first page is valid");
+    peer.apply(3, [op(1, 0), op(3, 2)], &mut Vec::new()).expect("the ops follow the head");
+    let Step::Page { after } = fetch.next().expect("the fetch continues") else {
+        panic!("{fetch:?}")
+    };
     let rest = peer.page(after, 999);
-    fetch.page(rest).expect("it follows");
+    fetch.page(rest).expect("the next page is valid");
     assert_eq!(fetch.next(), Ok(Step::Ops { after: 2 }));
     assert!(peer.after(2).is_err());
-    fetch.behind().expect("it may start over");
+    fetch.behind().expect("the fetch can restart");
     assert_eq!((fetch.next(), fetch.len()), (Ok(Step::Page { after: None }), 0));
-    fetch.page(peer.page(None, 999)).expect("it is the first one");
+    fetch.page(peer.page(None, 999)).expect("the first page is valid");
     let mut found = Replica::new(RingLimits::default());
     fetch.finish(&mut found, &mut Vec::new()).expect("nothing is left to replay");
     assert_eq!((state(&found), found.head()), (state(&peer), 4));

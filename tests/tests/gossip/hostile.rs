@@ -15,7 +15,7 @@ use pico_core::id::{AskId, Boot};
 use std::slice;
 
 #[test]
-fn a_stranger_gets_one_datagram_at_most_and_no_ops() {
+fn unknown_sender_gets_at_most_one_datagram_and_no_log_data() {
     let mut node = Node::new();
     for at in 0..400 {
         let endpoint = format!("endpoint-{at:04}").parse().unwrap();
@@ -36,7 +36,7 @@ fn a_stranger_gets_one_datagram_at_most_and_no_ops() {
 }
 
 #[test]
-fn what_costs_much_is_answered_twice_in_a_packet_at_most() {
+fn expensive_requests_are_answered_at_most_twice_per_packet() {
     let mut node = Node::new();
     for boot in 1..50 {
         node.hear(&named(boot), &[Message::Member(named(boot))]);
@@ -52,7 +52,7 @@ fn what_costs_much_is_answered_twice_in_a_packet_at_most() {
 }
 
 #[test]
-fn so_many_are_pinged_for_others_at_once_and_no_more() {
+fn concurrent_indirect_probes_for_other_nodes_are_bounded() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
@@ -69,7 +69,7 @@ fn so_many_are_pinged_for_others_at_once_and_no_more() {
 }
 
 #[test]
-fn the_highest_numbers_do_not_make_a_node_unreadable() {
+fn maximum_incarnation_and_generation_still_produce_valid_packets() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
@@ -98,7 +98,7 @@ fn the_highest_numbers_do_not_make_a_node_unreadable() {
 }
 
 #[test]
-fn a_log_does_not_come_to_where_numbers_end() {
+fn log_at_the_maximum_sequence_number_does_not_overflow() {
     let mut node = Node::new();
     let friend = named(2);
     let head = Head { boot: Boot(2), incarnation: 0, head: TOP };
@@ -121,7 +121,7 @@ fn a_log_does_not_come_to_where_numbers_end() {
 }
 
 #[test]
-fn that_a_node_left_is_its_last_word() {
+fn node_sends_nothing_after_its_leave_is_acknowledged() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
@@ -140,7 +140,7 @@ fn that_a_node_left_is_its_last_word() {
 }
 
 #[test]
-fn members_who_come_and_go_do_not_lengthen_the_order_of_probes_for_ever() {
+fn member_churn_does_not_grow_the_probe_list() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
@@ -157,7 +157,7 @@ fn members_who_come_and_go_do_not_lengthen_the_order_of_probes_for_ever() {
 }
 
 #[test]
-fn what_nobody_can_be_told_is_bounded() {
+fn undeliverable_updates_and_tombstones_are_bounded() {
     let mut node = Node::new();
     for part in 0..1_500 {
         let strangers = (0..12).map(|at| named(1_000 + part * 12 + at));
@@ -171,7 +171,7 @@ fn what_nobody_can_be_told_is_bounded() {
 }
 
 #[test]
-fn the_name_of_another_does_not_bury_it() {
+fn known_member_cannot_take_over_the_node_id_of_another() {
     let mut node = Node::new();
     let (two, three) = (named(2), named(3));
     node.hear(&two, &[Message::Member(two.clone()), Message::Member(three.clone())]);
@@ -182,7 +182,7 @@ fn the_name_of_another_does_not_bury_it() {
 }
 
 #[test]
-fn whoever_is_forgotten_as_dead_learns_of_it_and_comes_back() {
+fn forgotten_dead_member_is_told_of_its_death_and_can_refute_it() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
@@ -203,7 +203,7 @@ fn whoever_is_forgotten_as_dead_learns_of_it_and_comes_back() {
 }
 
 #[test]
-fn whoever_is_said_to_live_below_a_floor_is_asked_itself() {
+fn stale_alive_report_of_a_dead_member_triggers_a_direct_probe() {
     let mut node = Node::new();
     let (two, three) = (named(2), named(3));
     let dead = Member { state: State::Dead, ..three.clone() };
@@ -217,7 +217,7 @@ fn whoever_is_said_to_live_below_a_floor_is_asked_itself() {
 }
 
 #[test]
-fn a_node_whose_clock_went_back_finds_out_though_its_earlier_run_is_dead() {
+fn node_restarted_with_an_earlier_clock_raises_its_generation() {
     // From a peer's point of view: it rejects the new instance, and replies with the record that
     // outranks it.
     let mut node = Node::new();
@@ -236,14 +236,14 @@ fn a_node_whose_clock_went_back_finds_out_though_its_earlier_run_is_dead() {
 }
 
 #[test]
-fn a_generation_that_no_clock_says_is_not_believed() {
+fn generation_too_far_in_the_future_is_rejected() {
     let (mut node, friend) = (Node::new(), named(2));
     node.hear(&friend, &[Message::Member(friend.clone())]);
     for generation in [GENERATION_MAX + 1, TOP] {
         let forged = Member { generation, ..named(3) };
         let said = [Message::Member(forged), Message::Ping { seq: 7, target: ME }];
         let answer = sent(&node.hear(&friend, &said), friend.addr);
-        assert!(answer.contains(&Message::Ack { seq: 7 }), "what follows counts");
+        assert!(answer.contains(&Message::Ack { seq: 7 }), "later messages must still be handled");
     }
     assert_eq!((node.state(3), node.gossip.counts().malformed), (None, 2));
     let highest = Member { generation: GENERATION_MAX, ..named(3) };
@@ -267,7 +267,7 @@ fn a_generation_that_no_clock_says_is_not_believed() {
 }
 
 #[test]
-fn nobody_takes_a_name_for_ever() {
+fn node_reclaims_its_id_from_a_forged_maximum_generation() {
     let (mut node, friend) = (Node::new(), named(2));
     let mut other = Node::new();
     for node in [&mut node, &mut other] {
@@ -300,7 +300,7 @@ fn nobody_takes_a_name_for_ever() {
 }
 
 #[test]
-fn those_who_compare_too_often_are_not_answered() {
+fn anti_entropy_requests_are_rate_limited() {
     let (mut node, friend) = (Node::new(), named(2));
     node.hear(&friend, &[Message::Member(friend.clone())]);
     let mut answered = || {
@@ -311,7 +311,7 @@ fn those_who_compare_too_often_are_not_answered() {
         node.pass_among(Duration::from_secs(1), slice::from_ref(&friend));
         answers.iter().filter(|said| said.iter().any(heads)).count()
     };
-    assert_eq!([answered(), answered()], [32, 32], "in a second each");
+    assert_eq!([answered(), answered()], [32, 32], "replies per second");
     // Of the many `Root` messages in one packet, only those that get a reply count toward the rate
     // limit.
     node.hear(&friend, &vec![Message::Root(7); 100]);
@@ -320,7 +320,7 @@ fn those_who_compare_too_often_are_not_answered() {
 }
 
 #[test]
-fn the_longest_member_is_passed_on_with_other_packets() {
+fn largest_member_record_is_still_gossiped() {
     let mut node = Node::new();
     let friend = named(2);
     let notes = (0..8).map(|key| (key, "x".repeat(64).into())).collect();
@@ -339,7 +339,7 @@ fn the_longest_member_is_passed_on_with_other_packets() {
 }
 
 #[test]
-fn heads_with_the_highest_numbers_fit_into_datagrams() {
+fn digest_with_maximum_sequence_numbers_fits_into_datagrams() {
     let mut node = Node::new();
     for boot in 1..46 {
         let risen = Member { incarnation: TOP, ..named(boot) };
@@ -371,7 +371,7 @@ fn heads_with_the_highest_numbers_fit_into_datagrams() {
 }
 
 #[test]
-fn the_bounds_are_those_of_the_specification() {
+fn state_size_limits_match_the_specification() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/gossip.md");
     let text = std::fs::read_to_string(path).unwrap();
     let (_, bounds) = text.split_once("## Bounds").unwrap();

@@ -71,17 +71,17 @@ fn fail(node: &mut Node, (ask, _): (AskId, Boot)) -> Vec<Action> {
 }
 
 #[test]
-fn whoever_cannot_be_consulted_is_not_the_only_one_who_is_asked() {
+fn join_tries_the_next_seed_after_a_failed_sync() {
     let seeds = [named(2), named(3), named(4)];
     let (mut node, mut actions) = joining(&seeds);
     let mut asked = BTreeSet::new();
     for _ in 0..3 {
         let all = consults(&actions);
-        assert_eq!(all.len(), 1, "one at a time");
-        assert!(asked.insert(all[0].1), "each once");
+        assert_eq!(all.len(), 1, "expected one sync request at a time");
+        assert!(asked.insert(all[0].1), "a seed was contacted twice");
         actions = fail(&mut node, all[0]);
     }
-    assert_eq!(consults(&actions), [], "there is nobody else, so it waits");
+    assert_eq!(consults(&actions), [], "no seed is left, so the node must wait");
     // A second later, the node starts another round of sync requests.
     let actions = node.pass(SECOND);
     let again: Vec<_> = consults(&actions);
@@ -91,30 +91,30 @@ fn whoever_cannot_be_consulted_is_not_the_only_one_who_is_asked() {
 }
 
 #[test]
-fn whoever_does_not_answer_a_consultation_is_not_waited_for_alone() {
+fn join_tries_another_seed_while_a_sync_is_unanswered() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
     let later = consults(&node.pass(SECOND));
     let second = later.iter().find(|(_, to)| *to != first.1).unwrap();
     assert_eq!(ready(&answer(&mut node, *second, &[])), Some(true));
-    assert_eq!(ready(&answer(&mut node, first, &[])), None, "once is enough");
+    assert_eq!(ready(&answer(&mut node, first, &[])), None, "readiness must be reported only once");
 }
 
 #[test]
-fn nobody_waits_for_what_the_dead_served() {
+fn readiness_does_not_wait_for_the_log_of_a_dead_member() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
     let other = if first.1 == Boot(2) { &seeds[1] } else { &seeds[0] };
     let actions = answer(&mut node, first, &[heads(other, 7)]);
-    assert_eq!(ready(&actions), None, "its log is missing");
+    assert_eq!(ready(&actions), None, "the peer's log is still missing");
     let actions = node.hear(&named(first.1.0), &[dead(other)]);
     assert_eq!(ready(&actions), Some(true));
 }
 
 #[test]
-fn nobody_waits_for_what_an_earlier_run_served() {
+fn readiness_does_not_wait_for_the_log_of_a_replaced_instance() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
@@ -126,24 +126,24 @@ fn nobody_waits_for_what_an_earlier_run_served() {
 }
 
 #[test]
-fn whoever_has_yet_to_catch_up_does_not_say_when_others_are_ready() {
+fn sync_with_a_peer_that_is_still_joining_does_not_make_a_node_ready() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
     let actions = answer(&mut node, first, &[Message::Joining]);
     assert_eq!(ready(&actions), None);
     let second = consults(&actions)[0];
-    assert_ne!(first.1, second.1, "another may know more");
+    assert_ne!(first.1, second.1, "the node must try another seed");
     let known = named(second.1.0);
     let actions = answer(&mut node, second, &[heads(&known, 1)]);
-    assert_eq!(ready(&actions), None, "its log is missing");
+    assert_eq!(ready(&actions), None, "the peer's log is still missing");
     let op = Op { endpoint: "web".parse().unwrap(), weight: 1 };
     let actions = node.hear(&known, &[Message::Ops { boot: known.boot, first: 1, ops: vec![op] }]);
     assert_eq!(ready(&actions), Some(true));
 }
 
 #[test]
-fn what_an_answer_has_no_room_for_is_wanted_at_once_of_who_gave_it() {
+fn partial_sync_response_is_continued_immediately_with_the_same_peer() {
     let seeds = [named(2), named(3), named(4)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
@@ -155,7 +155,7 @@ fn what_an_answer_has_no_room_for_is_wanted_at_once_of_who_gave_it() {
         let (open, wants) = wanted(&actions);
         assert_eq!(open.1, first.1);
         let of = node.gossip.directory(wants[0].0).map(Replica::head);
-        assert_eq!(of, Some(wants[0].1), "from where it is known on");
+        assert_eq!(of, Some(wants[0].1), "the request must start at the replica's head");
         let op = |at| Op { endpoint: format!("e-{at}").parse().unwrap(), weight: 1 };
         let (boot, after) = wants[0];
         let ops = (after + 1..=after + 5).map(op).collect();
@@ -166,7 +166,7 @@ fn what_an_answer_has_no_room_for_is_wanted_at_once_of_who_gave_it() {
 }
 
 #[test]
-fn who_answers_without_bringing_anything_is_not_asked_on_and_on() {
+fn join_stops_syncing_with_a_peer_that_makes_no_progress() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
@@ -200,17 +200,17 @@ fn wanted(actions: &[Action]) -> Wanted {
     assert_eq!(all.len(), 1, "{actions:?}");
     let (open, wants) = all.remove(0);
     let logs: BTreeSet<Boot> = wants.iter().map(|(boot, _)| *boot).collect();
-    assert_eq!(logs.len(), wants.len(), "each log once");
+    assert_eq!(logs.len(), wants.len(), "a log was requested twice");
     (open, wants)
 }
 
 #[test]
-fn those_who_start_together_do_not_wait_for_each_other() {
+fn nodes_joining_together_do_not_wait_for_each_other() {
     is_soon_ready_among_joining(joining(&[named(2), named(3)]));
 }
 
 #[test]
-fn those_who_start_together_are_as_soon_ready_when_seeds_are_slow_to_look_up() {
+fn nodes_joining_together_become_ready_despite_slow_seed_lookup() {
     is_soon_ready_among_joining(joining_after(SECOND, &[named(2), named(3)]));
 }
 
@@ -230,11 +230,11 @@ fn is_soon_ready_among_joining((mut node, mut actions): (Node, Vec<Action>)) {
             return;
         }
     }
-    panic!("it never was ready");
+    panic!("the node never became ready");
 }
 
 #[test]
-fn who_has_yet_to_catch_up_says_so() {
+fn sync_response_reports_that_the_node_is_still_joining() {
     let ask = |node: &mut Node| {
         let all = Message::Heads { scope: Scope::All, heads: Vec::new() };
         let bytes = packet(Boot(9), &[all]).freeze();
@@ -250,11 +250,11 @@ fn who_has_yet_to_catch_up_says_so() {
     assert!(!ask(&mut node));
     let mut first = Node::new();
     first.gossip.handle(first.now, Input::Seeds(Vec::new()));
-    assert!(!ask(&mut first), "there was nobody to wait for");
+    assert!(!ask(&mut first), "a node without seeds is not joining");
 }
 
 #[test]
-fn seeds_that_become_known_later_are_asked_at_once() {
+fn newly_added_seeds_are_contacted_immediately() {
     let mut node = Node::new();
     node.gossip.handle(node.now, Input::Seeds(vec![addr(70)]));
     assert_eq!(sent(&node.actions(), addr(70)).len(), 2);
@@ -265,7 +265,7 @@ fn seeds_that_become_known_later_are_asked_at_once() {
 }
 
 #[test]
-fn those_who_have_left_do_not_keep_the_dead_from_being_asked() {
+fn dead_members_are_still_probed_after_many_members_have_left() {
     let mut node = Node::new();
     for boot in 1_000..1_900 {
         let other = named(boot);
@@ -280,7 +280,7 @@ fn those_who_have_left_do_not_keep_the_dead_from_being_asked() {
 }
 
 #[test]
-fn a_namesake_that_answers_is_the_end_of_the_doubt() {
+fn live_duplicate_node_id_is_reported_once_and_not_taken_over() {
     let mut node = Node::new();
     let namesake = Member { boot: Boot(7), generation: 90, ..member(ME.0, "node-100") };
     let actions = node.hear(&named(2), &[Message::Member(namesake.clone())]);
@@ -304,7 +304,7 @@ fn a_namesake_that_answers_is_the_end_of_the_doubt() {
 }
 
 #[test]
-fn the_last_word_is_said_by_consultations_where_datagrams_do_not_get_through() {
+fn leave_is_announced_over_tcp_sync_when_udp_is_blocked() {
     let mut node = Node::new();
     node.gossip.handle(node.now, Input::Seeds(Vec::new()));
     let friend = named(2);
@@ -335,17 +335,17 @@ fn the_last_word_is_said_by_consultations_where_datagrams_do_not_get_through() {
 }
 
 #[test]
-fn the_last_word_is_said_otherwise_too_when_nobody_confirms_it() {
+fn unacknowledged_leave_falls_back_to_tcp_sync() {
     let mut node = Node::new();
     node.gossip.handle(node.now, Input::Seeds(Vec::new()));
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
     node.gossip.handle(node.now, Input::Leave);
-    assert_eq!(consults(&node.actions()), [], "datagrams first");
+    assert_eq!(consults(&node.actions()), [], "the leave must use datagrams first");
     let mut last = Vec::new();
     while last.is_empty() {
         let actions = node.pass(Duration::from_millis(10));
-        assert!(!actions.contains(&Action::Left), "it was not even tried");
+        assert!(!actions.contains(&Action::Left), "the node left without a sync request");
         let farewell = |(ask, to): (AskId, Boot)| (to == friend.boot).then_some((ask, to));
         last = consults(&actions).into_iter().filter_map(farewell).collect();
     }
@@ -353,7 +353,7 @@ fn the_last_word_is_said_otherwise_too_when_nobody_confirms_it() {
 }
 
 #[test]
-fn a_head_that_is_wrong_is_not_asked_after_for_ever_while_the_log_grows() {
+fn node_stops_requesting_ops_for_a_bogus_log_position() {
     let mut node = Node::new();
     let (friend, liar) = (named(2), named(3));
     node.hear(&friend, &[Message::Member(friend.clone()), Message::Member(liar.clone())]);
@@ -367,6 +367,6 @@ fn a_head_that_is_wrong_is_not_asked_after_for_ever_while_the_log_grows() {
         let said = [sent(&actions, friend.addr), sent(&actions, liar.addr)].concat();
         wanted.push(said.iter().filter(|said| matches!(said, Message::Want { .. })).count());
     }
-    assert!(wanted[0] > 0, "it is believed at first");
+    assert!(wanted[0] > 0, "the node must request the ops at first");
     assert_eq!(wanted[60..].iter().sum::<usize>(), 0, "{wanted:?}");
 }

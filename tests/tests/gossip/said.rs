@@ -15,7 +15,7 @@ use pico_core::gossip::{Action, Input, Member, State};
 use pico_core::id::Boot;
 
 #[test]
-fn another_cluster_is_counted_and_not_listened_to() {
+fn packets_from_another_cluster_are_counted_and_ignored() {
     let (mut node, friend) = (Node::new(), named(2));
     let mut bytes = BytesMut::new();
     Envelope { cluster: "other", from: friend.boot }.put(&mut bytes);
@@ -27,7 +27,7 @@ fn another_cluster_is_counted_and_not_listened_to() {
 }
 
 #[test]
-fn only_a_member_itself_says_that_it_has_left() {
+fn only_a_member_itself_can_announce_its_leave() {
     let [friend, other] = [named(2), named(3)];
     let mut node = among(&[friend.clone(), other.clone()]);
     let said = Standing { boot: other.boot, incarnation: 0, state: State::Left, by: friend.boot };
@@ -39,7 +39,7 @@ fn only_a_member_itself_says_that_it_has_left() {
 }
 
 #[test]
-fn who_is_held_dead_by_one_whom_it_holds_dead_answers_that_it_lives() {
+fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
     node.hear(&named(3), &[dead(&friend)]);
@@ -62,7 +62,7 @@ fn who_is_held_dead_by_one_whom_it_holds_dead_answers_that_it_lives() {
 }
 
 #[test]
-fn who_is_held_dead_by_one_whom_it_holds_alive_tells_it_again() {
+fn node_repeats_its_refutation_when_a_live_peer_repeats_a_stale_death() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
     let stale = Standing { boot: ME, incarnation: 0, state: State::Dead, by: Boot(2) };
@@ -79,7 +79,7 @@ fn who_is_held_dead_by_one_whom_it_holds_alive_tells_it_again() {
 }
 
 #[test]
-fn who_refutes_a_suspicion_does_not_die_of_it() {
+fn member_that_refutes_a_suspicion_stays_alive() {
     let [friend, one, other] = [named(2), named(3), named(4)];
     let friends = [friend.clone(), one.clone(), other.clone()];
     let mut node = among(&friends);
@@ -96,7 +96,7 @@ fn who_refutes_a_suspicion_does_not_die_of_it() {
 }
 
 #[test]
-fn however_many_tell_of_a_suspicion_it_is_one() {
+fn relayed_suspicion_does_not_count_as_an_independent_confirmation() {
     let friends: Vec<Member> = (2..9).map(named).collect();
     let [accused, others @ ..] = &friends[..] else { panic!() };
     let [told, confirmed] = [false, true].map(|accuse| {
@@ -115,7 +115,7 @@ fn however_many_tell_of_a_suspicion_it_is_one() {
 }
 
 #[test]
-fn who_suspects_one_that_is_gone_is_told_so_and_says_no_more() {
+fn suspicion_of_a_dead_or_departed_member_is_corrected_without_a_loop() {
     let [friend, other] = [named(2), named(3)];
     let left = standing(&other, State::Left);
     for (gone, state, by) in [(dead(&other), State::Dead, ME), (left, State::Left, other.boot)] {
@@ -142,7 +142,7 @@ fn who_suspects_one_that_is_gone_is_told_so_and_says_no_more() {
 }
 
 #[test]
-fn a_death_that_others_hold_is_an_accusation_and_may_be_refuted() {
+fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let suspect = named(12);
     let agree = |node: &mut Node, by: &Member| {
@@ -185,7 +185,7 @@ fn accusation(of: &Member) -> Standing {
 }
 
 #[test]
-fn what_a_member_served_is_served_no_more_once_it_is_dead() {
+fn endpoints_of_a_dead_member_are_withdrawn() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
     let op = |weight| Op { endpoint: "web".parse().unwrap(), weight };
@@ -197,7 +197,7 @@ fn what_a_member_served_is_served_no_more_once_it_is_dead() {
 }
 
 #[test]
-fn a_node_that_drains_says_so() {
+fn draining_node_announces_the_leaving_state() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
     node.gossip.handle(node.now, Input::Drain);
@@ -211,7 +211,7 @@ fn a_node_that_drains_says_so() {
 }
 
 #[test]
-fn the_dead_are_asked_now_and_then_whether_they_live() {
+fn dead_members_are_probed_periodically() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
     node.hear(&named(3), &[dead(&friend)]);
@@ -223,7 +223,7 @@ fn the_dead_are_asked_now_and_then_whether_they_live() {
 }
 
 #[test]
-fn what_others_did_not_answer_while_a_node_slept_is_not_held_against_them() {
+fn probe_missed_during_a_local_suspension_raises_no_suspicion() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
     node.pass_among(Duration::from_secs(5), &friends);
@@ -267,7 +267,7 @@ fn after_a_mass_death(node: &mut Node, friends: &[Member]) -> Vec<(Boot, Boot)> 
 }
 
 #[test]
-fn who_was_heard_of_lately_is_asked_to_help() {
+fn indirect_probes_go_through_recently_seen_members() {
     let friends: Vec<Member> = (2..42).map(named).collect();
     let mut node = among(&friends);
     for friend in friends.iter().take(3) {
@@ -279,7 +279,7 @@ fn who_was_heard_of_lately_is_asked_to_help() {
 }
 
 #[test]
-fn a_node_trusts_its_own_ears_as_long_as_a_helper_says_no() {
+fn local_health_stays_good_while_indirect_probes_return_nacks() {
     let friends: Vec<Member> = (2..42).map(named).collect();
     let mut node = among(&friends);
     for friend in friends.iter().take(3) {
@@ -294,7 +294,7 @@ fn a_node_trusts_its_own_ears_as_long_as_a_helper_says_no() {
 }
 
 #[test]
-fn who_is_dead_as_soon_as_others_agree_is_no_sign_that_the_node_slept() {
+fn suspicion_timeout_shortened_into_the_past_does_not_affect_local_health() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let suspect = named(12);
     let mut node = among(&friends);
@@ -319,7 +319,7 @@ fn who_is_dead_as_soon_as_others_agree_is_no_sign_that_the_node_slept() {
 }
 
 #[test]
-fn ops_that_did_not_come_are_asked_for_again() {
+fn missing_log_ops_are_requested_again() {
     let friend = named(2);
     let mut node = among(std::slice::from_ref(&friend));
     let heads = vec![Head { boot: friend.boot, incarnation: 0, head: 5 }];
@@ -331,7 +331,7 @@ fn ops_that_did_not_come_are_asked_for_again() {
 }
 
 #[test]
-fn news_of_a_member_that_comes_when_it_is_quiet_goes_out_at_once_and_then_in_rounds() {
+fn first_update_after_a_quiet_period_is_gossiped_immediately_then_in_rounds() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let mut node = among(&friends);
     node.pass_among(Duration::from_secs(30), &friends);
@@ -346,18 +346,18 @@ fn news_of_a_member_that_comes_when_it_is_quiet_goes_out_at_once_and_then_in_rou
             let tells = |one: &Message| matches!(one, Message::Member(of) if of.boot == Boot(11));
             let pings = |one: &Message| matches!(one, Message::Ping { .. });
             let times = said.iter().filter(|one| tells(one)).count();
-            assert!(times < 2, "the same twice, in one datagram: {said:?}");
+            assert!(times < 2, "duplicate update in one datagram: {said:?}");
             times == 1 && !said.iter().any(pings)
         };
         friends.iter().filter(round).count()
     };
-    assert_eq!(told(20), 3, "at once");
-    assert_eq!(told(79), 0, "but no more often than ever");
+    assert_eq!(told(20), 3, "the first round must start immediately");
+    assert_eq!(told(79), 0, "the next round must wait for the gossip interval");
     assert_eq!(told(21), 3);
 }
 
 #[test]
-fn what_was_asked_for_in_vain_is_missing_until_its_writer_says_otherwise() {
+fn replication_lag_is_reported_until_ops_arrive_or_the_writer_retracts_them() {
     let friends = [named(2), named(3)];
     let [writer, other] = &friends;
     let heads = |head| {
@@ -376,7 +376,11 @@ fn what_was_asked_for_in_vain_is_missing_until_its_writer_says_otherwise() {
     node.hear(other, &[heads(5)]);
     assert!(wants(&node.pass_among(Duration::from_secs(10), &friends)) > 10);
     let later = node.pass_among(Duration::from_secs(10), &friends);
-    assert_eq!((wants(&later), lag(&node)), (0, (1, 5)), "it has given up, and says what it lacks");
+    assert_eq!(
+        (wants(&later), lag(&node)),
+        (0, (1, 5)),
+        "the node must stop requesting the ops and report the lag"
+    );
     // Only the log's writer can retract a head. A lower head from another member proves nothing.
     node.hear(other, &[heads(0)]);
     assert_eq!(lag(&node), (1, 5));

@@ -20,7 +20,7 @@ use pico_sim::gossip::Cluster;
 use std::path::Path;
 
 #[test]
-fn every_vector_opens_as_it_says() {
+fn encrypted_packets_match_the_test_vectors() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/gossip/sealed.txt");
     let text = std::fs::read_to_string(path).unwrap();
     let count = text.split("\n\n").filter(|case| case.starts_with("case: ")).map(holds).count();
@@ -113,7 +113,7 @@ fn held(machine: &Machine) -> String {
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
 #[test]
-fn what_is_forged_altered_or_of_others_changes_nothing() {
+fn forged_altered_or_foreign_datagrams_change_no_state() {
     let said = [Message::Member(member(2)), Message::Ping { seq: 1, target: Boot(0) }];
     let bytes = inside(2, &said);
     let plain = {
@@ -152,7 +152,7 @@ fn what_is_forged_altered_or_of_others_changes_nothing() {
 }
 
 #[test]
-fn what_does_not_open_is_told_once_a_minute() {
+fn decryption_failures_are_reported_once_a_minute() {
     let mut node = machine(1, &[1]);
     let mut told = 0;
     for second in 0..120 {
@@ -167,7 +167,7 @@ fn what_does_not_open_is_told_once_a_minute() {
 }
 
 #[test]
-fn what_was_for_an_earlier_boot_is_no_wonder_and_is_not_told() {
+fn datagram_for_an_earlier_instance_is_counted_but_not_reported() {
     let mut node = machine(1, &[1]);
     let late = sealer(2, "pico", 1).seal(Boot(9), &inside(2, &[]));
     assert_eq!(hear(&mut node, 2, &late), []);
@@ -175,7 +175,7 @@ fn what_was_for_an_earlier_boot_is_no_wonder_and_is_not_told() {
 }
 
 #[test]
-fn what_is_replayed_changes_nothing() {
+fn replayed_datagrams_change_no_state() {
     let (mut node, mut other) = (machine(1, &[1]), sealer(2, "pico", 1));
     let alive = other.seal(Boot(1), &inside(2, &[Message::Member(member(2))]));
     let risen = Member { incarnation: 3, ..member(2) };
@@ -193,7 +193,7 @@ fn what_is_replayed_changes_nothing() {
 }
 
 #[test]
-fn what_an_earlier_boot_was_told_tells_the_next_one_nothing() {
+fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let mut other = sealer(2, "pico", 1);
     let said = [
         Message::Member(member(2)),
@@ -230,7 +230,7 @@ fn what_an_earlier_boot_was_told_tells_the_next_one_nothing() {
 }
 
 #[test]
-fn a_sealed_datagram_is_never_longer_than_others() {
+fn encrypted_datagrams_stay_within_the_size_limit() {
     let (mut node, mut other) = (machine(1, &[1]), sealer(2, "pico", 1));
     for at in 0..400 {
         let endpoint = format!("endpoint-{at:05}").parse().unwrap();
@@ -277,7 +277,7 @@ fn agree(cluster: &mut Cluster) {
 }
 
 #[test]
-fn nodes_with_keys_find_each_other() {
+fn nodes_with_the_same_key_form_a_cluster() {
     for nodes in [2, 3, 20] {
         let mut cluster = cluster(nodes, &[1]);
         agree(&mut cluster);
@@ -290,7 +290,7 @@ fn nodes_with_keys_find_each_other() {
 }
 
 #[test]
-fn a_node_with_another_key_or_none_finds_nobody() {
+fn node_with_a_wrong_or_missing_key_cannot_join() {
     for keys in [&[2][..], &[]] {
         let mut cluster = cluster(3, &[1]);
         agree(&mut cluster);
@@ -307,7 +307,7 @@ fn a_node_with_another_key_or_none_finds_nobody() {
 }
 
 #[test]
-fn keys_are_rotated_without_anybody_being_lost() {
+fn rolling_key_rotation_causes_no_false_deaths() {
     let mut cluster = cluster(4, &[1]);
     agree(&mut cluster);
     for keys in [&[1, 2][..], &[2, 1], &[2]] {

@@ -14,7 +14,7 @@ use pico_core::gossip::{Action, Input, Member};
 use pico_core::id::{AskId, Boot};
 
 #[test]
-fn an_answer_about_a_snapshot_that_is_no_longer_wanted_is_not_taken_for_the_next_one() {
+fn response_to_an_abandoned_snapshot_request_is_ignored() {
     let [owner, other] = [named(2), named(3)];
     let mut node = among(&[owner.clone(), other.clone()]);
     // The peer's ring buffer of ops does not reach back far enough, so the node requests a
@@ -38,7 +38,7 @@ fn an_answer_about_a_snapshot_that_is_no_longer_wanted_is_not_taken_for_the_next
 }
 
 #[test]
-fn a_snapshot_of_a_log_that_is_being_written_to_is_complete() {
+fn snapshot_fetch_completes_while_the_log_grows() {
     let [owner, other] = [named(2), named(3)];
     let mut node = among(&[owner.clone(), other.clone()]);
     let boot = owner.boot;
@@ -64,7 +64,7 @@ fn a_snapshot_of_a_log_that_is_being_written_to_is_complete() {
 }
 
 #[test]
-fn snapshots_for_which_there_is_no_room_yet_are_fetched_when_there_is() {
+fn queued_snapshot_fetches_start_as_soon_as_a_slot_is_free() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let mut node = among(&friends);
     let other = &friends[0];

@@ -14,7 +14,7 @@ use std::path::Path;
 const FILES: [(&str, usize); 3] = [("messages", 40), ("malformed", 100), ("strange", 10)];
 
 #[test]
-fn every_vector_is_read_and_written_as_it_says() {
+fn packets_encode_and_decode_as_in_the_test_vectors() {
     for (name, least) in FILES {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors/gossip");
         let text = std::fs::read_to_string(folder.join(name).with_extension("txt")).unwrap();
@@ -25,7 +25,7 @@ fn every_vector_is_read_and_written_as_it_says() {
 }
 
 #[test]
-fn a_million_endpoints_of_20_bytes_at_ten_nodes_cost_less_than_19_megabytes() {
+fn snapshots_of_a_million_endpoints_fit_in_19_megabytes() {
     let digit = |at: u64| char::from_digit(u32::try_from(at % 36).unwrap(), 36).unwrap();
     let name = |at: u64| -> String {
         // Use pseudorandom names, so that prefix compression saves as little as possible.
