@@ -270,32 +270,32 @@
   file: core/src/http1/client/reading.rs
   find: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered)"
   replace: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered) | true"
-  killed-by: { tests: [http1::client::a_switch_to_what_was_not_offered_is_no_response] }
+  killed-by: { tests: [http1::client::upgrade_to_a_protocol_that_was_not_offered_fails] }
 - name: a-host-may-be-anything
   file: core/src/http1/framing.rs
   find: host.is_empty() || valid_authority(host)
   replace: host.is_empty() || !host.is_empty()
-  killed-by: { tests: [http1::framing::a_host_is_one_host_with_or_without_a_port] }
+  killed-by: { tests: [http1::framing::host_header_must_be_one_host_with_an_optional_port] }
 - name: a-target-may-have-a-fragment
   file: core/src/http1/framing.rs
   find: "if formed && !target.contains(&b'#')"
   replace: if formed
-  killed-by: { tests: [http1::framing::heads_that_break_the_grammar_are_refused] }
+  killed-by: { tests: [http1::framing::malformed_request_lines_and_headers_are_rejected] }
 - name: a-client-that-pauses-in-its-body-makes-the-service-late
   file: core/src/call/mod.rs
   find: "&& !(owes && self.upload.awaits_sender())"
   replace: "&& !(owes && !self.upload.awaits_sender())"
-  killed-by: { tests: [http1::duties::requests::a_client_may_pause_in_its_body] }
+  killed-by: { tests: [http1::duties::requests::response_timeout_starts_only_after_the_request_body] }
 - name: who-waits-to-be-asked-for-a-body-makes-nobody-late
   file: core/src/http1/server/mod.rs
   find: self.conn.wants_body() && !self.exchange.expects
   replace: self.conn.wants_body()
-  killed-by: { tests: [http1::duties::expect::the_service_says_nothing_and_the_client_waits_on] }
+  killed-by: { tests: [http1::duties::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: a-request-that-begins-no-call-has-the-id-of-the-next
   file: core/src/server/client/mod.rs
   find: self.salt.wrapping_add(self.requests)
   replace: self.salt
-  killed-by: { tests: [http1::duties::requests::every_request_of_a_connection_has_an_id_of_its_own] }
+  killed-by: { tests: [http1::duties::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: what-a-drain-cuts-has-no-line
   file: core/src/server/worker/count.rs
   find: connection::Action::Note(note) => self.note(*note),
@@ -310,39 +310,39 @@
   file: core/src/http1/server/ending.rs
   find: if self.exchange.expects { response_timeout
   replace: if self.exchange.expects && self.eof { response_timeout
-  killed-by: { tests: [http1::server::whoever_waits_to_be_asked] }
+  killed-by: { tests: [http1::server::body_timeout_is_paused, http1::server::wait_for_100_continue] }
 - name: who-waits-to-be-asked-for-a-body-waits-for-ever
   file: core/src/http1/server/ending.rs
   find: response_timeout.min(idle_timeout)
   replace: response_timeout.max(idle_timeout)
-  killed-by: { tests: [http1::server::whoever_waits_to_be_asked_for_a_body_does_not_wait_for_ever] }
+  killed-by: { tests: [http1::server::wait_for_100_continue_is_bounded] }
 - name: a-fin-in-a-request-resets-the-connection
   file: core/src/http1/server/ending.rs
   find: |-
     self.conn.outbox = Outbox::new();
                 self.conn.close_by_fin(Reason::ConnectionLost);
   replace: self.conn.close(Reason::ConnectionLost);
-  killed-by: { tests: [http1::server_end::a_fin_in] }
+  killed-by: { tests: [http1::server_end::fin_during] }
 - name: who-stops-sending-at-a-response-is-cut
   file: core/src/http1/server/reading.rs
   find: if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
   replace: if self.conn.eof {
-  killed-by: { tests: [http1::server_end::who_stops_sending_at_a_response_gets_the_whole_of_it] }
+  killed-by: { tests: [http1::server_end::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
 - name: trailers-that-connection-names-pass
   file: core/src/http1/rules.rs
   find: if !self.0.is_empty() {
   replace: if self.0.len() > 1_000 {
-  killed-by: { tests: [http1::server::trailers_that_connection_names_are_of_this_hop] }
+  killed-by: { tests: [http1::server::trailers_named_in_connection_are_removed] }
 - name: somebody-elses-word-on-trailers-is-passed-on
   file: core/src/http1/rules.rs
   find: fields.has_token("te", "trailers") && fields.has_token("connection", "te")
   replace: fields.has_token("te", "trailers")
-  killed-by: { tests: [http1::rules::who_keeps_trailers_says_so_for_this_hop] }
+  killed-by: { tests: [http1::rules::te_trailers_counts_only_when_connection_lists_te] }
 - name: a-426-does-not-say-what-it-wants
   file: core/src/http1/rules.rs
   find: "[StatusCode::SWITCHING_PROTOCOLS, StatusCode::UPGRADE_REQUIRED].contains(&status)"
   replace: "[StatusCode::SWITCHING_PROTOCOLS].contains(&status)"
-  killed-by: { tests: [http1::rules::a_101_and_a_426_say_by_upgrade_what_they_mean] }
+  killed-by: { tests: [http1::rules::only_101_and_426_responses_keep_the_upgrade_header] }
 - name: a-service-that-is-done-with-is-reset
   file: core/src/agent/io.rs
   find: idle.then_some(Action::Finish(conn))

@@ -47,7 +47,7 @@ fn statuses(actions: &[Action]) -> Vec<u16> {
 }
 
 #[test]
-fn requests_are_framed_as_their_heads_say() {
+fn request_body_uses_content_length_or_else_chunked_encoding() {
     let mut rig = Rig::client();
     rig.ask("POST", &[("Host", "a"), ("Content-Length", "5")], false);
     rig.body(b"hello", true);
@@ -64,7 +64,7 @@ fn requests_are_framed_as_their_heads_say() {
 }
 
 #[test]
-fn a_request_that_contradicts_its_length_fails() {
+fn request_body_that_contradicts_content_length_fails() {
     for lengths in [&["5"][..], &["0", "0"], &["+0"]] {
         let mut rig = Rig::client();
         let list: Vec<_> = lengths.iter().map(|l| ("Content-Length", *l)).collect();
@@ -85,7 +85,7 @@ fn a_request_that_contradicts_its_length_fails() {
 }
 
 #[test]
-fn exchanges_follow_one_another() {
+fn connection_is_reused_for_consecutive_requests() {
     let mut rig = reused();
     assert!(!rig.machine.is_idle());
     rig.feed(
@@ -114,14 +114,14 @@ fn interim_responses_come_before_the_final_one() {
 }
 
 #[test]
-fn interim_responses_are_bounded() {
+fn number_of_interim_responses_is_bounded() {
     let mut rig = asked("GET");
     rig.feed("HTTP/1.1 100 Continue\r\n\r\n".repeat(1001));
     assert_eq!(failed(&rig.actions()), Some((Reason::BadResponse, true)));
 }
 
 #[test]
-fn responses_without_bodies_end_with_their_heads() {
+fn responses_to_head_and_204_and_304_have_no_body() {
     for (method, status) in [("HEAD", 200), ("GET", 204), ("GET", 304)] {
         let mut rig = asked(method);
         rig.feed(format!("HTTP/1.1 {status} X\r\nContent-Length: 5\r\n\r\n"));
@@ -160,7 +160,7 @@ fn a_connection_is_reused_only_if_both_sides_allow() {
 }
 
 #[test]
-fn a_response_before_the_end_of_the_request_is_delivered_and_ends_the_connection() {
+fn early_error_response_is_delivered_and_closes_the_connection() {
     let mut rig = Rig::client();
     rig.ask("POST", &[("Host", "a")], false);
     rig.out();
@@ -172,7 +172,7 @@ fn a_response_before_the_end_of_the_request_is_delivered_and_ends_the_connection
 }
 
 #[test]
-fn a_connection_on_which_a_body_may_be_taken_for_a_request_is_not_used_again() {
+fn connection_is_not_reused_if_expect_got_no_100_continue() {
     let refused = "HTTP/1.1 401 No\r\nContent-Length: 0\r\n\r\n";
     let [ask, hint] = ["HTTP/1.1 100 Continue\r\n\r\n", "HTTP/1.1 103 Hint\r\n\r\n"];
     for (before, idle) in [
@@ -196,7 +196,7 @@ fn a_connection_on_which_a_body_may_be_taken_for_a_request_is_not_used_again() {
 }
 
 #[test]
-fn what_comes_on_an_idle_connection_closes_it() {
+fn data_or_eof_on_an_idle_connection_closes_it() {
     let mut rig = asked("GET");
     rig.feed(format!("{EMPTY}x"));
     let actions = rig.actions();
@@ -208,7 +208,7 @@ fn what_comes_on_an_idle_connection_closes_it() {
 }
 
 #[test]
-fn a_failure_says_whether_the_request_may_have_been_seen() {
+fn failure_reports_whether_the_service_may_have_received_the_request() {
     // No byte of the request was sent.
     let mut rig = Rig::client();
     rig.ask("GET", &[], true);
@@ -234,7 +234,7 @@ fn a_failure_says_whether_the_request_may_have_been_seen() {
 }
 
 #[test]
-fn an_answer_to_no_request_is_not_taken_for_one() {
+fn response_that_arrives_before_the_request_is_sent_is_rejected() {
     let mut rig = asked("GET");
     rig.feed(EMPTY);
     rig.actions();
@@ -245,7 +245,7 @@ fn an_answer_to_no_request_is_not_taken_for_one() {
 }
 
 #[test]
-fn responses_of_old_devices_are_read_as_browsers_read_them() {
+fn legacy_responses_are_parsed_as_leniently_as_in_browsers() {
     for (text, field, body) in [
         ("HTTP/1.0 200 OK\r\nA: b\r\nTransfer-Encoding: identity\r\n\r\nok", "b", "ok"),
         (
@@ -297,7 +297,7 @@ fn responses_of_old_devices_are_read_as_browsers_read_them() {
 }
 
 #[test]
-fn responses_that_cannot_be_read_fail() {
+fn malformed_responses_fail_the_request() {
     for text in [
         "HTTP/2 200\r\n\r\n",
         "HTTP/1.1 20 OK\r\n\r\n",
@@ -330,7 +330,7 @@ fn responses_that_cannot_be_read_fail() {
 }
 
 #[test]
-fn an_upgrade_turns_both_directions_raw() {
+fn upgrade_switches_both_directions_to_raw_bytes() {
     let mut rig = Rig::client();
     let head = request("GET", "/", &[("Host", "a"), ("Upgrade", "x")]);
     rig.input(Input::Request { head, end: false, upgrade: true });
@@ -349,7 +349,7 @@ fn an_upgrade_turns_both_directions_raw() {
 }
 
 #[test]
-fn a_switch_to_what_was_not_offered_is_no_response() {
+fn upgrade_to_a_protocol_that_was_not_offered_fails() {
     let offer = [("Host", "a"), ("Upgrade", "x/1, Y"), ("Upgrade", "z")];
     for (granted, switches) in [
         ("Upgrade: x\r\n", true),
@@ -379,7 +379,7 @@ fn a_switch_to_what_was_not_offered_is_no_response() {
 }
 
 #[test]
-fn an_upgrade_that_is_declined_is_an_ordinary_exchange() {
+fn declined_upgrade_is_an_ordinary_exchange() {
     let mut rig = Rig::client();
     let head = request("GET", "/", &[("Host", "a"), ("Upgrade", "x")]);
     rig.input(Input::Request { head, end: false, upgrade: true });
@@ -405,11 +405,11 @@ fn a_service_that_does_not_answer_or_read_times_out() {
 
     let mut rig = asked("GET");
     rig.feed("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhel");
-    assert_eq!(rig.machine.deadline(), None, "a response that has begun may take its time");
+    assert_eq!(rig.machine.deadline(), None, "a started response has no deadline");
 }
 
 #[test]
-fn an_abort_closes_at_once() {
+fn abort_closes_the_connection_immediately() {
     let mut rig = asked("GET");
     rig.input(Input::Abort);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Canceled)]);
@@ -418,7 +418,7 @@ fn an_abort_closes_at_once() {
 }
 
 #[test]
-fn an_abort_behind_a_whole_body_leaves_it_whole() {
+fn abort_after_a_complete_request_body_still_sends_the_last_chunk() {
     let mut rig = Rig::client();
     rig.ask("PUT", &[("Host", "a")], false);
     rig.body(b"hello", false);

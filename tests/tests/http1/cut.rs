@@ -50,7 +50,7 @@ fn a_truncated_body_never_looks_complete() {
 }
 
 #[test]
-fn a_response_that_is_broken_off_never_looks_complete() {
+fn aborted_response_never_looks_complete() {
     for (version, fields) in [
         ("1.1", &[("Content-Length", "10")][..]),
         ("1.1", &[]),
@@ -72,7 +72,7 @@ fn a_response_that_is_broken_off_never_looks_complete() {
 }
 
 #[test]
-fn a_request_that_is_broken_off_never_looks_complete() {
+fn aborted_request_never_looks_complete() {
     for list in [&[("Content-Length", "10")][..], &[]] {
         for given in 0..=10 {
             let mut rig = Rig::client();
@@ -92,7 +92,7 @@ fn a_request_that_is_broken_off_never_looks_complete() {
 }
 
 #[test]
-fn a_head_that_announces_no_bytes_is_whole_only_when_none_have_followed() {
+fn zero_length_message_withholds_its_last_byte_until_the_body_ends_empty() {
     let empty = [("Content-Length", "0")];
     for (body, rest) in [(&b""[..], "\n"), (b"a", "")] {
         let mut rig = Rig::client();

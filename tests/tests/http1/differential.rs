@@ -42,7 +42,7 @@ use std::ops::Range;
 use std::thread;
 
 #[test]
-fn what_pico_takes_and_forwards_another_parser_reads_in_the_same_way() {
+fn independent_parser_agrees_on_accepted_and_forwarded_messages() {
     if Peer::start().is_none() {
         return pico_sim::e2e::skip_without("python3");
     }
@@ -54,10 +54,10 @@ fn what_pico_takes_and_forwards_another_parser_reads_in_the_same_way() {
             |job| numbers.start + count * job / jobs..numbers.start + count * (job + 1) / jobs;
         let spawn = |job| {
             let share: Range<u64> = share(job);
-            scope.spawn(move || run(share, &mut Peer::start().expect("python is here")))
+            scope.spawn(move || run(share, &mut Peer::start().expect("python3 is installed")))
         };
         let threads: Vec<_> = (0..jobs).map(spawn).collect();
-        threads.into_iter().map(|one| one.join().expect("a share holds")).collect()
+        threads.into_iter().map(|one| one.join().expect("the worker thread succeeds")).collect()
     });
     let mut all = Tally::default();
     for tally in tallies {

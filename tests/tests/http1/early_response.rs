@@ -17,7 +17,7 @@ fn accepted(fields: &[(&str, &str)]) -> Rig<Machine> {
 }
 
 #[test]
-fn a_request_outlives_a_success_and_ends_the_connection() {
+fn request_body_continues_after_an_early_success_and_the_connection_closes() {
     let mut rig = accepted(&[("Content-Length", "2")]);
     rig.wait(Limits::default().body_timeout);
     rig.body(b"x", false);
@@ -28,7 +28,7 @@ fn a_request_outlives_a_success_and_ends_the_connection() {
 }
 
 #[test]
-fn a_success_does_not_fail_whatever_becomes_of_its_request() {
+fn early_success_is_not_failed_by_a_later_upload_error() {
     for input in [Some(Input::Eof), Some(Input::Lost), Some(Input::Received(data("x"))), None] {
         let mut rig = accepted(&[]);
         match input {
@@ -49,7 +49,7 @@ fn a_service_that_reads_nothing_after_its_response_times_out() {
 }
 
 #[test]
-fn a_request_outlives_a_challenge_and_keeps_the_connection() {
+fn request_body_continues_after_an_ntlm_challenge_and_the_connection_is_kept() {
     let challenge = [("WWW-Authenticate", "NTLM TlRM"), ("Content-Length", "0")];
     let mut rig = Rig::client();
     rig.ask("POST", &[("Content-Length", "1")], false);
@@ -67,7 +67,7 @@ fn a_request_outlives_a_challenge_and_keeps_the_connection() {
 }
 
 #[test]
-fn a_switch_waits_for_the_body_that_was_offered_with_it() {
+fn protocol_switch_waits_for_the_end_of_the_request_body() {
     let mut rig = Rig::client();
     let head = request("POST", "/", &[("Upgrade", "tcp"), ("Content-Length", "2")]);
     rig.input(Input::Request { head, end: false, upgrade: true });

@@ -19,7 +19,7 @@ fn selection(headers: &[(&str, &str)], is_get: bool, len: u64) -> Selection {
 
 proptest! {
     #[test]
-    fn a_target_names_only_visible_files_below_the_folder(
+    fn request_path_cannot_reach_hidden_files_or_leave_the_folder(
         target in r"/(/|\.|%2[eEfF]|%5[cC]|\\|%00|%25|%c0%ae|%|2e|a|é|\?|;){0,12}",
     ) {
         let Some(parsed) = Target::parse(&target) else { return Ok(()) };
@@ -35,14 +35,16 @@ proptest! {
     }
 
     #[test]
-    fn the_link_to_a_visible_name_leads_to_that_name(name in r"[^./\\:\p{Cc}]([ -.]|[^/\\:\p{Cc}]){0,8}") {
+    fn encoded_link_to_a_file_resolves_to_the_same_name(
+        name in r"[^./\\:\p{Cc}]([ -.]|[^/\\:\p{Cc}]){0,8}",
+    ) {
         let link = encode(&name);
         prop_assert!(link.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"%-._~".contains(&byte)));
         prop_assert_eq!(Target::parse(&format!("/{link}")).map(|it| it.names), Some(vec![name]));
     }
 
     #[test]
-    fn a_range_selects_the_bytes_that_it_names(
+    fn range_header_selects_the_requested_bytes(
         first in proptest::option::of(0..12_u64),
         last in proptest::option::of(0..12_u64),
         len in 1..10_u64,
@@ -65,7 +67,10 @@ proptest! {
     }
 
     #[test]
-    fn no_range_leaves_the_file(header in "bytes=[0-9]{0,22}[-,+ ][-0-9]{0,22}", len in prop_oneof![0..3_u64, any::<u64>()]) {
+    fn selected_range_stays_within_the_file(
+        header in "bytes=[0-9]{0,22}[-,+ ][-0-9]{0,22}",
+        len in prop_oneof![0..3_u64, any::<u64>()],
+    ) {
         if let Selection::Part(range) = selection(&[("range", &header)], true, len) {
             prop_assert!(range.start < range.end && range.end <= len);
         }
@@ -73,7 +78,7 @@ proptest! {
 }
 
 #[test]
-fn conditions_are_evaluated_in_the_order_of_the_rfc() {
+fn conditional_headers_are_evaluated_in_rfc_order() {
     use Selection::{NotModified, Part, PreconditionFailed, Whole};
     let range = ("range", "bytes=1-");
     for (headers, expected) in [

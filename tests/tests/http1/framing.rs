@@ -27,7 +27,7 @@ fn with(fields: &str) -> Vec<u8> {
 }
 
 #[test]
-fn framing_that_can_be_read_in_two_ways_is_refused() {
+fn ambiguous_request_framing_is_rejected() {
     use Reason::{BadFraming, NotImplemented};
     for (fields, reason) in [
         ("Content-Length: 5\r\nTransfer-Encoding: chunked", BadFraming),
@@ -65,7 +65,7 @@ fn framing_that_can_be_read_in_two_ways_is_refused() {
 }
 
 #[test]
-fn framing_that_is_clear_is_taken() {
+fn unambiguous_request_framing_is_accepted() {
     for fields in [
         "Content-Length: 0",
         "Content-Length: 5",
@@ -80,7 +80,7 @@ fn framing_that_is_clear_is_taken() {
 }
 
 #[test]
-fn heads_that_break_the_grammar_are_refused() {
+fn malformed_request_lines_and_headers_are_rejected() {
     for text in [
         &b"GET / HTTP/1.1\nHost: a\r\n\r\n"[..],
         b"GET / HTTP/1.1\r\nHost: a\n\r\n",
@@ -141,7 +141,7 @@ fn heads_that_break_the_grammar_are_refused() {
 }
 
 #[test]
-fn a_host_is_one_host_with_or_without_a_port() {
+fn host_header_must_be_one_host_with_an_optional_port() {
     let with = |host: &str| format!("GET / HTTP/1.1\r\nHost: {host}\r\n\r\n");
     for host in [
         "a:b",
@@ -191,7 +191,7 @@ fn a_host_is_one_host_with_or_without_a_port() {
 }
 
 #[test]
-fn a_trace_has_no_body() {
+fn trace_request_with_a_body_is_rejected() {
     let with = |fields: &str| format!("TRACE / HTTP/1.1\r\nHost: a\r\n{fields}\r\n");
     for fields in ["Content-Length: 1\r\n", "Transfer-Encoding: chunked\r\n"] {
         assert_eq!(refusal(with(fields).as_bytes()), Some(Reason::BadRequest), "{fields}");
@@ -202,7 +202,7 @@ fn a_trace_has_no_body() {
 }
 
 #[test]
-fn targets_of_all_forms_are_taken() {
+fn origin_absolute_and_asterisk_form_targets_are_accepted() {
     for line in [
         "GET /a",
         "OPTIONS *",
@@ -217,7 +217,7 @@ fn targets_of_all_forms_are_taken() {
 }
 
 #[test]
-fn a_head_over_the_limits_is_refused_and_one_at_the_limits_is_not() {
+fn request_head_size_and_header_count_limits_are_exact() {
     let limits = Limits::default();
     let with =
         |value: usize| format!("GET / HTTP/1.1\r\nHost: a\r\nX: {}\r\n\r\n", "y".repeat(value));
@@ -243,7 +243,7 @@ fn a_head_over_the_limits_is_refused_and_one_at_the_limits_is_not() {
 }
 
 #[test]
-fn more_options_than_can_be_meant_are_refused() {
+fn more_than_100_connection_options_are_rejected() {
     let text = |count: usize| with(&format!("Connection: x{}", ",x".repeat(count - 1)));
     assert_eq!(refusal(&text(100)), None);
     assert_eq!(refusal(&text(101)), Some(Reason::BadRequest));
@@ -252,7 +252,7 @@ fn more_options_than_can_be_meant_are_refused() {
 }
 
 #[test]
-fn more_fields_than_usual_may_be_allowed() {
+fn header_count_limit_can_be_raised() {
     let mut rig = Rig::server_with(Limits { head_fields: 1000, ..Limits::default() });
     rig.feed(format!("GET / HTTP/1.1\r\nHost: a\r\n{}\r\n", "X: y\r\n".repeat(500)));
     assert!(matches!(rig.actions()[..], [Action::Request(_)]));
@@ -311,7 +311,7 @@ fn chunk_lines_and_trailers_are_bounded() {
 }
 
 #[test]
-fn a_chunk_grows_while_it_waits_but_not_once_it_is_sealed() {
+fn queued_chunk_absorbs_more_data_until_its_write_begins() {
     let mut rig = Rig::server();
     rig.feed("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     rig.actions();

@@ -214,7 +214,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn cutting_requests_anywhere_changes_nothing(
+    fn request_parsing_is_independent_of_read_boundaries(
         mut text in requests(),
         cuts in prop::collection::vec(any::<usize>(), 0..12),
         piece in 1..3000usize,
@@ -228,7 +228,7 @@ proptest! {
     }
 
     #[test]
-    fn cutting_responses_anywhere_changes_nothing(
+    fn response_parsing_is_independent_of_read_boundaries(
         mut text in responses(),
         cuts in prop::collection::vec(any::<usize>(), 0..12),
         method in prop::sample::select(vec!["GET", "HEAD"]),
@@ -242,7 +242,7 @@ proptest! {
     }
 
     #[test]
-    fn a_chunked_body_reads_the_same_however_it_was_given_and_taken(
+    fn chunked_body_round_trips_with_any_write_sizes(
         steps in prop::collection::vec((1..40usize, 0..60usize), 1..200),
         large in prop::collection::vec((1..1100usize, 0..600usize), 0..20),
     ) {
@@ -275,7 +275,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_server_parsed_a_client_writes_the_same(text in requests()) {
+    fn parsed_request_round_trips_through_the_client_encoder(text in requests()) {
         let (first, body) = parse(&text);
         let Some(first) = first else { return Ok(()) };
         if first.upgrade {
@@ -292,7 +292,7 @@ proptest! {
         }
         let written = client.out();
         let (second, again) = parse(written.as_bytes());
-        let second = second.expect("what we write can be read");
+        let second = second.expect("the encoded request parses");
         let strip = |request: &server::Request| {
             let mut head = request.head.clone();
             strip_hop_by_hop(&mut head.fields, false);
@@ -307,7 +307,7 @@ proptest! {
     }
 
     #[test]
-    fn no_input_panics_and_closed_is_the_last_word(
+    fn arbitrary_input_never_panics_and_no_action_follows_close(
         inputs in prop::collection::vec((0..14u8, any::<u16>(), requests()), 0..30),
     ) {
         let mut server = Rig::server();

@@ -40,7 +40,7 @@ fn is_response(text: &str, limits: &Limits) -> bool {
 }
 
 #[test]
-fn a_request_is_taken_only_with_cr_and_lf_together_however_it_is_cut() {
+fn request_lines_must_end_in_crlf_at_any_read_boundary() {
     let mut taken = heads(["GET / HTTP/1.0", "a:", "b:c"]);
     taken.retain(|head| is_request(head, &Limits::default()));
     assert!(!taken.is_empty());
@@ -51,14 +51,14 @@ fn a_request_is_taken_only_with_cr_and_lf_together_however_it_is_cut() {
 }
 
 #[test]
-fn a_response_is_the_same_however_it_is_cut() {
+fn response_line_endings_parse_the_same_at_any_read_boundary() {
     let mut taken = heads(["HTTP/1.1 204 x", "a:", "b:c"]);
     taken.retain(|head| is_response(head, &Limits::default()));
     assert!(taken.iter().any(|head| head == "HTTP/1.1 204 x\na:\r\n b:c\n\n"));
 }
 
 #[test]
-fn a_head_may_be_as_long_as_its_limit_and_no_longer() {
+fn head_size_limit_is_exact_for_requests_and_responses() {
     for (head_bytes, taken) in [(17, false), (18, true)] {
         let limits = Limits { head_bytes, ..Limits::default() };
         assert_eq!(is_request("GET / HTTP/1.0\r\n\r\nmore", &limits), taken);

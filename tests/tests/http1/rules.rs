@@ -5,7 +5,7 @@ use http::StatusCode;
 use pico_core::http1::rules::{accepts_trailers, strip_hop_by_hop, strip_trailers, upgrades};
 
 #[test]
-fn fields_of_one_hop_go_and_the_others_stay_in_order() {
+fn hop_by_hop_headers_are_removed_and_the_rest_keep_their_order() {
     let mut list = fields(&[
         ("Host", "a"),
         ("Connection", "close, X-Named, \"quoted, comma\""),
@@ -36,7 +36,7 @@ fn fields_of_one_hop_go_and_the_others_stay_in_order() {
 }
 
 #[test]
-fn each_of_many_named_fields_goes() {
+fn every_header_in_a_long_connection_list_is_removed() {
     let names: Vec<String> = (0..90).map(|n| format!("X-{n}")).collect();
     let options = names.join(", ").to_uppercase();
     let mut list = fields(&[("Connection", &options), ("X-90", "stays")]);
@@ -48,28 +48,28 @@ fn each_of_many_named_fields_goes() {
 }
 
 #[test]
-fn an_option_that_is_no_name_hides_no_other() {
+fn malformed_connection_option_does_not_hide_later_options() {
     let mut list = fields(&[("Connection", "\"x"), ("Connection", "Y"), ("y", "goes")]);
     strip_hop_by_hop(&mut list, false);
     assert!(list.is_empty());
 }
 
 #[test]
-fn upgrade_stays_while_an_upgrade_is_under_way() {
+fn upgrade_header_is_kept_during_an_upgrade() {
     let mut list = fields(&[("Connection", "Upgrade, X"), ("Upgrade", "websocket"), ("X", "y")]);
     strip_hop_by_hop(&mut list, true);
     assert_eq!(list, fields(&[("Upgrade", "websocket")]));
 }
 
 #[test]
-fn a_101_and_a_426_say_by_upgrade_what_they_mean() {
+fn only_101_and_426_responses_keep_the_upgrade_header() {
     let says: Vec<u16> =
         (100..600).filter(|code| upgrades(StatusCode::from_u16(*code).expect("a code"))).collect();
     assert_eq!(says, [101, 426]);
 }
 
 #[test]
-fn connection_cannot_name_what_makes_the_message() {
+fn connection_header_cannot_remove_host_or_content_length() {
     let all = [("Host", "a"), ("Content-Length", "5")];
     let mut list = fields(&[all[0], ("Connection", "host, CONTENT-LENGTH"), all[1]]);
     strip_hop_by_hop(&mut list, false);
@@ -77,12 +77,12 @@ fn connection_cannot_name_what_makes_the_message() {
 }
 
 #[test]
-fn who_keeps_trailers_says_so_for_this_hop() {
+fn te_trailers_counts_only_when_connection_lists_te() {
     let accepts = |list: &[(&str, &str)]| accepts_trailers(&fields(list));
     assert!(accepts(&[("TE", "trailers"), ("Connection", "TE")]));
     assert!(accepts(&[("te", "deflate;q=0.5 , Trailers"), ("connection", "keep-alive, te")]));
     assert!(accepts(&[("TE", "gzip"), ("TE", "trailers"), ("Connection", "te")]));
-    assert!(!accepts(&[("TE", "trailers")]), "somebody else said it");
+    assert!(!accepts(&[("TE", "trailers")]), "Connection does not list TE");
     assert!(!accepts(&[("TE", "trailers"), ("Connection", "keep-alive")]));
     assert!(!accepts(&[("Connection", "TE")]));
     for other in ["", "deflate", "trailers;q=1", "\"trailers\"", "trailer"] {
@@ -91,7 +91,7 @@ fn who_keeps_trailers_says_so_for_this_hop() {
 }
 
 #[test]
-fn trailers_cannot_reframe_the_message() {
+fn framing_routing_and_authentication_trailers_are_removed() {
     let mut list = fields(&[
         ("Content-Length", "5"),
         ("Transfer-Encoding", "chunked"),

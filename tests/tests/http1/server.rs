@@ -27,10 +27,10 @@ fn after(text: &str) -> Rig<Machine> {
 }
 
 #[test]
-fn a_request_arrives_as_it_was_sent() {
+fn parsed_request_keeps_its_target_and_header_names() {
     let mut rig = Rig::server();
     rig.feed(b"GET /a?b HTTP/1.1\r\nHost: x\r\nX-Odd:  v \t\r\nx-odd: \xe4\r\n\r\n");
-    let [Action::Request(request)] = &rig.actions()[..] else { panic!("one request") };
+    let [Action::Request(request)] = &rig.actions()[..] else { panic!("expected one request") };
     assert_eq!(request.head.target(), b"/a?b");
     assert!(request.end && !request.upgrade);
     let names: Vec<_> = request.head.fields.iter().map(|(n, _)| n.to_vec()).collect();
@@ -78,18 +78,18 @@ fn pipelined_input_is_bounded() {
 }
 
 #[test]
-fn a_body_is_delivered_only_against_credit() {
+fn request_body_is_delivered_only_with_flow_control_credit() {
     let mut rig = after(&format!("{POST}hello"));
     assert_eq!(rig.machine.room(), 0);
     rig.input(Input::Credit(2));
     assert_eq!(rig.actions(), [Action::Data { bytes: data("he"), end: false }]);
     rig.input(Input::Credit(3));
     assert_eq!(rig.actions(), [Action::Data { bytes: data("llo"), end: true }]);
-    assert!(rig.machine.room() > 0, "to notice a FIN");
+    assert!(rig.machine.room() > 0, "the server must keep reading to detect a FIN");
 }
 
 #[test]
-fn chunks_and_trailers_are_taken_apart() {
+fn chunked_body_and_trailers_are_decoded() {
     let mut rig = after("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n");
     rig.input(Input::Credit(100));
     rig.feed("5;a=\"b\"\r\nhello\r\n1\r\n!\r\n0\r\nX-Sum: 1\r\nContent-Length: 3\r\n\r\n");
@@ -98,7 +98,7 @@ fn chunks_and_trailers_are_taken_apart() {
 }
 
 #[test]
-fn trailers_that_connection_names_are_of_this_hop() {
+fn trailers_named_in_connection_are_removed() {
     let hop = "Connection: x-hop, close\r\nTransfer-Encoding: chunked\r\n\r\n";
     let mut rig = after(&format!("POST / HTTP/1.1\r\nHost: a\r\n{hop}"));
     rig.feed("0\r\nX-Hop: 1\r\nClose: 1\r\nX-T: 1\r\n\r\n");
@@ -121,7 +121,7 @@ fn a_response_without_a_length_is_chunked() {
 }
 
 #[test]
-fn tiny_pieces_that_wait_together_become_one_chunk() {
+fn queued_tiny_writes_are_coalesced_into_one_chunk() {
     let body: Vec<u8> = (0..10_000).map(|n: u32| b'a' + u8::try_from(n % 26).unwrap()).collect();
     for (size, taken) in [(1, 0), (1, 1), (1, 7), (15, 0), (16, 3), (255, 0), (700, 0), (1025, 0)] {
         let mut rig = after(GET);
@@ -158,7 +158,7 @@ fn tiny_pieces_that_wait_together_become_one_chunk() {
 }
 
 #[test]
-fn an_old_client_gets_no_chunks_and_no_interim_response() {
+fn http_1_0_client_gets_no_chunked_encoding_or_interim_responses() {
     let mut rig = after(OLD);
     rig.respond(103, &[], false);
     rig.respond(200, &[], false);
@@ -170,7 +170,7 @@ fn an_old_client_gets_no_chunks_and_no_interim_response() {
 }
 
 #[test]
-fn an_old_client_may_ask_to_stay() {
+fn http_1_0_client_may_request_keep_alive() {
     let mut rig = after("GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n");
     rig.respond(200, &[], true);
     let expected = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: keep-alive\r\n\r\n";
@@ -190,7 +190,7 @@ fn interim_responses_pass_and_do_not_end_the_exchange() {
 }
 
 #[test]
-fn responses_that_have_no_body_carry_none() {
+fn responses_to_head_and_204_and_304_have_no_body() {
     for (method, status) in [("HEAD", 200), ("GET", 204), ("GET", 304)] {
         let mut rig = after(&format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n"));
         rig.respond(status, &[], false);
@@ -203,7 +203,7 @@ fn responses_that_have_no_body_carry_none() {
 }
 
 #[test]
-fn a_head_response_keeps_its_length() {
+fn response_to_head_keeps_its_content_length() {
     let mut rig = after("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n");
     rig.respond(200, &[("Content-Length", "12")], true);
     assert_eq!(rig.out(), "HTTP/1.1 200 OK\r\nContent-Length: 12\r\n\r\n");
@@ -211,7 +211,7 @@ fn a_head_response_keeps_its_length() {
 }
 
 #[test]
-fn an_answer_before_the_request_is_complete_closes_with_linger() {
+fn early_response_ends_with_a_lingering_close() {
     let mut rig = after(POST);
     rig.respond(413, &[], false);
     rig.body(b"no", true);
@@ -230,7 +230,7 @@ fn an_answer_before_the_request_is_complete_closes_with_linger() {
 }
 
 #[test]
-fn lingering_ends_with_fin_or_in_good_time() {
+fn lingering_close_ends_on_fin_or_timeout() {
     for flood in [false, true] {
         let mut rig = after(POST);
         rig.respond(413, &[], true);
@@ -264,7 +264,7 @@ fn a_malformed_request_is_answered_and_closed() {
 }
 
 #[test]
-fn a_malformed_chunk_is_refused_or_cancels() {
+fn malformed_chunk_gets_400_or_cancels_a_started_response() {
     let head = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
     let mut rig = after(head);
     rig.feed("5\nhello");
@@ -283,7 +283,7 @@ fn a_malformed_chunk_is_refused_or_cancels() {
 }
 
 #[test]
-fn silence_before_a_request_closes_silently() {
+fn timeout_before_a_request_closes_without_a_response() {
     let limits = Limits::default();
     let mut rig = Rig::server();
     assert_eq!(rig.machine.deadline(), Some(rig.now + limits.head_timeout));
@@ -301,7 +301,7 @@ fn silence_before_a_request_closes_silently() {
 }
 
 #[test]
-fn part_of_a_head_is_answered_when_time_is_up() {
+fn incomplete_request_head_times_out_with_an_error_response() {
     let limits = Limits::default();
     let mut rig = Rig::server();
     rig.wait(limits.head_timeout / 2);
@@ -361,7 +361,7 @@ fn response_data_keeps_a_silent_request_alive() {
 }
 
 #[test]
-fn whoever_waits_to_be_asked_for_a_body_is_not_late_with_it() {
+fn body_timeout_is_paused_while_the_client_awaits_100_continue() {
     let span = Limits::default().body_timeout;
     let expecting = POST.replace("\r\n\r\n", "\r\nExpect: 100-Continue\r\n\r\n");
     let waits = |text: &str, before: &dyn Fn(&mut Rig<Machine>)| {
@@ -375,15 +375,18 @@ fn whoever_waits_to_be_asked_for_a_body_is_not_late_with_it() {
     };
     assert!(waits(&expecting, &|_| {}));
     assert!(waits(&expecting, &|rig| rig.respond(103, &[], false)));
-    assert!(!waits(&expecting, &|rig| rig.respond(100, &[], false)), "now it was asked");
-    assert!(!waits(&expecting, &|rig| rig.feed("h")), "it did not wait");
+    assert!(
+        !waits(&expecting, &|rig| rig.respond(100, &[], false)),
+        "100 Continue starts the body timeout"
+    );
+    assert!(!waits(&expecting, &|rig| rig.feed("h")), "body data starts the body timeout");
     assert!(!waits(POST, &|_| {}));
     let old = expecting.replace("HTTP/1.1", "HTTP/1.0");
-    assert!(!waits(&old, &|_| {}), "it means nothing in HTTP/1.0");
+    assert!(!waits(&old, &|_| {}), "Expect is ignored in HTTP/1.0");
 }
 
 #[test]
-fn whoever_waits_to_be_asked_for_a_body_does_not_wait_for_ever() {
+fn wait_for_100_continue_is_bounded() {
     let ages = Duration::from_hours(24 * 365 * 100);
     let expecting = POST.replace("\r\n\r\n", "\r\nExpect: 100-continue\r\n\r\n");
     for (response, patience) in [
@@ -404,7 +407,7 @@ fn whoever_waits_to_be_asked_for_a_body_does_not_wait_for_ever() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_is_given_up() {
+fn client_that_stops_reading_hits_the_write_timeout() {
     let span = Limits::default().write_timeout;
     let mut rig = after(GET);
     rig.respond(200, &[], false);
@@ -416,7 +419,7 @@ fn a_client_that_takes_nothing_is_given_up() {
 }
 
 #[test]
-fn a_body_of_another_length_than_announced_never_looks_complete() {
+fn response_body_that_contradicts_content_length_never_looks_complete() {
     for pieces in [&["hello!"][..], &["hello", "!"], &["hel", "lo", "!"], &["hel"]] {
         let mut rig = after(GET);
         rig.respond(200, &[("content-length", "5")], false);
@@ -436,7 +439,7 @@ fn a_body_of_another_length_than_announced_never_looks_complete() {
 }
 
 #[test]
-fn a_length_that_cannot_be_read_is_not_passed_on() {
+fn invalid_content_length_is_replaced_by_chunked_encoding() {
     for lengths in [&["5", "5"][..], &["+5"], &["5, 5"], &["x"]] {
         let mut rig = after(GET);
         let list: Vec<_> = lengths.iter().map(|l| ("content-length", *l)).collect();
@@ -447,7 +450,7 @@ fn a_length_that_cannot_be_read_is_not_passed_on() {
 }
 
 #[test]
-fn fields_of_another_hop_are_not_written() {
+fn hop_by_hop_response_headers_are_not_written() {
     let mut rig = after(GET);
     let list =
         [("Transfer-Encoding", "gzip"), ("Connection", "x"), ("Keep-Alive", "y"), ("Upgrade", "z")];
@@ -456,7 +459,7 @@ fn fields_of_another_hop_are_not_written() {
 }
 
 #[test]
-fn taken_bytes_add_up_however_the_socket_takes_them() {
+fn reported_body_bytes_add_up_for_any_socket_write_size() {
     for piece in 1..40 {
         let mut rig = after(GET);
         rig.respond(200, &[], false);
@@ -476,7 +479,7 @@ fn taken_bytes_add_up_however_the_socket_takes_them() {
 }
 
 #[test]
-fn inputs_out_of_place_are_harmless() {
+fn inputs_in_the_wrong_state_are_ignored() {
     let mut rig = Rig::server();
     rig.body(b"x", true);
     rig.respond(200, &[], true);

@@ -20,7 +20,7 @@ fn after(text: &str) -> Rig<Machine> {
 }
 
 #[test]
-fn an_abort_sends_what_waits_and_then_fin_where_that_shows_the_cut() {
+fn abort_of_a_chunked_response_flushes_queued_data_and_sends_fin() {
     let mut rig = after(GET);
     rig.respond(200, &[], false);
     rig.body(b"hello", false);
@@ -33,7 +33,7 @@ fn an_abort_sends_what_waits_and_then_fin_where_that_shows_the_cut() {
 }
 
 #[test]
-fn an_abort_closes_at_once_where_a_fin_would_look_like_the_end() {
+fn abort_of_a_close_delimited_response_closes_without_fin() {
     let mut rig = after("GET / HTTP/1.0\r\n\r\n");
     rig.respond(200, &[], false);
     rig.body(b"hello", false);
@@ -47,7 +47,7 @@ fn an_abort_closes_at_once_where_a_fin_would_look_like_the_end() {
 }
 
 #[test]
-fn nothing_is_told_behind_the_end_of_a_connection() {
+fn no_action_is_emitted_after_the_connection_closes() {
     let mut rig = after("HEAD / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nxZZ");
     rig.respond(200, &[], false);
     rig.body(b"hello", false);
@@ -58,7 +58,7 @@ fn nothing_is_told_behind_the_end_of_a_connection() {
 }
 
 #[test]
-fn a_fin_that_was_asked_for_is_taken_back_if_what_stood_before_it_is_lost() {
+fn abort_cancels_a_pending_fin_if_queued_data_is_dropped() {
     let mut rig = after(UPGRADE);
     rig.respond(101, &[("Upgrade", "websocket")], false);
     rig.out();
@@ -68,11 +68,11 @@ fn a_fin_that_was_asked_for_is_taken_back_if_what_stood_before_it_is_lost() {
 }
 
 #[test]
-fn a_fin_in_a_request_cancels_it() {
+fn fin_during_the_request_body_cancels_the_request() {
     let mut rig = after(POST);
     rig.feed("hel");
     rig.input(Input::Eof);
-    assert!(rig.actions().is_empty(), "what came is still to be delivered");
+    assert!(rig.actions().is_empty(), "the received data must be delivered first");
     rig.input(Input::Credit(10));
     let expected = [
         Action::Data { bytes: data("hel"), end: false },
@@ -128,7 +128,7 @@ fn answer_the_first(rig: &mut Rig<Machine>) {
 }
 
 #[test]
-fn a_fin_in_a_later_request_leaves_the_answers_before_it_whole() {
+fn fin_during_a_pipelined_request_leaves_earlier_responses_intact() {
     let whole = "HTTP/1.1 200 OK\r\nX-First: 1\r\nContent-Length: 0\r\n\r\n";
     let parting = |reason| [Action::Finish, Action::Closed(reason)];
     for rest in ["POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n\r\nhel", "POST / HT"] {
@@ -159,12 +159,12 @@ fn a_fin_in_a_later_request_leaves_the_answers_before_it_whole() {
 
 /// A client may stop sending its body when it sees an early response (RFC 9112, section 9.5).
 #[test]
-fn who_stops_sending_at_a_response_gets_the_whole_of_it() {
+fn client_that_stops_uploading_at_an_early_response_gets_the_whole_response() {
     let text = POST.to_owned() + "hel";
     let answer = |rig: &mut Rig<Machine>| rig.respond(413, &[], false);
     let (head, last) = lawful(text.as_bytes(), |pieces| until_fin(pieces, &answer));
     assert!(head.starts_with("HTTP/1.1 413 ") && head.ends_with("\r\n\r\n"), "{head}");
-    assert!(last.is_empty(), "the response may go on: {last:?}");
+    assert!(last.is_empty(), "the response must continue: {last:?}");
 
     let begun = || {
         let mut rig = after(&text);
@@ -189,11 +189,11 @@ fn who_stops_sending_at_a_response_gets_the_whole_of_it() {
         Action::Finish,
         Action::Closed(Reason::ConnectionLost),
     ];
-    assert_eq!(rig.actions(), gone, "it said no more");
+    assert_eq!(rig.actions(), gone, "a stalled response must be canceled");
 }
 
 #[test]
-fn who_has_finished_may_take_a_complete_response_slowly() {
+fn half_closed_client_may_read_a_complete_response_slowly() {
     let mut rig = after(GET);
     rig.input(Input::Eof);
     rig.respond(200, &[("Content-Length", "2")], false);
@@ -207,7 +207,7 @@ fn who_has_finished_may_take_a_complete_response_slowly() {
 /// Without a FIN from the server, the driver would reset the connection, and the client would lose
 /// any data that it has not received yet.
 #[test]
-fn a_fin_behind_the_last_request_is_answered_by_one_as_soon_as_all_is_sent() {
+fn client_fin_is_answered_with_fin_once_the_last_response_is_sent() {
     for (rest, reason) in
         [("", Reason::Closed), ("\r\n", Reason::Closed), ("GET / HT", Reason::ConnectionLost)]
     {
@@ -216,7 +216,7 @@ fn a_fin_behind_the_last_request_is_answered_by_one_as_soon_as_all_is_sent() {
         rig.feed(rest);
         rig.respond(200, &[], true);
         rig.input(Input::Eof);
-        assert!(rig.actions().is_empty(), "the response waits");
+        assert!(rig.actions().is_empty(), "the response is still queued");
         assert!(!rig.out().is_empty());
         let [finish, closed] = parting;
         assert_eq!(rig.actions(), [Action::Finished, finish, closed], "{rest:?}");
@@ -232,7 +232,7 @@ fn a_fin_behind_the_last_request_is_answered_by_one_as_soon_as_all_is_sent() {
 }
 
 #[test]
-fn a_fin_in_a_head_closes_silently() {
+fn fin_during_the_request_head_closes_without_a_response() {
     for text in ["", "\r\n", "GET / HT"] {
         let mut rig = after(text);
         rig.input(Input::Eof);
@@ -242,7 +242,7 @@ fn a_fin_in_a_head_closes_silently() {
 }
 
 #[test]
-fn a_response_that_moves_survives_a_fin_and_a_silent_one_does_not() {
+fn after_client_fin_an_active_response_continues_and_a_stalled_one_is_canceled() {
     let mut rig = after(GET);
     rig.input(Input::Eof);
     rig.wait(Duration::from_millis(900));
@@ -264,7 +264,7 @@ fn a_response_that_moves_survives_a_fin_and_a_silent_one_does_not() {
 }
 
 #[test]
-fn a_client_may_read_slowly_behind_its_fin() {
+fn half_closed_client_may_read_a_streaming_response_slowly() {
     let mut rig = after(GET);
     rig.input(Input::Eof);
     rig.respond(200, &[], false);
@@ -285,7 +285,7 @@ fn a_complete_response_after_a_fin_closes_the_connection() {
 }
 
 #[test]
-fn a_lost_connection_cancels_what_is_under_way() {
+fn lost_connection_cancels_the_request_in_flight() {
     let mut rig = after(GET);
     rig.input(Input::Lost);
     let gone = [Action::Canceled(Reason::Canceled), Action::Closed(Reason::ConnectionLost)];
@@ -296,10 +296,10 @@ fn a_lost_connection_cancels_what_is_under_way() {
 }
 
 #[test]
-fn an_upgrade_turns_both_directions_raw() {
+fn upgrade_switches_both_directions_to_raw_bytes() {
     let mut rig = Rig::server();
     rig.feed(format!("{UPGRADE}raw"));
-    let [Action::Request(request)] = &rig.actions()[..] else { panic!("one request") };
+    let [Action::Request(request)] = &rig.actions()[..] else { panic!("expected one request") };
     assert!(request.upgrade && !request.end);
     rig.respond(101, &[("Upgrade", "websocket")], false);
     let expected = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\
@@ -319,7 +319,7 @@ fn an_upgrade_turns_both_directions_raw() {
 }
 
 #[test]
-fn a_fin_that_came_with_the_offer_is_seen_right_behind_the_bytes_before_it() {
+fn fin_received_before_the_upgrade_is_delivered_after_the_early_data() {
     let mut rig = after(UPGRADE);
     rig.feed("raw");
     rig.input(Input::Eof);
@@ -333,7 +333,7 @@ fn a_fin_that_came_with_the_offer_is_seen_right_behind_the_bytes_before_it() {
 }
 
 #[test]
-fn what_came_behind_an_upgrade_goes_to_whoever_takes_over() {
+fn bytes_after_an_upgrade_request_are_handed_over_with_the_connection() {
     let mut rig = after(&format!("{UPGRADE}raw"));
     rig.respond(101, &[("Upgrade", "websocket")], false);
     let (input, outbox) = rig.machine.into_raw();
@@ -350,7 +350,7 @@ fn an_upgrade_that_is_declined_is_an_ordinary_request() {
 }
 
 #[test]
-fn an_upgrade_is_offered_only_where_it_can_be_granted() {
+fn invalid_or_unsupported_upgrade_is_treated_as_an_ordinary_request() {
     for text in [
         "GET / HTTP/1.0\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a\r\nUpgrade: x\r\n\r\n",
@@ -371,7 +371,7 @@ fn an_upgrade_is_offered_only_where_it_can_be_granted() {
 }
 
 #[test]
-fn behind_the_body_of_an_offer_the_new_protocol_begins() {
+fn upgraded_protocol_starts_after_the_request_body() {
     let mut rig = after(
         "POST / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: tcp\r\n\
          Content-Length: 2\r\n\r\n{}early",
@@ -384,7 +384,7 @@ fn behind_the_body_of_an_offer_the_new_protocol_begins() {
 }
 
 #[test]
-fn a_switch_that_nobody_asked_for_cancels() {
+fn unsolicited_101_response_cancels_the_request() {
     let mut rig = after(GET);
     rig.respond(101, &[("Upgrade", "x")], false);
     let gone = [Action::Canceled(Reason::BadResponse), Action::Closed(Reason::BadResponse)];
@@ -392,7 +392,7 @@ fn a_switch_that_nobody_asked_for_cancels() {
 }
 
 #[test]
-fn a_drain_finishes_what_is_under_way() {
+fn drain_finishes_the_request_in_flight() {
     let mut rig = after(GET);
     rig.input(Input::Drain);
     rig.respond(200, &[], true);
@@ -403,7 +403,7 @@ fn a_drain_finishes_what_is_under_way() {
 }
 
 #[test]
-fn a_drain_answers_what_was_sent_before_anybody_said_close() {
+fn drain_answers_a_request_sent_before_connection_close_was_announced() {
     for part in [GET, "G", "\r\nG"] {
         let mut rig = after(&format!("{GET}{part}"));
         rig.respond(200, &[], false);
@@ -427,7 +427,7 @@ fn a_drain_answers_what_was_sent_before_anybody_said_close() {
 }
 
 #[test]
-fn a_drain_closes_an_idle_connection_and_lets_a_new_one_ask() {
+fn drain_closes_idle_connections_but_lets_new_ones_send_a_request() {
     let mut rig = after(GET);
     rig.respond(200, &[], true);
     rig.out();
@@ -448,12 +448,12 @@ fn a_drain_closes_an_idle_connection_and_lets_a_new_one_ask() {
 }
 
 #[test]
-fn a_fin_that_anybody_may_have_made_up_ends_no_request_that_is_whole() {
+fn unauthenticated_fin_cancels_only_an_incomplete_request() {
     let mut rig = after(GET);
     rig.input(Input::Truncated);
     assert_eq!(rig.actions(), []);
     rig.respond(200, &[("Content-Length", "0")], true);
-    assert!(rig.out().starts_with("HTTP/1.1 200 "), "it is answered");
+    assert!(rig.out().starts_with("HTTP/1.1 200 "), "the request must get a response");
     let mut rig = after(&format!("{POST}hel"));
     rig.input(Input::Credit(10));
     rig.input(Input::Truncated);
@@ -461,7 +461,7 @@ fn a_fin_that_anybody_may_have_made_up_ends_no_request_that_is_whole() {
 }
 
 #[test]
-fn a_fin_that_anybody_may_have_made_up_cuts_an_upgraded_connection() {
+fn unauthenticated_fin_aborts_an_upgraded_connection() {
     let mut rig = after(UPGRADE);
     rig.respond(101, &[("Upgrade", "websocket")], false);
     rig.out();
@@ -488,7 +488,7 @@ fn a_fin_that_anybody_may_have_made_up_cuts_an_upgraded_connection() {
 }
 
 #[test]
-fn who_is_signing_in_on_a_connection_may_finish_that_before_its_last_response() {
+fn ntlm_handshake_may_finish_before_the_connection_is_retired() {
     let mut rig = after(GET);
     rig.input(Input::Last);
     rig.respond(401, &[("WWW-Authenticate", "NTLM TlRMTVNTUAAC")], true);

@@ -13,13 +13,13 @@ fn put(length: usize) -> String {
 fn until(rig: &mut Rig<Machine>, action: &Action) -> Duration {
     let since = rig.now;
     while !rig.actions().contains(action) {
-        rig.wait(rig.machine.deadline().expect("it waits for something") - rig.now);
+        rig.wait(rig.machine.deadline().expect("a timer is pending") - rig.now);
     }
     rig.now - since
 }
 
 #[test]
-fn an_upload_that_was_refused_may_pause_like_any_other_but_keeps_no_drain_waiting() {
+fn rejected_upload_is_discarded_until_a_timeout_that_drain_shortens() {
     let Limits { linger_timeout, discard_timeout, .. } = Limits::default();
     let short = Duration::from_secs(20);
     for (request, body_timeout, drains, waits) in [

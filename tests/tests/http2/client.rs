@@ -43,7 +43,9 @@ async fn serve(io: DuplexStream) {
             if !alone {
                 let (all, trailers) = read(&mut body).await.expect("a whole request");
                 let trailers = trailers.unwrap_or_default();
-                send(&mut stream, all.into(), Some(trailers)).await.expect("a client that reads");
+                send(&mut stream, all.into(), Some(trailers))
+                    .await
+                    .expect("the client reads the response");
             }
         });
     }
@@ -96,13 +98,13 @@ fn ask(paths: &[&str], bodies: &[Vec<u8>]) -> Vec<Answer> {
             next(machine, usize::MAX);
         };
         drive(mine, machine, act).await;
-        served.await.expect("a server that is content");
+        served.await.expect("the server exits without an error");
     });
     answers.into_values().collect()
 }
 
 #[test]
-fn bodies_of_many_requests_come_back_whole() {
+fn concurrent_request_bodies_are_echoed_intact_by_an_h2_server() {
     let bodies = (0..200).map(|number| keyed(number, 0, (number * number * 7 % 200_000) as usize));
     let bodies: Vec<Vec<u8>> = bodies.collect();
     let answers = ask(&["/"; 200], &bodies);
@@ -115,7 +117,7 @@ fn bodies_of_many_requests_come_back_whole() {
 }
 
 #[test]
-fn an_answer_may_be_a_lone_head_and_a_refused_request_was_not_started() {
+fn headers_only_response_succeeds_and_refused_stream_fails_as_unprocessed() {
     let body = keyed(1, 0, 100_000);
     let answers = ask(&["/alone", "/refused", "/"], &[body.clone(), body.clone(), body.clone()]);
     assert_eq!((answers[0].status, answers[0].failed), (200, None));

@@ -80,12 +80,13 @@ fn post(path: &str) -> Request<()> {
 }
 
 #[test]
-fn bodies_of_many_streams_at_once_come_back_whole() {
+fn concurrent_request_bodies_are_echoed_intact_to_an_h2_client() {
     with_client(|client| async move {
         let exchanges = (0..300_u64).map(|number| {
             let client = client.clone();
             async move {
-                let len = usize::try_from(number * number * 10 % 300_000).expect("some");
+                let len = usize::try_from(number * number * 10 % 300_000)
+                    .expect("the length fits in usize");
                 let body = Bytes::from(keyed(number, 0, len));
                 let mut client = client.ready().await.expect("a connection");
                 let (response, mut stream) =
@@ -99,20 +100,20 @@ fn bodies_of_many_streams_at_once_come_back_whole() {
                     read(&mut response.into_body()).await
                 };
                 let (sent, answered) = tokio::join!(sent, answered);
-                sent.expect("a body that is taken");
+                sent.expect("the request body is sent");
                 assert_eq!(answered.expect("a whole answer"), (body.to_vec(), Some(trailers)));
             }
         });
         let mut running = tokio::task::JoinSet::new();
         exchanges.for_each(|exchange| drop(running.spawn(exchange)));
         while let Some(done) = running.join_next().await {
-            done.expect("an exchange that goes well");
+            done.expect("the exchange succeeds");
         }
     });
 }
 
 #[test]
-fn a_body_that_breaks_off_is_an_error_and_an_early_answer_is_none() {
+fn aborted_body_is_a_stream_error_but_an_early_response_is_not() {
     with_client(|client| async move {
         let mut client = client.ready().await.expect("a connection");
         let (response, _) = client.send_request(post("/cut"), true).expect("a stream");
@@ -120,7 +121,7 @@ fn a_body_that_breaks_off_is_an_error_and_an_early_answer_is_none() {
             Ok(response) => response.into_body(),
             Err(error) => return assert_eq!(error.reason(), Some(h2::Reason::INTERNAL_ERROR)),
         };
-        let error = read(&mut body).await.expect_err("half a body");
+        let error = read(&mut body).await.expect_err("the body is truncated");
         assert_eq!(error.reason(), Some(h2::Reason::INTERNAL_ERROR));
         let (response, stream) = client.send_request(post("/early"), false).expect("a stream");
         assert_eq!(response.await.expect("an answer").status(), 403);
@@ -148,8 +149,8 @@ fn a_websocket_passes_bytes_both_ways() {
         let body = Bytes::from(keyed(1, 0, 200_000));
         let mut back = response.into_body();
         let (sent, came) = tokio::join!(send(&mut stream, body.clone(), None), read(&mut back));
-        sent.expect("bytes that are taken");
-        assert_eq!(came.expect("bytes that come back").0, body);
+        sent.expect("the bytes are sent");
+        assert_eq!(came.expect("the bytes are echoed").0, body);
     });
 }
 
@@ -162,7 +163,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn fields_come_back_as_they_were(
+    fn arbitrary_headers_round_trip_with_an_h2_client(
         heads in prop::collection::vec(
             prop::collection::vec(("x-[a-z0-9]{1,3}", value()), 0..20),
             1..20,

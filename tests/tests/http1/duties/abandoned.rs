@@ -5,7 +5,7 @@ use pico_core::Limits;
 use pico_core::server::Settings;
 
 #[test]
-fn a_whole_body_reaches_a_service_that_is_late_and_a_fin_follows_it() {
+fn complete_upload_reaches_a_slow_service_after_the_client_disconnects() {
     let Limits { window_bytes, half_close_timeout, .. } = Limits::default();
     for (linked, length) in [(false, 1), (false, window_bytes), (true, 1), (true, window_bytes)] {
         for resets in [false, true] {
@@ -20,7 +20,7 @@ fn a_whole_body_reaches_a_service_that_is_late_and_a_fin_follows_it() {
                 way.node().eof(client);
             }
             way.pass(half_close_timeout);
-            assert_eq!(way.node().calls(), 0, "the client's node holds nothing");
+            assert_eq!(way.node().calls(), 0, "the client's node must have no calls left");
             let service = way.service();
             let asked = way.asked(service);
             assert_eq!(asked.split_once("\r\n\r\n").unwrap().1.len(), length);
@@ -31,7 +31,7 @@ fn a_whole_body_reaches_a_service_that_is_late_and_a_fin_follows_it() {
 }
 
 #[test]
-fn a_request_without_a_whole_body_is_given_up() {
+fn client_reset_cancels_a_request_without_a_complete_body() {
     for fields in ["", "Content-Length: 2\r\n"] {
         let mut way = Way::new();
         let client = way.client();

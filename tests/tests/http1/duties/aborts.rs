@@ -271,15 +271,15 @@ fn hold(heading: &str, events: &[(&str, Event)], way: impl Fn(&Settings) -> Way)
             wrong.push(format!("| {} |", seen.join(" | ")));
         }
     }
-    assert!(wrong.is_empty(), "what is seen is this:\n{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "these outcomes differ from the table:\n{}", wrong.join("\n"));
 }
 
 #[test]
-fn each_side_sees_what_the_table_says_whatever_happens_whenever() {
+fn aborts_at_every_phase_match_the_spec_table_on_one_node() {
     hold("point", &AT_ONE, |settings| Way::with(settings.clone()));
 }
 
 #[test]
-fn each_side_sees_what_the_table_says_whatever_happens_between_two_nodes() {
+fn aborts_at_every_phase_match_the_spec_table_across_two_nodes() {
     hold("over a link", &OVER_A_LINK, Way::over_a_link);
 }

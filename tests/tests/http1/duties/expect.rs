@@ -22,12 +22,12 @@ fn waiting() -> (Way, At, ConnId) {
         asked.contains("\r\nExpect: 100-Continue\r\n") && asked.ends_with("\r\n\r\n"),
         "{asked}"
     );
-    assert_eq!(way.heard(client), "", "Pico permits nothing itself");
+    assert_eq!(way.heard(client), "", "Pico must not send its own 100 Continue");
     (way, client, service)
 }
 
 #[test]
-fn the_service_permits_the_body_and_the_client_sends_it() {
+fn service_100_continue_is_forwarded_and_the_body_follows() {
     let permission = "HTTP/1.1 100 Continue\r\nX: y\r\n\r\n";
     let told = lawful(permission.as_bytes(), |pieces| {
         let (mut way, client, service) = waiting();
@@ -44,7 +44,7 @@ fn the_service_permits_the_body_and_the_client_sends_it() {
 }
 
 #[test]
-fn the_service_refuses_the_body_with_a_final_response() {
+fn final_response_instead_of_100_continue_closes_both_connections() {
     for (answer, closes) in [
         ("HTTP/1.1 417 Expectation Failed\r\nContent-Length: 2\r\n\r\nno", true),
         ("HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n", true),
@@ -66,7 +66,7 @@ fn the_service_refuses_the_body_with_a_final_response() {
 }
 
 #[test]
-fn the_service_says_nothing_and_the_client_stops_waiting() {
+fn client_may_send_the_body_when_no_100_continue_arrives() {
     let (mut way, client, service) = waiting();
     way.pass(Limits::default().response_timeout / 2);
     way.say(client, b"hello");
@@ -76,7 +76,7 @@ fn the_service_says_nothing_and_the_client_stops_waiting() {
 }
 
 #[test]
-fn the_service_says_nothing_and_the_client_waits_on() {
+fn client_waiting_for_100_continue_from_a_silent_service_gets_504() {
     let limits = Limits::default();
     let (mut way, client, _) = waiting();
     way.pass(limits.response_timeout);
@@ -90,7 +90,7 @@ fn the_service_says_nothing_and_the_client_waits_on() {
 }
 
 #[test]
-fn a_service_that_may_think_for_ever_does_not_let_the_client_wait_for_ever() {
+fn wait_for_100_continue_is_bounded_without_a_response_timeout() {
     let ages = Duration::from_hours(24 * 365 * 100);
     let limits = Limits { response_timeout: ages, ..Limits::default() };
     let patience = limits.idle_timeout + limits.body_timeout;
@@ -103,11 +103,11 @@ fn a_service_that_may_think_for_ever_does_not_let_the_client_wait_for_ever() {
     way.pass(patience / 2);
     let heard = way.heard(client);
     assert_eq!((status(&heard), code(&heard)), (408, "body_timeout"));
-    assert!(way.agent.closed.contains(&service), "the service is not kept for it either");
+    assert!(way.agent.closed.contains(&service), "the service connection must be closed too");
 }
 
 #[test]
-fn the_client_does_not_wait() {
+fn client_may_send_the_body_together_with_the_expect_header() {
     let text = request("POST / HTTP/1.1", EXPECT) + "hello";
     for answer in [
         String::from_utf8(OK.into()).unwrap(),
@@ -122,7 +122,7 @@ fn the_client_does_not_wait() {
 }
 
 #[test]
-fn a_client_of_an_older_version_cannot_expect_anything() {
+fn expect_header_from_an_http_1_0_client_is_dropped() {
     let text = request("POST / HTTP/1.0", EXPECT) + "hello";
     let told = lawful(text.as_bytes(), |pieces| {
         let answer = format!("HTTP/1.1 100 Continue\r\n\r\n{}", std::str::from_utf8(OK).unwrap());
@@ -133,14 +133,14 @@ fn a_client_of_an_older_version_cannot_expect_anything() {
 }
 
 #[test]
-fn nobody_to_ask_is_said_at_once() {
+fn expect_request_without_an_upstream_gets_502_immediately() {
     let text = request("POST / HTTP/1.1", EXPECT).replace("a.x", "nobody.x");
     let told = lawful(text.as_bytes(), |pieces| tell(pieces, OK, is_whole, &Settings::default()));
     assert_eq!((status(&told.client), told.over), (502, true));
 }
 
 #[test]
-fn other_expectations_are_for_the_service_to_judge() {
+fn unknown_expectations_are_forwarded_to_the_service() {
     let text = request("POST / HTTP/1.1", "Content-Length: 5\r\nExpect: 200-ok, x=y\r\n") + "hello";
     let told = lawful(text.as_bytes(), |pieces| {
         let no = b"HTTP/1.1 417 Expectation Failed\r\nContent-Length: 0\r\n\r\n";

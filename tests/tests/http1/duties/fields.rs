@@ -34,7 +34,7 @@ fn fields<'t>(head: &'t str, aside: &[&str]) -> Vec<&'t str> {
 const SAID: [&str; 4] = ["Host:", "Via:", "X-Forwarded-", "X-Request-Id:"];
 
 #[test]
-fn fields_of_one_hop_and_those_that_connection_names_go_no_further() {
+fn hop_by_hop_headers_and_headers_named_in_connection_are_removed() {
     let hop = "Connection: X-Named, close , \"x\", keep-alive\r\nx-named: 1\r\nKeep-Alive: timeout=9\r\n\
                Proxy-Connection: keep-alive\r\nTE: trailers, deflate\r\nUpgrade: h2c\r\n\
                HTTP2-Settings: AAAA\r\nX-Stays: 1\r\n";
@@ -50,7 +50,7 @@ fn fields_of_one_hop_and_those_that_connection_names_go_no_further() {
 }
 
 #[test]
-fn who_keeps_trailers_has_this_said_to_the_service() {
+fn te_trailers_from_the_client_is_forwarded_to_the_service() {
     let said = |line: &str, fields: &str| {
         let text = request(line, fields);
         let told = lawful(text.as_bytes(), |pieces| {
@@ -63,23 +63,23 @@ fn who_keeps_trailers_has_this_said_to_the_service() {
     let offer = "Connection: upgrade, te\r\nTE: trailers\r\nUpgrade: x\r\n";
     let expected = ["Upgrade: x", "Connection: Upgrade, TE", "TE: trailers"];
     assert_eq!(said("GET / HTTP/1.1", offer), expected);
-    assert!(said("GET / HTTP/1.0", kept).is_empty(), "it gets none");
-    assert!(said("GET / HTTP/1.1", "TE: trailers\r\n").is_empty(), "not its own word");
+    assert!(said("GET / HTTP/1.0", kept).is_empty(), "HTTP/1.0 has no trailers");
+    assert!(said("GET / HTTP/1.1", "TE: trailers\r\n").is_empty(), "Connection does not list TE");
     assert!(said("GET / HTTP/1.1", "Connection: te\r\nTE: deflate\r\n").is_empty());
 }
 
 #[test]
-fn a_426_says_what_it_wants_and_others_do_not() {
+fn upgrade_header_is_kept_on_426_and_removed_on_200() {
     let upgrade = "Connection: upgrade\r\nUpgrade: x/2\r\nContent-Length: 0\r\n\r\n";
     let client = answered(&format!("HTTP/1.1 426 Upgrade Required\r\n{upgrade}"));
     let expected = ["Upgrade: x/2", "Content-Length: 0", "Connection: Upgrade"];
     assert_eq!(fields(&client, &["Via:"]), expected);
     let client = answered(&format!("HTTP/1.1 200 OK\r\n{upgrade}"));
-    assert_eq!(fields(&client, &["Via:"]), ["Content-Length: 0"], "of this hop");
+    assert_eq!(fields(&client, &["Via:"]), ["Content-Length: 0"], "Upgrade is hop-by-hop");
 }
 
 #[test]
-fn a_trailer_that_connection_names_goes_no_further() {
+fn trailers_named_in_connection_are_removed() {
     let hop = "Connection: x-hop, close\r\nTransfer-Encoding: chunked\r\nX-Hop: 0\r\n";
     let body = "5\r\nhello\r\n0\r\nX-HOP: 1\r\nX-T: 1\r\n\r\n";
     let text = request("POST / HTTP/1.1", hop) + body;
@@ -96,7 +96,7 @@ fn a_trailer_that_connection_names_goes_no_further() {
 }
 
 #[test]
-fn names_keep_their_case_and_order_and_values_their_bytes() {
+fn header_case_order_and_value_bytes_are_preserved() {
     let list =
         ["X-b: 2", "x-A:", "X-B: \"a, b\";  c\t d", "sEt-cookie: 1", "Set-Cookie: 2", "x_y: ~"];
     let odd: String = list.map(|line| format!("{line}\r\n")).concat();
@@ -122,7 +122,7 @@ fn names_keep_their_case_and_order_and_values_their_bytes() {
 }
 
 #[test]
-fn nothing_that_is_picos_own_passes_in_either_direction() {
+fn x_pico_headers_are_removed_in_both_directions() {
     let own = "X-Pico-A: 1\r\nx-pico-endpoint: a\r\nX_Pico_B: 1\r\nx-Pico_c: 1\r\nX~Pico.D: 1\r\n";
     let chunked = format!("Transfer-Encoding: chunked\r\n{own}");
     let text =
@@ -142,7 +142,7 @@ fn nothing_that_is_picos_own_passes_in_either_direction() {
 }
 
 #[test]
-fn a_request_id_is_kept_if_it_is_valid_and_made_if_it_is_not() {
+fn request_id_is_kept_if_valid_and_generated_otherwise() {
     let long = "x".repeat(128);
     let id = |text: &str| {
         let service = asked(text, &Settings::default());
@@ -168,7 +168,7 @@ fn a_request_id_is_kept_if_it_is_valid_and_made_if_it_is_not() {
 }
 
 #[test]
-fn what_is_end_to_end_is_left_alone() {
+fn end_to_end_headers_are_forwarded_unchanged() {
     let list = [
         "traceparent: 00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         "tracestate: a=1,b=2",
@@ -187,11 +187,11 @@ fn what_is_end_to_end_is_left_alone() {
     let said: String = list.map(|line| format!("{line}\r\n")).concat();
     let client = answered(&format!("HTTP/1.1 200 OK\r\n{said}Content-Length: 2\r\n\r\n\x1f\x02"));
     assert_eq!(fields(&client, &["Via:", "Content-Length:"]), list);
-    assert!(client.ends_with("\r\n\r\n\x1f\x02"), "nor is a body recoded");
+    assert!(client.ends_with("\r\n\r\n\x1f\x02"), "the body must be unchanged");
 }
 
 #[test]
-fn via_is_added_to_what_others_have_added() {
+fn via_is_appended_to_existing_via_headers() {
     let said = "Via: 1.0 first\r\nvia: HTTP/1.1 second (x)\r\n";
     let service = asked(said, &Settings { node_id: "n-1".into(), ..Settings::default() });
     let via = |text: &str| {
@@ -204,7 +204,7 @@ fn via_is_added_to_what_others_have_added() {
 }
 
 #[test]
-fn a_trusted_proxy_is_believed_and_anybody_else_is_not() {
+fn x_forwarded_headers_are_kept_only_from_trusted_proxies() {
     let said = "X-Forwarded-For: 198.51.100.1\r\nx-forwarded-for: 198.51.100.2\r\n\
                 X-Forwarded-Proto: https\r\nX-Forwarded-Host: shop.example\r\nForwarded: for=x\r\n\
                 X-Forwarded-Port: 443\r\nX-Real-IP: 1\r\nX_Forwarded_For: 6\r\n";

@@ -26,7 +26,7 @@ fn bare(text: &str) -> String {
 const POST: &str = "POST / HTTP/1.1";
 
 #[test]
-fn what_is_refused_closes_the_connection_and_reaches_no_service() {
+fn malformed_request_closes_the_connection_and_never_reaches_the_service() {
     let chunked = |body: &str| request(POST, "Transfer-Encoding: chunked\r\n") + body;
     let refused = [
         (request(POST, "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n"), Reason::BadFraming),
@@ -77,20 +77,20 @@ fn what_is_refused_closes_the_connection_and_reaches_no_service() {
 }
 
 #[test]
-fn an_error_in_the_middle_of_a_pipeline_ends_it_there() {
+fn malformed_pipelined_request_closes_the_connection_after_earlier_responses() {
     let good = request("GET /1 HTTP/1.1", "") + &request(POST, "Content-Length: 5\r\n") + "hello";
     let told =
         told(&(good + &request("GET /3 HTTP/1.1", "X : y\r\n") + &request("GET /4 HTTP/1.1", "")));
     let asked: Vec<_> = told.service.lines().filter(|line| line.contains(" HTTP/1.1")).collect();
     assert_eq!(asked, ["GET /1 HTTP/1.1", "POST / HTTP/1.1"]);
     let (answers, refusal) = told.client.split_at(2 * TOLD.len());
-    assert_eq!(answers, TOLD.repeat(2), "in order, and whole");
+    assert_eq!(answers, TOLD.repeat(2), "earlier responses must be complete and in order");
     assert_eq!((status(refusal), code(refusal)), (400, "bad_request"));
     assert!(told.over);
 }
 
 #[test]
-fn a_target_of_any_form_reaches_the_service_with_the_host_that_it_names() {
+fn every_request_target_form_is_forwarded_with_the_right_host() {
     for (line, host, target, asked) in [
         ("GET /a%2f?b=//c HTTP/1.1", "a.x", "/a%2f?b=//c", "a.x"),
         ("GET http://a.y:80/b?c HTTP/1.1", "other.x", "/b?c", "a.y:80"),
@@ -111,7 +111,7 @@ fn a_target_of_any_form_reaches_the_service_with_the_host_that_it_names() {
 }
 
 #[test]
-fn a_request_that_comes_back_again_and_again_has_an_end() {
+fn forwarding_loop_is_rejected_with_508() {
     let passed = |times| request("GET / HTTP/1.1", &"CDN-Loop: pico\r\n".repeat(times));
     assert_eq!(told(&passed(9)).client, TOLD);
     let told = told(&passed(10));
@@ -120,7 +120,7 @@ fn a_request_that_comes_back_again_and_again_has_an_end() {
 }
 
 #[test]
-fn a_method_that_nobody_knows_passes_as_it_is() {
+fn unknown_methods_are_forwarded_unchanged() {
     for method in ["BREW", "get", "M-SEARCH", "!#$%&'*+-.^_`|~", "OPTIONS", "PATCH", "DELETE"] {
         let text = request(&format!("{method} /x HTTP/1.1"), "Content-Length: 5\r\n") + "hello";
         let told = told(&text);
@@ -165,7 +165,7 @@ fn max_forwards_counts_the_hops_of_options_and_trace_only() {
 }
 
 #[test]
-fn a_body_reaches_the_service_as_long_as_it_is_and_with_the_trailers_that_may_follow_it() {
+fn request_body_and_permitted_trailers_reach_the_service() {
     let length = request(POST, "Content-Length: 5\r\n") + "hello";
     assert_eq!(bare(&told(&length).service), length);
     let chunks = "2;a=\"b;c\" ; d\r\nhe\r\n03\r\nllo\r\n000\r\n\
@@ -189,7 +189,7 @@ fn a_body_reaches_the_service_as_long_as_it_is_and_with_the_trailers_that_may_fo
 }
 
 #[test]
-fn a_body_that_the_service_does_not_read_does_not_keep_its_answer_back() {
+fn early_response_is_delivered_while_the_service_ignores_the_body() {
     for answer in ["413 Too Large", "200 OK"] {
         let mut way = Way::new();
         let client = way.client();
@@ -208,16 +208,16 @@ fn a_body_that_the_service_does_not_read_does_not_keep_its_answer_back() {
             // body.
             way.pass(Limits::default().write_timeout);
         }
-        assert!(way.node().finished.contains(&client), "and a FIN behind it, not a reset");
-        assert!(way.agent.closed.contains(&service), "the service gets no more of it");
+        assert!(way.node().finished.contains(&client), "expected a FIN, not a reset");
+        assert!(way.agent.closed.contains(&service), "the service connection must be closed");
         way.say(client, &[b'x'; 10_000]);
-        assert!(!way.node().closed.contains(&client), "what still comes is thrown away");
+        assert!(!way.node().closed.contains(&client), "the rest of the body must be discarded");
         assert_eq!((way.node().calls(), way.agent.agent.calls()), (0, 0));
     }
 }
 
 #[test]
-fn a_head_at_the_limits_passes_and_one_beyond_them_is_refused() {
+fn request_head_within_the_limits_passes_and_a_larger_one_is_rejected() {
     let limits = Limits::default();
     let head = |name: usize, value: usize| {
         request(
@@ -242,7 +242,7 @@ fn a_head_at_the_limits_passes_and_one_beyond_them_is_refused() {
 }
 
 #[test]
-fn a_client_of_an_older_version_is_served_in_its_own() {
+fn http_1_0_client_is_served_with_http_1_0_keep_alive_rules() {
     for (fields, ends, connection) in [
         ("", true, "Connection: close\r\n"),
         ("Connection: keep-alive\r\n", false, "Connection: keep-alive\r\n"),
@@ -257,17 +257,21 @@ fn a_client_of_an_older_version_is_served_in_its_own() {
 }
 
 #[test]
-fn who_asks_to_close_is_answered_and_closed_and_the_service_keeps_its_connection() {
+fn connection_close_from_the_client_is_honored_but_not_forwarded() {
     let text =
         request("GET /1 HTTP/1.1", "Connection: close\r\n") + &request("GET /2 HTTP/1.1", "");
     let told = told(&text);
-    assert_eq!(bare(&told.service), request("GET /1 HTTP/1.1", ""), "the second is not read");
+    assert_eq!(
+        bare(&told.service),
+        request("GET /1 HTTP/1.1", ""),
+        "the second request must not be forwarded"
+    );
     assert_eq!(told.client, TOLD.replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n"));
     assert!(told.over);
 }
 
 #[test]
-fn a_client_may_pause_in_its_body_for_longer_than_the_service_may_take_to_answer() {
+fn response_timeout_starts_only_after_the_request_body_ends() {
     let (response_timeout, body_timeout) = (Duration::from_secs(2), Duration::from_mins(1));
     let limits = Limits { response_timeout, body_timeout, ..Limits::default() };
     let settings = Settings { limits: Arc::new(limits), ..Settings::default() };
@@ -284,7 +288,7 @@ fn a_client_may_pause_in_its_body_for_longer_than_the_service_may_take_to_answer
             let service = way.service();
             assert!(way.asked(service).contains("hello"));
             way.pass(body_timeout / 2);
-            assert_eq!(way.heard(client), "", "it is the client's turn");
+            assert_eq!(way.heard(client), "", "no timeout may fire while the client is uploading");
             (way, client, service)
         };
         let (mut way, client, service) = begin();
@@ -303,12 +307,12 @@ fn a_client_may_pause_in_its_body_for_longer_than_the_service_may_take_to_answer
         let (mut way, client, service) = begin();
         way.pass(body_timeout / 2);
         assert_eq!(code(&way.heard(client)), "body_timeout", "{fields}");
-        assert!(way.agent.closed.contains(&service), "the service is not kept for it");
+        assert!(way.agent.closed.contains(&service), "the service connection must be closed");
     }
 }
 
 #[test]
-fn a_service_that_reads_no_more_of_a_body_is_late_itself() {
+fn service_that_stops_reading_the_body_causes_a_504() {
     let limits = Limits::default();
     let mut way = Way::new();
     let client = way.client();
@@ -325,7 +329,7 @@ fn a_service_that_reads_no_more_of_a_body_is_late_itself() {
 }
 
 #[test]
-fn every_request_of_a_connection_has_an_id_of_its_own() {
+fn every_request_on_a_connection_gets_a_distinct_id() {
     let (good, nameless) = (request("GET / HTTP/1.1", ""), "GET / HTTP/1.1\r\nHost: x\r\n\r\n");
     let mut way = Way::new();
     let client = way.client();

@@ -39,7 +39,7 @@ const GET: &str = "GET / HTTP/1.1";
 const VIA: &str = "Via: 1.1 pico\r\n";
 
 #[test]
-fn every_interim_response_passes_in_its_order() {
+fn interim_responses_are_forwarded_in_order() {
     let interim = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 102 Processing\r\nA: b\r\n\r\n\
                    HTTP/1.1 103 Early Hints\r\nLink: <a>\r\nLink: <b>\r\n\r\nHTTP/1.1 104 \r\n\r\n\
                    HTTP/1.1 199 Own\r\n\r\n";
@@ -56,7 +56,7 @@ fn every_interim_response_passes_in_its_order() {
 }
 
 #[test]
-fn a_response_that_has_no_body_by_its_nature_ends_with_its_head() {
+fn responses_to_head_and_204_and_304_have_no_body() {
     for (line, answer, kept) in [
         (GET, "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n", ""),
         (GET, "HTTP/1.1 204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n", ""),
@@ -72,12 +72,12 @@ fn a_response_that_has_no_body_by_its_nature_ends_with_its_head() {
         let first = answer.split_once("\r\n").unwrap().0;
         let told = came(line, answer.as_bytes());
         assert_eq!(told.heard, format!("{first}\r\n{kept}{VIA}\r\n"), "{answer}");
-        assert_eq!(told.over, [false, false], "both may carry another: {answer}");
+        assert_eq!(told.over, [false, false], "both connections must stay open: {answer}");
     }
 }
 
 #[test]
-fn a_body_that_ends_with_the_connection_is_framed_for_the_client() {
+fn close_delimited_response_is_chunked_for_the_client() {
     let answer = b"HTTP/1.1 200 OK\r\nX: y\r\n\r\n";
     let (head, body, over) = lawful(&[&answer[..], b"hello"].concat(), |pieces| {
         let (mut way, client, service) = asked(GET, "");
@@ -104,7 +104,7 @@ fn a_body_that_ends_with_the_connection_is_framed_for_the_client() {
 }
 
 #[test]
-fn nonsense_from_a_service_is_a_502_and_its_connection_carries_nothing_more() {
+fn malformed_response_causes_a_502_and_closes_the_service_connection() {
     let head = |fields: &str| format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\nhello").into_bytes();
     let nonsense: &[Vec<u8>] = &[
         b"SSH-2.0-OpenSSH_9.9\r\n\r\n".to_vec(),
@@ -142,7 +142,7 @@ fn nonsense_from_a_service_is_a_502_and_its_connection_carries_nothing_more() {
 }
 
 #[test]
-fn a_body_that_breaks_off_or_is_malformed_never_looks_whole() {
+fn truncated_or_malformed_response_body_never_looks_complete() {
     let chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
     let length = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello";
     for (answer, fin) in [
@@ -172,7 +172,7 @@ fn a_body_that_breaks_off_or_is_malformed_never_looks_whole() {
 }
 
 #[test]
-fn what_follows_a_response_answers_no_other_request() {
+fn extra_bytes_after_a_response_never_answer_another_request() {
     for more in ["x", "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nfake"] {
         let (mut way, client, service) = asked(GET, "");
         way.answer(service, &[OK, more.as_bytes()].concat());
@@ -187,7 +187,7 @@ fn what_follows_a_response_answers_no_other_request() {
 }
 
 #[test]
-fn each_side_closes_its_own_connection_only() {
+fn closing_the_service_connection_keeps_the_client_connection_open() {
     for (answer, keeps) in [
         ("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", false),
         ("HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", false),
@@ -201,13 +201,13 @@ fn each_side_closes_its_own_connection_only() {
 }
 
 #[test]
-fn an_idle_connection_to_a_service_is_used_again_until_the_service_closes_it() {
+fn idle_service_connection_is_reused_until_the_service_closes_it() {
     let (mut way, client, service) = asked(GET, "");
     way.answer(service, OK);
     way.heard(client);
     way.say(client, request(GET, "").as_bytes());
     assert_eq!(way.dialled(), None);
-    assert!(way.asked(service).starts_with(GET), "on the same connection");
+    assert!(way.asked(service).starts_with(GET), "the connection must be reused");
     // The service closed the connection before it read the request, so the agent retries on a new
     // one.
     way.finish(service);

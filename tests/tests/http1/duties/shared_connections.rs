@@ -13,7 +13,7 @@ fn offer(more: &str) -> String {
 }
 
 #[test]
-fn an_offer_that_is_refused_within_its_body_is_an_ordinary_request() {
+fn upgrade_declined_during_the_request_body_becomes_an_ordinary_request() {
     for mut way in ways() {
         let client = way.client();
         way.say(client, offer("Content-Length: 5\r\n").as_bytes());
@@ -23,7 +23,7 @@ fn an_offer_that_is_refused_within_its_body_is_an_ordinary_request() {
         assert!(way.heard(client).ends_with("\r\n\r\nab"));
         way.say(client, b"12");
         way.say(client, b"345GET /next HTTP/1.1\r\nHost: a.x\r\n\r\n");
-        assert_eq!(way.asked(service), "12345", "all of its body, and nothing else");
+        assert_eq!(way.asked(service), "12345", "expected exactly the request body");
         way.answer(service, b"cd");
         assert_eq!(way.heard(client), "cd");
         let next = way.dialled().unwrap_or(service);
@@ -34,7 +34,7 @@ fn an_offer_that_is_refused_within_its_body_is_an_ordinary_request() {
 }
 
 #[test]
-fn a_body_that_an_offer_was_to_wait_with_is_never_taken_for_a_request() {
+fn body_of_a_rejected_upgrade_with_expect_cannot_smuggle_a_request() {
     for mut way in ways() {
         let client = way.client();
         let inner = "GET /stolen HTTP/1.1\r\nHost: x\r\n\r\n";
@@ -45,12 +45,12 @@ fn a_body_that_an_offer_was_to_wait_with_is_never_taken_for_a_request() {
         assert_eq!(status(&way.heard(client)), 417);
         let next = way.client();
         way.say(next, request("GET / HTTP/1.1", "").as_bytes());
-        assert_ne!(way.service(), service, "that connection carries nothing more");
+        assert_ne!(way.service(), service, "the connection must not be reused");
     }
 }
 
 #[test]
-fn a_body_that_a_service_may_have_left_unread_is_nobody_elses_request() {
+fn service_connection_is_not_reused_if_the_request_body_may_be_unread() {
     for (status, kept) in [("200 OK", true), ("403 No", false), ("303 Elsewhere", false)] {
         let mut way = Way::new();
         let client = way.client();
@@ -65,7 +65,7 @@ fn a_body_that_a_service_may_have_left_unread_is_nobody_elses_request() {
 }
 
 #[test]
-fn clients_of_a_trusted_proxy_share_no_connection_on_which_one_has_signed_in() {
+fn ntlm_connection_is_not_shared_among_clients_of_a_trusted_proxy() {
     let signs_in = request("GET / HTTP/1.1", "Authorization: NTLM abcd\r\n");
     let plain = request("GET / HTTP/1.1", "");
     for trusted in [false, true] {
@@ -78,15 +78,19 @@ fn clients_of_a_trusted_proxy_share_no_connection_on_which_one_has_signed_in() {
         way.answer(service, OK);
         assert_eq!(status(&way.heard(client)), 200);
         way.say(client, plain.as_bytes());
-        assert_eq!(way.dialled().is_some(), trusted, "another connection for somebody else");
+        assert_eq!(
+            way.dialled().is_some(),
+            trusted,
+            "each client of a trusted proxy needs its own connection"
+        );
     }
 }
 
 #[test]
-fn what_follows_a_request_that_is_refused_says_nothing_of_its_answer() {
+fn head_request_after_a_rejected_request_does_not_suppress_the_error_body() {
     let mut way = Way::new();
     let client = way.client();
     let fields = "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n";
     way.say(client, (request("POST / HTTP/1.1", fields) + "HEAD / HTTP/1.1\r\n").as_bytes());
-    assert_eq!(code(&way.heard(client)), "bad_framing", "a body says why");
+    assert_eq!(code(&way.heard(client)), "bad_framing", "the error response must have a body");
 }

@@ -67,7 +67,7 @@ const SECTIONS: [&str; 59] = [
 ];
 
 #[test]
-fn no_section_that_asks_something_is_left_out() {
+fn conformance_table_covers_every_rfc_section_for_intermediaries() {
     let page = table::page("http.md");
     let rows = table::rows(&page, "section");
     let there: BTreeSet<_> = rows.iter().flat_map(|row| row[0].split(", ")).collect();

@@ -78,8 +78,8 @@ impl Peer {
         let to = child.stdin.take();
         let mut from = BufReader::new(child.stdout.take().expect("a pipe"));
         let mut version = String::new();
-        from.read_line(&mut version).expect("python speaks");
-        assert!(version.starts_with('"'), "the reader did not start");
+        from.read_line(&mut version).expect("python prints its version");
+        assert!(version.starts_with('"'), "the reference parser did not start");
         Some(Self { child, to, from })
     }
 
@@ -87,13 +87,17 @@ impl Peer {
         if asks.is_empty() {
             return Vec::new();
         }
-        let mut line = serde_json::to_vec(asks).expect("an ask can be written");
+        let mut line = serde_json::to_vec(asks).expect("the query serializes");
         line.push(b'\n');
-        self.to.as_mut().expect("a pipe").write_all(&line).expect("the reader listens");
+        self.to
+            .as_mut()
+            .expect("a pipe")
+            .write_all(&line)
+            .expect("the reference parser reads the query");
         let mut answer = String::new();
-        self.from.read_line(&mut answer).expect("the reader answers");
-        let told: Vec<Told> = serde_json::from_str(&answer).expect("an answer can be read");
-        assert_eq!(told.len(), asks.len(), "each text is read");
+        self.from.read_line(&mut answer).expect("the reference parser responds");
+        let told: Vec<Told> = serde_json::from_str(&answer).expect("the response is valid JSON");
+        assert_eq!(told.len(), asks.len(), "expected one result per query");
         told.into_iter().map(Read::from).collect()
     }
 }
