@@ -223,12 +223,12 @@ fn found<const FLAW: u8>() -> Option<Law> {
 }
 
 #[test]
-fn a_sound_machine_breaks_no_law() {
+fn invariant_checker_accepts_a_correct_state_machine() {
     assert_eq!(found::<0>(), None);
 }
 
 #[test]
-fn a_flaw_is_found_as_the_law_that_it_breaks() {
+fn invariant_checker_identifies_each_injected_flaw() {
     assert_eq!(found::<1>(), Some(Law::Determinism));
     assert_eq!(found::<2>(), Some(Law::Progress));
     assert_eq!(found::<3>(), Some(Law::IdempotentTime));

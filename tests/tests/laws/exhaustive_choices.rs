@@ -19,10 +19,10 @@ fn draw(choices: &mut Choices) -> Vec<usize> {
 }
 
 #[test]
-fn every_combination_comes_once() {
+fn exhaustive_search_visits_every_combination_once() {
     let mut seen = BTreeSet::new();
     let searched = search(10, 10_000, |choices| {
-        assert!(seen.insert(draw(choices)), "again");
+        assert!(seen.insert(draw(choices)), "a combination was visited twice");
     });
     assert!(searched.whole && searched.deepest == 4);
     assert_eq!(searched.runs, 300 + 300 * 6 + 300);
@@ -30,7 +30,7 @@ fn every_combination_comes_once() {
 }
 
 #[test]
-fn a_search_ends_at_its_cap_and_decisions_beyond_the_depth_are_zeros() {
+fn search_stops_at_its_run_limit_and_uses_zeros_beyond_its_depth() {
     let capped = search(10, 17, |choices| drop(draw(choices)));
     assert!(!capped.whole && capped.runs == 17);
     let shallow = search(1, 100, |choices| {
@@ -42,7 +42,7 @@ fn a_search_ends_at_its_cap_and_decisions_beyond_the_depth_are_zeros() {
 }
 
 #[test]
-fn digits_and_bytes_replay_what_was_shown() {
+fn recorded_digits_and_bytes_replay_the_same_choices() {
     let mut odometer = Odometer::new(10);
     loop {
         let shown = draw(&mut Choices::shown_by(&odometer));
@@ -56,7 +56,7 @@ fn digits_and_bytes_replay_what_was_shown() {
 }
 
 #[test]
-fn ways_to_the_same_state_become_one_and_every_state_is_met() {
+fn search_merges_paths_to_the_same_state_and_visits_every_state() {
     let walk = |choices: &mut Choices, states: &mut States, ends: &mut u32| {
         let mut at = [0, 0];
         while at != [3, 3] {
@@ -70,7 +70,7 @@ fn ways_to_the_same_state_become_one_and_every_state_is_met() {
     };
     let (mut states, mut ends) = (States::default(), 0);
     let searched = search(10, 100, |choices| walk(choices, &mut states, &mut ends));
-    assert!(searched.whole && states.len() == 15, "all but the last are compared");
-    assert!(searched.runs < 20, "there are 20 ways, and {} runs", searched.runs);
+    assert!(searched.whole && states.len() == 15, "every state except the last must be recorded");
+    assert!(searched.runs < 20, "expected fewer runs than the 20 paths, got {}", searched.runs);
     assert!(ends >= 1);
 }

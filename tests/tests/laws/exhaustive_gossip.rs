@@ -76,7 +76,7 @@ fn holds(machine: &Machine, highest: &Member) {
 }
 
 #[test]
-fn in_whatever_order_sayings_come_the_highest_holds_and_nothing_dead_comes_back() {
+fn highest_ranked_member_update_wins_in_any_order() {
     let mut states = States::default();
     let decisions = 3 * SAYINGS;
     let searched = exhaust::all("sayings of two runs", decisions, 1_000_000, |choices| {
@@ -99,7 +99,7 @@ fn in_whatever_order_sayings_come_the_highest_holds_and_nothing_dead_comes_back(
 }
 
 #[test]
-fn of_a_member_that_is_known_its_state_alone_says_as_much_as_all_of_it() {
+fn state_only_update_of_a_known_member_acts_like_a_full_record() {
     let mut states = States::default();
     let decisions = 3 * SAYINGS;
     exhaust::all("sayings of one run", decisions, 1_000_000, |choices| {
@@ -201,8 +201,10 @@ impl Net {
                     Action::Answer { ask, bytes } => self.answer(ask, bytes),
                     Action::Left => self.left = Some(self.now),
                     Action::Member { .. } | Action::Serves { .. } | Action::Ready { .. } => {}
-                    Action::Missed { .. } => panic!("nobody looks for others"),
-                    Action::Namesake(_) | Action::Unopened(_) => panic!("nobody is strange"),
+                    Action::Missed { .. } => panic!("no node is searching for peers"),
+                    Action::Namesake(_) | Action::Unopened(_) => {
+                        panic!("no node has a duplicate ID or a wrong key")
+                    }
                 }
             }
         }
@@ -249,7 +251,7 @@ impl Net {
 }
 
 #[test]
-fn whatever_packets_of_a_leaving_node_are_lost_it_ends_and_nobody_holds_it_alive() {
+fn leave_completes_under_any_packet_loss_and_no_peer_keeps_the_node_alive() {
     for count in [2, 3] {
         let mut ends = [0, 0];
         let name = format!("farewells among {count}");
@@ -281,12 +283,15 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
         if told <= PACKETS { choices.chance(1, 2) } else { rest }
     };
     net.run(Duration::from_secs(5), &mut lost, |net| net.left.is_some());
-    let took = net.left.expect("it leaves in the end").since(begun);
+    let took = net.left.expect("the node eventually leaves").since(begun);
     let pace = Pace::default();
-    assert!(took <= pace.leave + Duration::from_millis(200), "it took {took:?}");
+    assert!(took <= pace.leave + Duration::from_millis(200), "leaving took {took:?}");
     let by_ack = took < pace.leave;
     for by in 1..count {
-        assert!(!by_ack || net.held(by) == Some(State::Left), "it was heard by {by}");
+        assert!(
+            !by_ack || net.held(by) == Some(State::Left),
+            "node {by} acknowledged the leave but did not record it"
+        );
     }
     // Node 0 has exited, so drop all of its packets from here on.
     let mut over = vec![false; count];
@@ -296,7 +301,7 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
         |net| {
             for (by, over) in over.iter_mut().enumerate().skip(1) {
                 let live = net.held(by).is_some_and(State::is_live);
-                assert!(!live || !*over, "{by} takes it for alive again");
+                assert!(!live || !*over, "node {by} considers the departed node alive again");
                 *over |= !live;
             }
             false
@@ -306,7 +311,7 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
         match net.held(by) {
             Some(State::Left) => ends[0] += 1,
             Some(State::Dead) => ends[1] += 1,
-            other => panic!("{by} holds it {other:?}"),
+            other => panic!("node {by} has the departed node as {other:?}"),
         }
     }
 }

@@ -77,7 +77,7 @@ impl World {
         let agent = Agent::new(now, settings, Seed::from_u64(3), Arc::clone(&limits));
         Self {
             now,
-            agent: agent.expect("settings that work"),
+            agent: agent.expect("valid settings"),
             server: Server::new(now, &limits),
             limits,
             links: BTreeMap::new(),
@@ -192,7 +192,7 @@ impl World {
             | Action::Letter { .. }
             | Action::Unlisten(_)
             | Action::Datagram { .. } => {
-                panic!("{action:?} by an agent");
+                panic!("unexpected agent action: {action:?}");
             }
             Action::Write(_) | Action::Read(_) | Action::Note(_) => {}
         }
@@ -279,7 +279,7 @@ impl World {
         while self.now < until && !enough(self) {
             while self.step(choices) {
                 steps += 1;
-                assert!(steps < 10_000, "it spins");
+                assert!(steps < 10_000, "the simulation does not settle");
             }
             if enough(self) {
                 return;
@@ -289,7 +289,7 @@ impl World {
             self.agent.tick(self.now);
             self.server.tick(self.now);
             steps += 1;
-            assert!(steps < 10_000, "it spins");
+            assert!(steps < 10_000, "the simulation does not settle");
         }
         while self.step(choices) {}
     }
@@ -312,12 +312,12 @@ fn play(choices: &mut Choices, faults: usize) -> Option<Duration> {
     let bound = world.last.max(world.now) + Duration::from_mins(1);
     world.run(choices, bound, World::is_home);
     assert!(!world.rejected, "the agent gave up");
-    assert!(world.is_home(), "the agent is not back: {:?}", world.links);
+    assert!(world.is_home(), "the agent did not reconnect: {:?}", world.links);
     let took = world.now.since(world.last);
     let calm = world.now + Duration::from_mins(1);
     let dials = world.dials;
     world.run(choices, calm, |_| false);
-    assert!(world.is_home(), "the agent does not stay");
+    assert!(world.is_home(), "the agent did not stay connected");
     assert_eq!(world.dials, dials, "the agent dials although it is online");
     assert_eq!(world.server.worker().connections(), 1, "connections are left over");
     all.then_some(took)
@@ -333,12 +333,12 @@ fn search(name: &str, decisions: usize, faults: usize) {
 }
 
 #[test]
-fn an_agent_always_comes_back_and_is_registered_once() {
+fn agent_reconnects_and_registers_once_after_any_two_faults() {
     search("one agent, two faults", DECISIONS, 2);
 }
 
 #[test]
-fn an_agent_that_is_struck_while_it_comes_back_comes_back() {
+fn agent_reconnects_despite_faults_during_reconnection() {
     search("one agent, three faults early", 8, 3);
 }
 

@@ -165,7 +165,8 @@ impl World {
 
     fn word(&mut self, at: usize, word: Word) {
         let up = &mut self.ups[at];
-        let call = up.calls.iter_mut().rfind(|call| call.open).expect("the holder has the call");
+        let call =
+            up.calls.iter_mut().rfind(|call| call.open).expect("the upstream has an open call");
         if let Word::Reset(reset) = &word {
             (call.open, call.unstarted) = (false, !reset.started);
         }
@@ -269,10 +270,10 @@ impl Upstream {
             }
             rpc::Action::Said { stream, word, .. } => {
                 let found = self.calls.iter_mut().find(|call| call.stream == stream);
-                let call = found.expect("a word of a call that was opened");
+                let call = found.expect("the event belongs to an opened call");
                 match word {
                     Word::Data { bytes, end } => {
-                        assert!(!call.ended, "data behind the end");
+                        assert!(!call.ended, "data after the end of the body");
                         call.body.extend_from_slice(&bytes);
                         call.ended = end;
                     }
@@ -356,11 +357,11 @@ fn play(choices: &mut Choices, steps: usize) {
         let other = 1 - at;
         if may && world.ups[other].lives {
             tries += 1;
-            assert_eq!(world.holder(), Some(other), "{step:?} is not tried again");
+            assert_eq!(world.holder(), Some(other), "no retry after {step:?}");
         } else if fails {
             let same = world.holder();
             // No retry is allowed, or the only upstream left is the one that just failed.
-            assert_eq!(same, None, "{step:?} is tried again");
+            assert_eq!(same, None, "unexpected retry after {step:?}");
         }
         if matches!(step, Step::Answer | Step::Begin | Step::Leave) {
             break;
@@ -410,13 +411,13 @@ fn judge(world: &World, asked: &Asked) {
     assert!(asked.method.is_idempotent() || ran <= 1, "{} may have run twice", asked.method);
     let body = format!("{}{}", asked.head.split("\r\n\r\n").nth(1).unwrap_or(""), asked.rest);
     for call in all() {
-        assert!(body.as_bytes().starts_with(&call.body), "another body");
-        assert!(!call.ended || call.body == body.as_bytes(), "a cut body looks complete");
+        assert!(body.as_bytes().starts_with(&call.body), "the upstream received a different body");
+        assert!(!call.ended || call.body == body.as_bytes(), "a truncated body looks complete");
     }
 }
 
 #[test]
-fn a_request_runs_once_or_was_idempotent_and_gets_one_answer() {
+fn request_gets_one_response_and_runs_twice_only_if_idempotent() {
     exhaust::all("one request, two upstreams", 5, 500_000, |choices| play(choices, 4));
 }
 

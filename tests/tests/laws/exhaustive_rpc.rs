@@ -139,17 +139,17 @@ fn drains(name: &str, opens: [usize; 2], drains: [usize; 2]) {
 }
 
 #[test]
-fn a_side_drains_whatever_crosses_its_drain() {
+fn one_sided_drain_completes_in_every_interleaving() {
     drains("one drains, both call", [1, 1], [1, 0]);
 }
 
 #[test]
-fn both_sides_drain_whatever_crosses_their_drains() {
+fn simultaneous_drains_complete_in_every_interleaving() {
     drains("both drain, both call", [1, 1], [1, 1]);
 }
 
 #[test]
-fn a_side_drains_behind_two_calls_of_its_own() {
+fn drain_with_two_outgoing_calls_completes_in_every_interleaving() {
     drains("one drains, it calls twice", [2, 1], [1, 0]);
 }
 
@@ -215,16 +215,16 @@ fn credits(name: &str, lens: [usize; 2], resets: usize) {
 }
 
 #[test]
-fn a_sender_never_waits_for_credit_that_was_due() {
+fn flow_control_never_deadlocks_with_tiny_windows() {
     credits("two calls, tiny windows", [3, 1], 0);
 }
 
 #[test]
-fn a_reset_at_any_moment_takes_nothing_from_the_other_call() {
+fn reset_at_any_point_does_not_affect_another_call() {
     credits("two calls, tiny windows, a reset", [1, 1], 1);
 }
 
 #[test]
-fn two_senders_of_equal_bodies_never_wait_for_credit_that_was_due() {
+fn flow_control_never_deadlocks_with_two_equal_bodies() {
     credits("two calls, equal bodies", [2, 2], 0);
 }

@@ -7,7 +7,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn a_forwarder_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn tcp_forwarder_upholds_the_state_machine_invariants(
+        choices in prop::collection::vec(any::<u8>(), 0..600),
+    ) {
         laws::hold::<Forward>(&choices);
     }
 }

@@ -19,7 +19,7 @@ fn names(folder: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_target_has_a_program_and_a_corpus_and_no_other_has() {
+fn fuzz_targets_programs_and_corpora_match_one_to_one() {
     let targets: BTreeSet<String> = TARGETS.iter().map(|(name, _)| (*name).to_owned()).collect();
     assert_eq!(names("fuzz_targets"), targets);
     assert_eq!(names("corpus"), targets);
@@ -30,7 +30,7 @@ fn every_target_has_a_program_and_a_corpus_and_no_other_has() {
 }
 
 #[test]
-fn every_file_of_every_corpus_passes() {
+fn every_corpus_file_passes_its_fuzz_target() {
     for (name, target) in TARGETS {
         let mut files = 0;
         for file in fs::read_dir(fuzz().join("corpus").join(name)).expect("a corpus") {
@@ -45,7 +45,7 @@ fn every_file_of_every_corpus_passes() {
 }
 
 #[test]
-fn no_bytes_at_all_pass() {
+fn every_fuzz_target_accepts_empty_input() {
     for (_, target) in TARGETS {
         target(&[]);
     }

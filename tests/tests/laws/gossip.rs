@@ -7,12 +7,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn gossip_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..1500)) {
+    fn gossip_upholds_the_state_machine_invariants(
+        choices in prop::collection::vec(any::<u8>(), 0..1500),
+    ) {
         laws::hold::<Gossip>(&choices);
     }
 
     #[test]
-    fn gossip_under_keys_keeps_the_laws(
+    fn encrypted_gossip_upholds_the_state_machine_invariants(
         choices in prop::collection::vec(any::<u8>(), 0..1500),
     ) {
         laws::hold::<Sealed>(&choices);

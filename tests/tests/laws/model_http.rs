@@ -12,7 +12,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
     #[test]
-    fn a_text_means_to_a_machine_what_it_means_to_the_reader(
+    fn http1_parsing_agrees_with_the_reference_parser(
         bytes in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
         fuzz::http1_model(&bytes);
@@ -20,7 +20,7 @@ proptest! {
 }
 
 #[test]
-fn what_other_targets_keep_means_the_same_too() {
+fn http1_parsing_agrees_with_the_reference_parser_on_the_fuzz_corpora() {
     let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
     let limits = Limits::default();
     let mut texts = 0;

@@ -7,14 +7,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
-    fn two_rpc_machines_tell_what_was_said(
+    fn connected_rpc_machines_match_the_reference_model(
         bytes in proptest::collection::vec(any::<u8>(), 0..1500),
     ) {
         fuzz::rpc_model(&bytes);
     }
 
     #[test]
-    fn two_tunnels_tell_what_was_said(
+    fn connected_tunnels_match_the_reference_model(
         bytes in proptest::collection::vec(any::<u8>(), 0..1500),
     ) {
         fuzz::tunnel_model(&bytes);

@@ -8,7 +8,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_node_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..1500)) {
+    fn node_upholds_the_state_machine_invariants(
+        choices in prop::collection::vec(any::<u8>(), 0..1500),
+    ) {
         laws::hold::<Node>(&choices);
     }
 }

@@ -21,12 +21,16 @@ fn lets_go<M: Machine>(
         buffer.extend_from_slice(&text[..count]);
         machine.handle(NOW, read(buffer.split()));
         while machine.poll().is_some() {}
-        assert!(buffer.try_reclaim(BUFFER), "held behind {}", text[..count].escape_ascii());
+        assert!(
+            buffer.try_reclaim(BUFFER),
+            "the buffer is still pinned after {}",
+            text[..count].escape_ascii()
+        );
     }
 }
 
 #[test]
-fn a_server_of_http_1_lets_go() {
+fn http1_server_releases_the_read_buffer() {
     let text = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhiGET /";
     lets_go(
         |limits| http1::server::Machine::new(NOW, limits),
@@ -36,7 +40,7 @@ fn a_server_of_http_1_lets_go() {
 }
 
 #[test]
-fn a_client_of_http_1_lets_go() {
+fn http1_client_releases_the_read_buffer() {
     use http1::client::Input;
     let new = |limits| {
         let mut machine = http1::client::Machine::new(NOW, limits);
@@ -50,7 +54,7 @@ fn a_client_of_http_1_lets_go() {
 }
 
 #[test]
-fn a_server_of_http_2_lets_go() {
+fn http2_server_releases_the_read_buffer() {
     let settings = b"\0\0\0\x04\0\0\0\0\0";
     let headers = b"\0\0\x03\x01\0\0\0\0\x01\x83\x86\x84";
     let continuation = b"\0\0\x03\x09\x04\0\0\0\x01A\x01a";
@@ -61,7 +65,7 @@ fn a_server_of_http_2_lets_go() {
 }
 
 #[test]
-fn a_tunnel_lets_go() {
+fn tunnel_releases_the_read_buffer() {
     let (me, seed) = (rpc::Identity { id: "a".into(), agent: "b".into() }, Seed::from_u64(1));
     let new =
         |role, limits| tunnel::Machine::<u8>::new(NOW, role, &me, &seed, limits, Outbox::new());
@@ -73,7 +77,7 @@ fn a_tunnel_lets_go() {
 }
 
 #[test]
-fn short_pieces_for_a_stalled_reader_hold_few_buffers() {
+fn small_chunks_queued_for_a_stalled_reader_pin_few_buffers() {
     let mut outbox = Outbox::new();
     let held = (0..200).filter(|_| {
         let mut buffer = BytesMut::with_capacity(BUFFER);

@@ -7,7 +7,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn a_tunnel_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..1500)) {
+    fn tunnel_upholds_the_state_machine_invariants(
+        choices in prop::collection::vec(any::<u8>(), 0..1500),
+    ) {
         laws::hold::<Tunnel>(&choices);
     }
 }

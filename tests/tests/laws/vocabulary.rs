@@ -21,7 +21,7 @@ fn pieces() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
 
 proptest! {
     #[test]
-    fn an_outbox_gives_back_what_was_put_in_whatever_is_taken(
+    fn outbox_preserves_bytes_across_any_partial_reads(
         pieces in pieces(),
         takes in prop::collection::vec(prop::option::of(0_usize..5000), 0..40),
     ) {
@@ -62,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn timers_fire_in_order_once_and_only_as_last_set(
+    fn timers_fire_once_in_order_at_their_latest_deadline(
         steps in prop::collection::vec((0_u8..5, 0_u64..100, any::<bool>()), 0..60),
     ) {
         let mut timers = Timers::new();
@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn an_agenda_wakes_everybody_no_later_than_they_want(
+    fn timer_queue_wakes_every_key_at_its_deadline(
         wants in prop::collection::vec((0_u8..10, 1_u64..1000), 1..100),
     ) {
         let mut agenda = Agenda::new();
@@ -118,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn a_list_splits_at_commas_outside_of_quotes(
+    fn header_list_splits_at_commas_outside_quotes(
         parts in prop::collection::vec("[a-z]{1,5}|\"[a-z,\\\\ ]{0,5}\"", 1..6),
     ) {
         // Skip inputs with a backslash, which could escape the closing quote.
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn routes_hold_what_was_put_and_not_removed(
+    fn routing_table_reflects_insertions_and_removals(
         changes in prop::collection::vec((0_u8..6, 0_u8..4, any::<bool>()), 0..60),
     ) {
         let mut ids = ConnIds::new(Side::Accepted);
@@ -162,7 +162,7 @@ proptest! {
 }
 
 #[test]
-fn routes_of_many_endpoints_are_told_in_the_order_of_their_names_from_any_on() {
+fn routing_table_iterates_in_name_order_from_any_cursor() {
     let upstream = Upstream { place: Place::Node(Boot(1)), weight: 1 };
     let names = (0..10_000_u64).map(|at| format!("e-{}", at * 617_933 % 10_000));
     let names: Vec<EndpointId> = names.map(|name| name.parse().unwrap()).collect();
@@ -189,7 +189,7 @@ fn routes_of_many_endpoints_are_told_in_the_order_of_their_names_from_any_on() {
 }
 
 #[test]
-fn a_slot_is_reused_but_an_identity_never() {
+fn connection_slots_are_reused_but_ids_are_not() {
     let mut ids = ConnIds::new(Side::Accepted);
     let mut map = ConnMap::new();
     let first = ids.issue();
@@ -205,7 +205,7 @@ fn a_slot_is_reused_but_an_identity_never() {
 }
 
 #[test]
-fn a_fork_of_a_seed_differs_by_name_and_index_and_shifts_no_other() {
+fn forked_seeds_are_deterministic_and_differ_by_name_and_index() {
     let seed = Seed::from_u64(7);
     let draw = |seed: Seed| seed.roll().long();
     assert_eq!(draw(seed.fork("a")), draw(seed.fork("a")));
@@ -215,7 +215,7 @@ fn a_fork_of_a_seed_differs_by_name_and_index_and_shifts_no_other() {
 }
 
 #[test]
-fn fields_keep_case_and_order_and_find_names_in_any_case() {
+fn headers_keep_case_and_order_with_case_insensitive_lookup() {
     let mut fields = Fields::new();
     fields.push(b"X-B", b"1");
     fields.push(b"a", b"close, Foo");
@@ -250,7 +250,7 @@ fn alive(boot: Boot) -> Option<PeerHealth> {
 }
 
 #[test]
-fn the_less_loaded_of_two_is_chosen() {
+fn less_loaded_of_two_upstreams_is_chosen() {
     let two = upstreams(2);
     let mut loads = Loads::new();
     let mut dice = Seed::from_u64(1).roll();
@@ -261,7 +261,7 @@ fn the_less_loaded_of_two_is_chosen() {
 }
 
 #[test]
-fn a_remote_upstream_counts_double_and_weight_divides() {
+fn upstream_load_is_doubled_if_remote_and_divided_by_weight() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     two[1].place = Place::Node(Boot(1));
@@ -277,7 +277,7 @@ fn a_remote_upstream_counts_double_and_weight_divides() {
 }
 
 #[test]
-fn who_is_not_well_serves_only_if_nobody_else_does_and_the_avoided_and_unknown_never() {
+fn unhealthy_nodes_are_a_last_resort_and_tried_or_unknown_ones_are_skipped() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
@@ -297,7 +297,7 @@ fn who_is_not_well_serves_only_if_nobody_else_does_and_the_avoided_and_unknown_n
 }
 
 #[test]
-fn a_second_try_goes_to_the_same_node_only_if_that_holds_several_and_no_other_is_well() {
+fn retry_uses_the_same_node_only_with_several_upstreams_and_no_healthy_alternative() {
     use Failure::{Lost, Stale};
     use PeerHealth::{Alive, Suspect};
     let mut two = upstreams(2);
@@ -310,17 +310,25 @@ fn a_second_try_goes_to_the_same_node_only_if_that_holds_several_and_no_other_is
         let tried = Some(Tried { place, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
-    assert_eq!(chosen(&two[..1], Lost, Alive, Alive), None, "its only one failed");
+    assert_eq!(chosen(&two[..1], Lost, Alive, Alive), None, "the node's only upstream failed");
     two[0].weight = 2;
     assert_eq!(chosen(&two[..1], Lost, Alive, Alive), Some(place));
     assert_eq!(chosen(&two, Lost, Alive, Suspect), Some(place));
     assert_eq!(chosen(&two, Lost, Alive, Alive), Some(two[1].place));
-    assert_eq!(chosen(&two, Stale, Alive, Suspect), Some(two[1].place), "it holds none");
-    assert_eq!(chosen(&two, Lost, Suspect, Suspect), Some(two[1].place), "it is not well");
+    assert_eq!(
+        chosen(&two, Stale, Alive, Suspect),
+        Some(two[1].place),
+        "the first node has no upstream"
+    );
+    assert_eq!(
+        chosen(&two, Lost, Suspect, Suspect),
+        Some(two[1].place),
+        "the first node is suspect"
+    );
 }
 
 #[test]
-fn a_second_try_goes_to_a_node_that_was_not_reached_only_if_there_is_no_other() {
+fn retry_uses_an_unreachable_node_only_without_an_alternative() {
     use Failure::{Lost, Stale, Unreached};
     use PeerHealth::{Leaving, Suspect};
     let mut two = upstreams(2);
@@ -335,19 +343,23 @@ fn a_second_try_goes_to_a_node_that_was_not_reached_only_if_there_is_no_other() 
     };
     // After its link has failed, the node counts as suspect.
     assert_eq!(chosen(&two[..1], Unreached, Some(Suspect), None), Some(place));
-    assert_eq!(chosen(&two, Unreached, Some(Suspect), None), Some(place), "the other is unknown");
+    assert_eq!(
+        chosen(&two, Unreached, Some(Suspect), None),
+        Some(place),
+        "the other node is unknown"
+    );
     assert_eq!(chosen(&two, Unreached, Some(Suspect), Some(Leaving)), Some(two[1].place));
-    assert_eq!(chosen(&two[..1], Unreached, None, None), None, "it is no peer any more");
+    assert_eq!(chosen(&two[..1], Unreached, None, None), None, "the node is no longer a peer");
     for failure in [Stale, Lost] {
         assert_eq!(chosen(&two[..1], failure, Some(Suspect), None), None, "{failure:?}");
     }
     let tunnel = upstreams(1);
     let tried = Some(Tried { place: tunnel[0].place, failure: Unreached });
-    assert!(choose(&tunnel, &loads, nobody, tried, &mut dice).is_none(), "it is no node");
+    assert!(choose(&tunnel, &loads, nobody, tried, &mut dice).is_none(), "a tunnel is not retried");
 }
 
 #[test]
-fn a_node_that_is_well_is_as_good_as_a_tunnel_once_the_load_is_twice_as_high() {
+fn healthy_remote_node_is_preferred_over_a_busy_local_tunnel() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let mut loads = Loads::new();
@@ -361,7 +373,7 @@ fn a_node_that_is_well_is_as_good_as_a_tunnel_once_the_load_is_twice_as_high() {
 }
 
 #[test]
-fn equal_upstreams_share_equally() {
+fn equal_upstreams_get_equal_load() {
     let four = upstreams(4);
     let mut dice = Seed::from_u64(3).roll();
     let mut loads = Loads::new();
@@ -374,13 +386,13 @@ fn equal_upstreams_share_equally() {
 }
 
 #[test]
-fn an_outbox_that_was_empty_in_between_is_written_again() {
+fn refilled_outbox_triggers_another_write() {
     let conn = ConnIds::new(Side::Accepted).issue();
     let (mut told, mut actions, mut outbox) = (Interest::default(), VecDeque::new(), Outbox::new());
     outbox.put(b"first");
     told.tell::<()>(conn, Some(&outbox), 1, &mut actions);
     told.tell(conn, Some(&outbox), 1, &mut actions);
-    assert_eq!(actions.len(), 1, "told once");
+    assert_eq!(actions.len(), 1, "expected one write action");
     // The socket accepts everything, and more data is queued before the next call to `tell`.
     outbox.advance(5);
     outbox.put(b"second");

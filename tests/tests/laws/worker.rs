@@ -7,7 +7,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_worker_keeps_the_laws(choices in prop::collection::vec(any::<u8>(), 0..1500)) {
+    fn worker_upholds_the_state_machine_invariants(
+        choices in prop::collection::vec(any::<u8>(), 0..1500),
+    ) {
         laws::hold::<Worker>(&choices);
     }
 }
