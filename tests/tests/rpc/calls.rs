@@ -11,7 +11,7 @@ const D: Role = Role::Dialer;
 const A: Role = Role::Acceptor;
 
 #[test]
-fn a_call_and_its_answer_arrive_word_by_word() {
+fn request_and_response_events_arrive_in_order() {
     let mut pair = Pair::new(&Limits::default());
     let head = get(&[("Host", "a.example"), ("x-ODD", "1"), ("accept", "*/*")]);
     let stream = pair.open(A, 7, head.clone(), false);
@@ -49,7 +49,7 @@ fn both_sides_may_call_at_once() {
 }
 
 #[test]
-fn whatever_a_peer_grants_only_so_much_waits_for_it() {
+fn queued_data_is_bounded_however_large_the_peer_window() {
     let most = 1 << 30;
     let rich = Limits {
         streams: 1,
@@ -66,7 +66,7 @@ fn whatever_a_peer_grants_only_so_much_waits_for_it() {
     let credit = [Action::Said { stream, tag: Some(1), word: Word::Credit(held) }];
     assert_eq!(actions(&mut pair.dialer), credit);
     pair.say(D, stream, data(&vec![0; held], false));
-    assert_eq!(actions(&mut pair.dialer), [], "all of it waits");
+    assert_eq!(actions(&mut pair.dialer), [], "no credit is due while all data is queued");
     pair.dialer.handle(T0, Input::Room(usize::MAX));
     let more = actions(&mut pair.dialer).into_iter().map(|action| {
         let Action::Said { word: Word::Credit(count), .. } = action else { panic!("{action:?}") };
@@ -76,7 +76,7 @@ fn whatever_a_peer_grants_only_so_much_waits_for_it() {
 }
 
 #[test]
-fn credit_comes_before_data_and_returns_as_it_is_taken() {
+fn send_credit_is_granted_up_front_and_returned_as_data_is_consumed() {
     let mut pair = Pair::new(&small());
     let stream = pair.open(D, 1, get(&[]), false);
     let credit = |n| Action::Said { stream, tag: Some(1), word: Word::Credit(n) };
@@ -93,7 +93,7 @@ fn credit_comes_before_data_and_returns_as_it_is_taken() {
 }
 
 #[test]
-fn data_waits_for_room_and_streams_take_turns() {
+fn data_waits_for_write_capacity_and_streams_are_served_round_robin() {
     let mut pair = Pair::new(&Limits { frame_bytes: 2000, ..Limits::default() });
     pair.dialer.handle(T0, Input::Room(0));
     let one = pair.open(D, 1, get(&[]), false);
@@ -101,7 +101,7 @@ fn data_waits_for_room_and_streams_take_turns() {
     pair.say(D, one, data(&[1; 4000], true));
     pair.say(D, two, data(&[2; 4000], true));
     pair.exchange();
-    assert_eq!(pair.heard(A).len(), 2, "heads need no room");
+    assert_eq!(pair.heard(A).len(), 2, "headers need no write capacity");
     for (bytes, end) in [(1, false), (2, false), (1, true), (2, true)] {
         pair.dialer.handle(T0, Input::Room(1));
         pair.exchange();
@@ -112,7 +112,7 @@ fn data_waits_for_room_and_streams_take_turns() {
 }
 
 #[test]
-fn a_request_that_never_left_has_not_started() {
+fn unsent_request_fails_as_unprocessed_when_the_connection_is_lost() {
     let mut pair = Pair::new(&Limits::default());
     pair.open(D, 1, get(&[]), true);
     pair.exchange();
@@ -122,7 +122,7 @@ fn a_request_that_never_left_has_not_started() {
         pair.heard(D),
         [reset(Reason::ConnectionLost, true), reset(Reason::ConnectionLost, false)]
     );
-    assert!(!pair.dialer.has_message(), "what had not left does not leave later");
+    assert!(!pair.dialer.has_message(), "an unsent request must not be sent later");
     assert_eq!(pair.dialer.deadline(), None);
 }
 
@@ -145,7 +145,7 @@ fn an_upgraded_stream_carries_bytes_both_ways_until_each_ends() {
 }
 
 #[test]
-fn a_call_over_the_peers_limit_is_refused_and_nothing_else_suffers() {
+fn call_over_the_peer_stream_limit_is_refused_locally() {
     let wide = small();
     let narrow = Limits { streams: 1, ..small() };
     let mut pair = Pair { dialer: new(D, &wide), acceptor: new(A, &narrow), now: T0 };
@@ -158,7 +158,7 @@ fn a_call_over_the_peers_limit_is_refused_and_nothing_else_suffers() {
 }
 
 #[test]
-fn a_head_that_the_peer_does_not_take_fails_its_call_only() {
+fn headers_over_the_peer_limit_fail_only_their_call() {
     let mut pair = Pair::new(&small());
     let value = "v".repeat(8000);
     pair.open(D, 1, get(&[("a", &value)]), true);
@@ -174,7 +174,7 @@ fn a_head_that_the_peer_does_not_take_fails_its_call_only() {
 }
 
 #[test]
-fn a_reset_throws_away_what_waits_and_nothing_of_other_calls() {
+fn reset_discards_queued_data_of_its_own_call_only() {
     let mut pair = Pair::new(&small());
     pair.dialer.handle(T0, Input::Room(0));
     let one = pair.open(D, 1, get(&[]), false);
@@ -191,7 +191,7 @@ fn a_reset_throws_away_what_waits_and_nothing_of_other_calls() {
 }
 
 #[test]
-fn no_message_is_longer_than_its_limit_while_its_frames_are_shorter() {
+fn batched_frames_respect_the_message_size_limit() {
     let limits = small();
     let mut pair = Pair::new(&limits);
     let streams: Vec<_> = (0..4).map(|tag| pair.open(D, tag, get(&[]), false)).collect();
@@ -209,7 +209,7 @@ fn no_message_is_longer_than_its_limit_while_its_frames_are_shorter() {
 }
 
 #[test]
-fn the_same_room_twice_frames_nothing_more() {
+fn repeated_write_capacity_reports_do_not_accumulate() {
     let mut pair = Pair::new(&Limits { frame_bytes: 2000, ..Limits::default() });
     pair.dialer.handle(T0, Input::Room(0));
     let stream = pair.open(D, 1, get(&[]), false);
@@ -235,7 +235,7 @@ fn a_silent_peer_is_lost_after_two_heartbeats() {
 }
 
 #[test]
-fn a_peer_that_says_no_hello_in_time_is_lost() {
+fn peer_that_sends_no_hello_times_out() {
     let mut lone = new(D, &Limits::default());
     assert_eq!(lone.deadline(), Some(millis(10_000)));
     lone.tick(millis(10_000));
@@ -244,7 +244,7 @@ fn a_peer_that_says_no_hello_in_time_is_lost() {
 }
 
 #[test]
-fn a_pong_tells_the_round_trip_time() {
+fn pong_reports_the_round_trip_time() {
     let mut pair = Pair::new(&Limits::default());
     pair.now = millis(10_000);
     pair.acceptor.tick(pair.now);
@@ -256,7 +256,7 @@ fn a_pong_tells_the_round_trip_time() {
 }
 
 #[test]
-fn tunnels_at_rest_are_pinged_together() {
+fn pings_of_idle_tunnels_are_aligned_in_time() {
     let next_ping = |first: u64| {
         let mut pair = Pair::new(&Limits::default());
         pair.now = millis(10_000 + first);
@@ -272,7 +272,7 @@ fn tunnels_at_rest_are_pinged_together() {
 }
 
 #[test]
-fn a_tunnel_at_rest_has_four_pings_a_minute_and_more_again_after_a_call() {
+fn idle_tunnel_pings_four_times_a_minute_and_more_often_after_a_call() {
     let mut pair = Pair::new(&Limits::default());
     let pings_in_a_minute = |pair: &mut Pair| {
         for _ in 0..120 {
@@ -293,16 +293,20 @@ fn a_tunnel_at_rest_has_four_pings_a_minute_and_more_again_after_a_call() {
     // The first ping of this minute was scheduled before the call, with the longer idle interval.
     assert_eq!(pings_in_a_minute(&mut pair), 5);
     let mut pair = Pair::new(&Limits { heartbeat: Duration::from_secs(5), ..Limits::default() });
-    assert_eq!([(); 3].map(|()| pings_in_a_minute(&mut pair)), [12; 3], "as it was asked for");
+    assert_eq!(
+        [(); 3].map(|()| pings_in_a_minute(&mut pair)),
+        [12; 3],
+        "a configured heartbeat interval must not change"
+    );
 }
 
 #[test]
-fn an_idle_machine_is_small() {
+fn machine_struct_is_at_most_768_bytes() {
     assert!(size_of::<kit::Tunnel>() <= 768, "{}", size_of::<kit::Tunnel>());
 }
 
 #[test]
-fn a_call_takes_a_thousand_interim_responses_and_no_more() {
+fn call_accepts_at_most_1000_interim_responses() {
     let mut pair = Pair::new(&Limits::default());
     let stream = pair.open(A, 1, get(&[]), true);
     let other = pair.open(A, 2, get(&[]), true);
@@ -321,15 +325,15 @@ fn a_call_takes_a_thousand_interim_responses_and_no_more() {
     assert_eq!(pair.heard(D), [reset(Reason::BadResponse, true)]);
     pair.say(D, other, Word::Response { head: ok(&[]), end: true });
     pair.exchange();
-    assert_eq!(pair.heard(A).len(), 1, "other calls go on");
+    assert_eq!(pair.heard(A).len(), 1, "other calls must continue");
 }
 
 #[test]
-fn a_machine_that_slept_gives_its_peer_one_more_heartbeat_and_only_one() {
+fn peer_gets_one_extra_heartbeat_after_a_local_suspension() {
     for answered in [true, false] {
         let mut pair = Pair::new(&Limits::default());
         pair.dialer.tick(millis(60_000));
-        assert_eq!(actions(&mut pair.dialer), [], "what came meanwhile is yet to be read");
+        assert_eq!(actions(&mut pair.dialer), [], "input from the suspension is still unread");
         assert_eq!(kit::messages(&mut pair.dialer).len(), 1, "a ping");
         pair.dialer.tick(millis(60_000));
         assert!(!pair.dialer.has_message());
@@ -338,7 +342,7 @@ fn a_machine_that_slept_gives_its_peer_one_more_heartbeat_and_only_one() {
             let pong = [&[9, 0, 0, 8][..], &[0; 8]].concat();
             kit::deliver(&mut pair.dialer, millis(60_001), &pong);
             pair.dialer.tick(millis(99_000));
-            assert_eq!(actions(&mut pair.dialer), [], "asleep again");
+            assert_eq!(actions(&mut pair.dialer), [], "a second suspension gets another heartbeat");
         } else {
             pair.dialer.tick(millis(99_000));
             assert_eq!(actions(&mut pair.dialer), [Action::Closed(Reason::HeartbeatTimeout)]);
@@ -377,7 +381,7 @@ fn an_abandoned_call_ends_with_a_final_response_and_a_drain_waits_for_it() {
 }
 
 #[test]
-fn the_oldest_abandoned_call_makes_room_for_one_too_many() {
+fn oldest_abandoned_call_is_evicted_at_the_stream_limit() {
     let mut pair = Pair::new(&small());
     pair.open(A, 1, get(&[]), true);
     let [stream, ..] = [(); 3].map(|()| abandoned(&mut pair));

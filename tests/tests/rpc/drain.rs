@@ -17,7 +17,7 @@ const ROLES: [Role; 2] = [Role::Dialer, Role::Acceptor];
 /// Tries every order of drains, calls and deliveries. Each call must get a response. Each draining
 /// side must report `Drained` exactly once, after the peer's calls have finished.
 #[test]
-fn a_drain_loses_no_call_whatever_crosses_it() {
+fn drain_loses_no_call_in_any_interleaving() {
     const STEPS: u32 = 5;
     for plan in 0..8_u32.pow(STEPS) {
         let order: Vec<u32> = (0..STEPS).map(|at| plan / 8_u32.pow(at) % 8).collect();

@@ -215,7 +215,7 @@ impl World {
                     other => panic!("{other:?}"),
                 };
                 let end = &mut self.calls.get_mut(&stream).expect("a call that was opened")[at];
-                assert!(!end.was_cut(), "{word:?} behind a reset");
+                assert!(!end.was_cut(), "{word:?} after a reset");
                 note(&mut end.heard, &word);
                 match word {
                     Word::Data { bytes, .. } => end.unread += bytes.len(),
@@ -357,7 +357,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_said_is_heard(
+    fn random_calls_deliver_every_event_to_the_peer(
         steps in vec((0_u8..13, any::<bool>(), any::<u16>(), any::<u16>()), 0..300)
     ) {
         let mut world = World::new();
@@ -368,12 +368,18 @@ proptest! {
     }
 
     #[test]
-    fn cutting_the_bytes_changes_nothing(bytes in frames(), cuts in vec(1_usize..30, 1..20)) {
+    fn frame_parsing_is_independent_of_read_boundaries(
+        bytes in frames(),
+        cuts in vec(1_usize..30, 1..20),
+    ) {
         prop_assert_eq!(fed(prepared(), &bytes, &[usize::MAX]), fed(prepared(), &bytes, &cuts));
     }
 
     #[test]
-    fn no_bytes_break_the_machine(bytes in vec(any::<u8>(), 0..200), at in 0_usize..3) {
+    fn arbitrary_bytes_never_panic_and_no_action_follows_close(
+        bytes in vec(any::<u8>(), 0..200),
+        at in 0_usize..3,
+    ) {
         let machine = match at {
             0 => new(D, &small()),
             1 => new(A, &Limits::default()),
@@ -385,7 +391,7 @@ proptest! {
     }
 
     #[test]
-    fn one_changed_byte_never_breaks_the_machine(
+    fn corrupted_frames_have_the_same_outcome_at_any_read_boundary(
         mut bytes in frames(), at in any::<prop::sample::Index>(), byte in any::<u8>()
     ) {
         if !bytes.is_empty() {
@@ -396,7 +402,7 @@ proptest! {
     }
 
     #[test]
-    fn heads_keep_names_case_order_and_bytes(
+    fn headers_keep_their_case_order_and_bytes(
         target in "[!-~]{1,30}",
         list in vec(("[!#$%&'*+.^_`|~0-9A-Za-z-]{1,20}|host|Host|HOST|ETag|Etag",
             "[!-~\u{80}-\u{ff}]([ -~\t]{0,200}[!-~])?|"), 0..100),
@@ -411,7 +417,7 @@ proptest! {
     }
 
     #[test]
-    fn more_ticks_change_nothing(ticks in vec(0_u64..30_000, 0..20)) {
+    fn extra_and_early_timer_ticks_have_no_effect(ticks in vec(0_u64..30_000, 0..20)) {
         let (mut one, mut two) = (prepared(), prepared());
         let mut now = 0;
         for at in ticks {
@@ -430,7 +436,7 @@ proptest! {
 }
 
 #[test]
-fn a_call_may_follow_one_whose_end_is_on_its_way_when_all_is_granted() {
+fn new_call_may_overlap_an_ending_call_when_the_window_budget_is_exhausted() {
     let mut world = World::new();
     let open = |at| (0, at, 0, 1);
     for at in [false, true].repeat(world.limits.streams) {
@@ -455,7 +461,7 @@ fn a_call_may_follow_one_whose_end_is_on_its_way_when_all_is_granted() {
 }
 
 #[test]
-fn one_stalled_stream_stops_no_other() {
+fn stalled_stream_does_not_block_other_streams() {
     let mut pair = Pair::new(&small());
     let stalled = pair.open(D, 1, get(&[]), false);
     let moving = pair.open(D, 2, get(&[]), false);

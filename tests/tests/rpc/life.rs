@@ -20,7 +20,7 @@ fn an_idle_tunnel_lives_as_long_as_its_pings_are_answered() {
         let now = millis(10_000 * beat + 5_000 * u64::saturating_sub(beat, 6));
         pair.acceptor.tick(now);
         let pings = messages(&mut pair.acceptor);
-        assert_eq!(pings.len(), 1, "a ping with each beat");
+        assert_eq!(pings.len(), 1, "expected one ping per heartbeat");
         // The peer sends only pongs.
         deliver(&mut pair.dialer, now, &pings[0]);
         for pong in messages(&mut pair.dialer) {
@@ -32,25 +32,25 @@ fn an_idle_tunnel_lives_as_long_as_its_pings_are_answered() {
 }
 
 #[test]
-fn a_drain_is_over_when_the_last_call_is_and_not_before() {
+fn drain_completes_exactly_when_the_last_call_ends() {
     let mut pair = Pair::new(&Limits::default());
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
     pair.acceptor.handle(pair.now, Input::Drain);
     pair.exchange();
     let drained = |pair: &mut Pair| actions(&mut pair.acceptor).contains(&Action::Drained);
-    assert!(!drained(&mut pair), "a call is under way");
+    assert!(!drained(&mut pair), "a call is in flight");
     pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
     pair.exchange();
-    assert!(!drained(&mut pair), "its answer is not complete");
+    assert!(!drained(&mut pair), "the response is incomplete");
     pair.say(A, stream, data(b"bye", true));
     assert!(drained(&mut pair));
     pair.exchange();
-    assert!(!drained(&mut pair), "once");
+    assert!(!drained(&mut pair), "the drain must be reported only once");
 }
 
 #[test]
-fn a_peer_that_drains_is_not_called() {
+fn no_call_is_sent_to_a_draining_peer() {
     let mut pair = Pair::new(&Limits::default());
     pair.acceptor.handle(pair.now, Input::Drain);
     pair.exchange();
@@ -59,11 +59,11 @@ fn a_peer_that_drains_is_not_called() {
     let stream = pair.open(D, 1, get(&[]), true);
     let word = reset(Reason::Draining, false);
     assert_eq!(actions(&mut pair.dialer), [Action::Said { stream, tag: Some(1), word }]);
-    assert_eq!(messages(&mut pair.dialer).len(), 0, "nothing of it leaves");
+    assert_eq!(messages(&mut pair.dialer).len(), 0, "the refused call must not be sent");
 }
 
 #[test]
-fn a_call_that_waits_has_one_turn_however_often_it_spoke() {
+fn stream_with_many_queued_chunks_gets_one_turn_per_round() {
     let mut pair = Pair::new(&Limits { frame_bytes: 2000, ..Limits::default() });
     pair.dialer.handle(pair.now, Input::Room(0));
     let calls = [pair.open(D, 1, get(&[]), false), pair.open(D, 2, get(&[]), false)];
@@ -72,7 +72,7 @@ fn a_call_that_waits_has_one_turn_however_often_it_spoke() {
     }
     pair.say(D, calls[1], data(&[2; 2000], true));
     pair.exchange();
-    assert_eq!(pair.heard(A).len(), 2, "heads need no room");
+    assert_eq!(pair.heard(A).len(), 2, "headers need no write capacity");
     for (byte, end) in [(1, false), (2, true), (1, false), (1, true)] {
         pair.dialer.handle(pair.now, Input::Room(1));
         pair.exchange();
@@ -81,7 +81,7 @@ fn a_call_that_waits_has_one_turn_however_often_it_spoke() {
 }
 
 #[test]
-fn each_call_may_grow_as_far_as_the_one_before_it() {
+fn windows_of_consecutive_calls_all_grow_to_the_maximum() {
     let mut pair = Pair::new(&small());
     let most: Vec<usize> = (0..20).map(|tag| grown(&mut pair, tag)).collect();
     assert_eq!(most, [small().window_bytes_max; 20]);

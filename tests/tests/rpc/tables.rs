@@ -24,7 +24,7 @@ fn table(first: &str, column: &str) -> Table {
     let mut lines = text
         .lines()
         .skip_while(|line| !line.starts_with(&format!("| {first} |")) || !line.contains(column));
-    let heading = cells(lines.next().expect("the table is there"));
+    let heading = cells(lines.next().expect("the table exists"));
     let rows = lines.skip(1).take_while(|line| line.starts_with('|')).map(cells);
     std::iter::once(heading).chain(rows).collect()
 }
@@ -67,7 +67,7 @@ fn frame(name: &str, stream: u8) -> Vec<u8> {
         "URLS" => connection(0x82, b"\x01a"),
         "skippable" => on(0x80, 0, b"?"),
         "unknown" => on(0x0c, 0, b""),
-        other => panic!("no frame is called {other}"),
+        other => panic!("unknown frame {other}"),
     }
 }
 
@@ -107,7 +107,7 @@ fn call_in(state: &str) -> (Tunnel, u8) {
             }
             1
         }
-        other => panic!("no state is called {other}"),
+        other => panic!("unknown state {other}"),
     };
     (machine, stream)
 }
@@ -135,7 +135,7 @@ fn shown(cell: &str) -> &str {
 }
 
 #[test]
-fn every_frame_does_to_a_call_what_the_table_says() {
+fn call_state_transitions_match_the_spec_table() {
     let table = table("state", "RESPONSE 1xx");
     let (heading, rows) = table.split_first().unwrap();
     let mut checked = 0;
@@ -150,7 +150,7 @@ fn every_frame_does_to_a_call_what_the_table_says() {
                 let (mut machine, stream) = call_in(&row[0]);
                 feed(&mut machine, &frame(name, stream));
                 let came = outcome(&mut machine, &frame(second, stream));
-                assert_eq!(came, shown(cell), "{second} behind {place}");
+                assert_eq!(came, shown(cell), "{second} after {place}");
             }
             checked += 1;
         }
@@ -172,7 +172,7 @@ fn a_call_is_closed_when_both_directions_have_ended() {
 }
 
 #[test]
-fn every_frame_does_to_the_connection_what_the_table_says() {
+fn connection_state_transitions_match_the_spec_table() {
     let build = |state: &str| {
         let mut machine = if state == "awaiting HELLO" {
             new(Role::Acceptor, &Limits::default())
@@ -187,7 +187,7 @@ fn every_frame_does_to_the_connection_what_the_table_says() {
                 machine.handle(T0, Input::Drain);
                 feed(&mut machine, &frame("DRAIN_ACK", 0));
             }
-            other => panic!("no state is called {other}"),
+            other => panic!("unknown state {other}"),
         }
         machine
     };
@@ -206,7 +206,7 @@ fn every_frame_does_to_the_connection_what_the_table_says() {
                 let mut machine = build(&row[0]);
                 feed(&mut machine, &frame(name, 1));
                 let came = outcome(&mut machine, &frame(second, 1));
-                assert_eq!(came, shown(cell), "{second} behind {place}");
+                assert_eq!(came, shown(cell), "{second} after {place}");
             }
         }
     }
@@ -227,7 +227,7 @@ fn header(kind: u8, flags: u8, stream: u8, length: u64) -> Vec<u8> {
 }
 
 #[test]
-fn every_frame_has_the_stream_flags_and_lengths_of_its_table() {
+fn frame_stream_ids_flags_and_lengths_are_validated_as_specified() {
     for row in table("type", "stream").split_first().unwrap().1 {
         let Ok(kind) = u8::from_str_radix(row[0].trim_start_matches("0x"), 16) else { continue };
         let (on_call, may_end) = (row[2] == "call", row[3] == "END");
@@ -247,7 +247,7 @@ fn every_frame_has_the_stream_flags_and_lengths_of_its_table() {
         let stream = u8::from(on_call) * 9;
         assert!(refused(0, 9 - stream, min), "{} on the wrong stream", row[1]);
         assert!(refused(0, stream, max + 1), "{} too long", row[1]);
-        assert!(!refused(0, stream, max), "{} as long as can be", row[1]);
+        assert!(!refused(0, stream, max), "{} at its maximum length", row[1]);
         assert!(min == 0 || refused(0, stream, min - 1), "{} too short", row[1]);
         assert_eq!(refused(1, stream, max), !may_end, "{} with END", row[1]);
         for flag in 1..8 {
@@ -257,7 +257,7 @@ fn every_frame_has_the_stream_flags_and_lengths_of_its_table() {
 }
 
 #[test]
-fn every_name_of_the_static_table_has_its_code() {
+fn static_header_table_codes_match_the_spec() {
     let table = table("code", "canonical spelling");
     assert_eq!(table.len(), 1 + 119);
     let mut machine = ready();
@@ -281,7 +281,7 @@ fn every_name_of_the_static_table_has_its_code() {
 }
 
 #[test]
-fn what_a_hello_leaves_out_is_as_its_table_says() {
+fn omitted_hello_settings_use_the_specified_defaults() {
     let table = table("key", "if absent");
     let absent = |name: &str| {
         let row = table.iter().find(|row| row[1] == name).unwrap();

@@ -36,11 +36,11 @@ fn told(bytes: &[u8], size: usize) -> (Reason, Vec<u8>) {
     }
     tunnel.handle(T0, Input::Eof);
     drain(&mut tunnel);
-    (closed.expect("it is closed"), sent)
+    (closed.expect("the tunnel is closed"), sent)
 }
 
 #[test]
-fn which_of_two_errors_counts_does_not_hang_on_where_the_bytes_are_cut() {
+fn reported_error_is_independent_of_read_boundaries() {
     let text = &[0x81, 0x83, 0, 0, 0, 0, 0x61, 0xff, 0x62][..];
     let bad_frame = &[0x82, 0x82, 0, 0, 0, 0, 0x00, 0xff][..];
     let unmasked = &[0x82, 0x01, 0x00][..];
@@ -56,7 +56,7 @@ fn which_of_two_errors_counts_does_not_hang_on_where_the_bytes_are_cut() {
         let whole = told(&bytes, bytes.len());
         assert_eq!(whole.0, reason, "{bytes:02x?}");
         for size in 1..bytes.len() {
-            assert_eq!(told(&bytes, size), whole, "{bytes:02x?} by {size}");
+            assert_eq!(told(&bytes, size), whole, "{bytes:02x?} in pieces of {size}");
         }
     }
 }
@@ -85,7 +85,7 @@ fn greeted() -> [Machine<u32>; 2] {
 }
 
 #[test]
-fn two_sides_with_many_heads_to_say_go_on_reading() {
+fn large_header_backlogs_on_both_sides_do_not_deadlock() {
     let [mut node, mut agent] = greeted();
     let long = vec![b'x'; 30_000];
     let mut fields = Fields::new();
@@ -113,11 +113,11 @@ fn two_sides_with_many_heads_to_say_go_on_reading() {
     }
     // The agent stops reading requests while its peer does not read the responses.
     assert_eq!(agent.room(), 0);
-    assert!(node.room() > 0, "neither would ever be rid of what it has to say");
+    assert!(node.room() > 0, "the node must keep reading to avoid a deadlock");
 }
 
 #[test]
-fn a_call_that_is_opened_in_the_turn_in_which_the_tunnel_breaks_has_not_started() {
+fn call_opened_as_the_tunnel_breaks_fails_as_unprocessed() {
     let limits = Arc::new(Limits::default());
     let (me, seed) = (Identity::default(), Seed::from_u64(7));
     let role = Role::Acceptor;
@@ -171,7 +171,7 @@ fn answering(calls: u32) -> Machine<u32> {
 }
 
 #[test]
-fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() {
+fn queued_output_is_limited_according_to_socket_throughput() {
     let mut agent = answering(20);
     // First simulate a socket that accepts 1 KiB per millisecond, and then one that accepts
     // everything.
@@ -181,7 +181,7 @@ fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() 
         agent.handle(now, Input::Sent(1024));
         while agent.poll().is_some() {}
         let waits = agent.outbox().len();
-        assert!(waits <= 72 * 1024, "{waits} bytes wait");
+        assert!(waits <= 72 * 1024, "{waits} bytes are queued");
     }
     let mut most = 0;
     while !agent.outbox().is_empty() {
@@ -193,7 +193,7 @@ fn a_small_answer_waits_behind_no_more_data_than_the_socket_takes_in_a_moment() 
 }
 
 #[test]
-fn a_fast_tunnel_frames_twice_as_much_and_answers_a_ping_all_the_same() {
+fn fast_tunnel_doubles_its_output_queue_and_still_answers_pings() {
     const PIECE: usize = 64 * 1024;
     let (mut agent, limits) = (answering(100), Arc::new(Limits::default()));
     let most = 2 * limits.outbox_bytes;
@@ -208,16 +208,16 @@ fn a_fast_tunnel_frames_twice_as_much_and_answers_a_ping_all_the_same() {
     };
     assert!(!(0..40).any(|_| take(&mut agent)));
     let waits = agent.outbox().len();
-    assert!((most..most + 8192).contains(&waits), "{waits} bytes wait");
+    assert!((most..most + 8192).contains(&waits), "{waits} bytes are queued");
     agent.handle(T0, Input::Received(BytesMut::from(&[0x89, 0][..])));
     assert!(
         (0..=most / PIECE + 1).any(|_| take(&mut agent)),
-        "it waits behind no more than was there"
+        "the pong must follow the data that was already queued"
     );
 }
 
 #[test]
-fn a_far_peer_has_longer_to_answer_a_close_in_good_order() {
+fn graceful_close_timeout_grows_with_the_round_trip_time() {
     let waits = |round_trip, reason| {
         let [mut node, mut agent] = greeted();
         carry(&mut node, &mut agent);

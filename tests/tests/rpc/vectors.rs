@@ -19,17 +19,17 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 #[test]
-fn every_vector_holds_when_messages_arrive_whole() {
+fn test_vectors_pass_when_messages_arrive_whole() {
     run_all(usize::MAX);
 }
 
 #[test]
-fn every_vector_holds_when_bytes_arrive_one_by_one() {
+fn test_vectors_pass_when_bytes_arrive_one_by_one() {
     run_all(1);
 }
 
 #[test]
-fn every_vector_holds_when_bytes_arrive_in_threes() {
+fn test_vectors_pass_when_bytes_arrive_in_threes() {
     run_all(3);
 }
 
@@ -153,7 +153,7 @@ impl Run {
                         Word::Reset(Reset { reason, started: word() == "started" })
                     }
                     "credit" => Word::Credit(word().parse().unwrap()),
-                    other => panic!("{}: no word is called {other}", self.place),
+                    other => panic!("{}: unknown stream event {other}", self.place),
                 };
                 Input::Say { stream, word }
             }
@@ -168,7 +168,7 @@ impl Run {
                 self.now += word().parse::<u64>().unwrap();
                 return None;
             }
-            other => panic!("{}: nothing is called {other}", self.place),
+            other => panic!("{}: unknown keyword {other}", self.place),
         })
     }
 
@@ -203,9 +203,14 @@ impl Run {
 
     /// Asserts that the machine produced no action or output beyond what the vector expects.
     fn settled(&mut self) {
-        assert!(self.actions.is_empty(), "{}: before it came {:?}", self.place, self.actions);
+        assert!(
+            self.actions.is_empty(),
+            "{}: unexpected earlier actions {:?}",
+            self.place,
+            self.actions
+        );
         let sent = self.sent();
-        assert!(sent.is_empty(), "{}: before it went {}", self.place, hex(&sent));
+        assert!(sent.is_empty(), "{}: unexpected earlier output {}", self.place, hex(&sent));
     }
 }
 
@@ -234,7 +239,7 @@ fn show(action: &Action<u64>) -> String {
 
 fn show_word(word: &Word) -> String {
     match word {
-        Word::Request { .. } => unreachable!("a request is told by Opened"),
+        Word::Request { .. } => unreachable!("a request is reported as Opened"),
         Word::Response { head, end } => {
             let (status, phrase) = (head.status.as_u16(), head.phrase().escape_ascii());
             format!("response {status} \"{phrase}\"{}{}", ending(*end), list(&head.fields))

@@ -12,7 +12,7 @@ const D: Role = Role::Dialer;
 const A: Role = Role::Acceptor;
 
 #[test]
-fn windows_grow_for_a_consumer_that_keeps_up_and_never_over_the_cap() {
+fn windows_grow_for_a_fast_consumer_within_the_tunnel_limit() {
     let limits = small();
     let mut pair = Pair::new(&limits);
     let streams: Vec<_> = (0..4).map(|tag| pair.open(D, tag, get(&[]), false)).collect();
@@ -75,7 +75,7 @@ fn carry(pair: &mut Pair, stream: StreamId, round_trips: u64, each: u64) -> usiz
 }
 
 #[test]
-fn a_window_grows_although_the_way_has_become_longer_than_the_last_heartbeat_found() {
+fn window_grows_when_latency_exceeds_the_last_measured_rtt() {
     let mut pair = Pair::new(&Limits::default());
     let stream = pair.open(D, 1, get(&[]), false);
     pair.exchange();
@@ -99,7 +99,7 @@ fn apart(round_trip: u64) -> Pair {
 }
 
 #[test]
-fn windows_start_larger_over_a_long_way_unless_many_have_and_grow_fourfold() {
+fn windows_start_larger_on_lightly_used_high_latency_links_and_grow_fourfold() {
     let kibibytes = |round_trip, others| {
         let mut pair = apart(round_trip);
         for tag in 0..others {
@@ -152,7 +152,7 @@ fn starved(has_body: bool, growth: usize, late: usize, round_trips: usize) -> Ve
 }
 
 #[test]
-fn a_window_stays_ahead_of_tcp_that_begins_slowly() {
+fn window_stays_ahead_of_tcp_slow_start() {
     for has_body in [false, true] {
         assert_eq!(starved(has_body, 100, 1, 8), [0; 0], "{has_body}");
     }
@@ -161,7 +161,7 @@ fn a_window_stays_ahead_of_tcp_that_begins_slowly() {
 }
 
 #[test]
-fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
+fn window_growth_is_bounded_for_a_slow_consumer() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
@@ -187,7 +187,7 @@ fn a_window_does_not_grow_with_what_waits_for_its_consumer() {
 }
 
 #[test]
-fn a_window_does_not_grow_when_a_consumer_that_stalled_takes_all_at_once() {
+fn window_does_not_grow_when_a_stalled_consumer_catches_up() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
@@ -202,7 +202,7 @@ fn a_window_does_not_grow_when_a_consumer_that_stalled_takes_all_at_once() {
 }
 
 #[test]
-fn a_window_grows_although_its_consumer_takes_it_in_pieces() {
+fn window_grows_when_the_consumer_reads_in_small_pieces() {
     let mut pair = apart(8);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
@@ -220,7 +220,7 @@ fn a_window_grows_although_its_consumer_takes_it_in_pieces() {
 }
 
 #[test]
-fn a_window_grows_that_has_waited_whole_behind_a_lost_packet() {
+fn window_keeps_growing_after_a_packet_loss_delay() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();

@@ -7,12 +7,12 @@ use pico_sim::effort;
 use pico_sim::run::distance::{By, Distance, Talks};
 
 #[test]
-fn one_stream_over_a_long_tunnel_carries_nine_tenths_of_what_tcp_alone_does() {
+fn stream_over_a_high_latency_tunnel_reaches_90_percent_of_tcp_throughput() {
     carry(By::Tunnel);
 }
 
 #[test]
-fn one_stream_over_a_long_link_carries_nine_tenths_of_what_tcp_alone_does() {
+fn stream_over_a_high_latency_node_link_reaches_90_percent_of_tcp_throughput() {
     carry(By::Link);
 }
 

@@ -76,11 +76,15 @@ fn bytes(bytes: &[u8]) -> Event {
 }
 
 #[test]
-fn the_server_is_named_and_who_asks_if_that_is_known() {
+fn connect_request_has_the_target_and_proxy_credentials() {
     let (mut channel, mut proxy) = (channel(USER), Proxy::default());
     let mut said = Outbox::new();
     said.put(b"GET / HTTP/1.1\r\n\r\n");
-    assert_eq!(channel.write(&mut proxy, Some(&said)), Err(Stop::Pending), "that is not for it");
+    assert_eq!(
+        channel.write(&mut proxy, Some(&said)),
+        Err(Stop::Pending),
+        "data must wait for the CONNECT response"
+    );
     let head = String::from_utf8(std::mem::take(&mut proxy.heard)).unwrap();
     let lines: Vec<&str> = head.split("\r\n").collect();
     assert_eq!(lines[..2], ["CONNECT pico.test:8002 HTTP/1.1", "Host: pico.test:8002"]);
@@ -95,7 +99,7 @@ fn the_server_is_named_and_who_asks_if_that_is_known() {
 }
 
 #[test]
-fn what_comes_behind_the_answer_is_the_servers_wherever_it_is_cut() {
+fn bytes_after_the_connect_response_pass_through_at_any_read_boundary() {
     for answer in [
         "HTTP/1.1 200 Connection established\r\n\r\n",
         "HTTP/1.0 200 OK\r\nContent-Length: 7\r\n\r\n",
@@ -109,14 +113,18 @@ fn what_comes_behind_the_answer_is_the_servers_wherever_it_is_cut() {
             expected.extend((!server.is_empty()).then(|| bytes(server.as_bytes())));
             for size in 1..=says.len() {
                 let heard = hears(None, says.as_bytes(), size);
-                assert_eq!(heard, (expected.clone(), Stop::Pending), "{says:?} by {size}");
+                assert_eq!(
+                    heard,
+                    (expected.clone(), Stop::Pending),
+                    "{says:?} in pieces of {size}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn any_other_answer_is_said_with_what_helps() {
+fn proxy_refusal_reports_the_status_or_offered_auth_schemes() {
     let schemes = |names: &[&str]| {
         let mut schemes = AuthSchemes::default();
         for name in names {
@@ -152,7 +160,7 @@ fn any_other_answer_is_said_with_what_helps() {
 }
 
 #[test]
-fn what_is_no_answer_or_has_no_end_is_given_up() {
+fn malformed_or_oversized_proxy_response_fails() {
     let endless = format!("HTTP/1.1 200 OK\r\nA: {}", "a".repeat(20_000));
     let long = format!("{endless}\r\n\r\n");
     let interim = "HTTP/1.1 100 Continue\r\n\r\n".repeat(1_000);
@@ -164,7 +172,7 @@ fn what_is_no_answer_or_has_no_end_is_given_up() {
 }
 
 #[test]
-fn one_that_ends_instead_of_answering_is_told_from_a_server_that_does() {
+fn eof_from_the_proxy_is_distinguished_from_eof_from_the_server() {
     for says in [&b""[..], b"HTTP/1.1 200 OK\r\n"] {
         let mut proxy = Proxy { says: [says.to_vec()].into(), ends: true, ..Proxy::default() };
         proxy.says.retain(|piece| !piece.is_empty());
@@ -179,7 +187,7 @@ fn one_that_ends_instead_of_answering_is_told_from_a_server_that_does() {
 }
 
 #[test]
-fn who_answers_before_it_was_asked_opens_no_way() {
+fn proxy_response_before_the_connect_request_is_sent_fails() {
     struct Deaf(Proxy);
     impl Socket for Deaf {
         fn read(&mut self) -> Result<BytesMut, Stop> {

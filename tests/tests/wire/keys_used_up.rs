@@ -30,9 +30,9 @@ use std::thread::{JoinHandle, spawn};
 use std::time::Duration;
 
 pico_sim::on_each_platform!(
-    a_client_is_told_in_time_to_ask_by_another_connection,
-    a_node_has_its_agent_move_to_another_tunnel_in_time,
-    an_agent_moves_to_another_tunnel_in_time,
+    client_gets_connection_close_before_the_tls_key_is_exhausted,
+    tunnel_is_replaced_before_the_tls_key_of_the_node_is_exhausted,
+    tunnel_is_replaced_before_the_tls_key_of_the_agent_is_exhausted,
 );
 
 /// The lowered limit on records per key, for the side whose key is to be exhausted.
@@ -148,10 +148,14 @@ impl Rig {
         let (mut asked, mut moved) = (0, 0);
         while moved < times {
             let answer = client.call("GET", "/", "a", "");
-            assert_eq!((answer.status, answer.text().as_str()), (200, "service"), "after {asked}");
+            assert_eq!(
+                (answer.status, answer.text().as_str()),
+                (200, "service"),
+                "after {asked} requests"
+            );
             asked += 1;
             while let Ok(note) = self.notes.try_recv() {
-                assert!(!matches!(note, Note::Offline { .. }), "{note:?} after {asked}");
+                assert!(!matches!(note, Note::Offline { .. }), "{note:?} after {asked} requests");
                 if matches!(note, Note::Moving { .. }) {
                     self.wait_until_online();
                     moved += 1;
@@ -191,7 +195,7 @@ where
     })
 }
 
-fn a_client_is_told_in_time_to_ask_by_another_connection<P: Platform>() {
+fn client_gets_connection_close_before_the_tls_key_is_exhausted<P: Platform>() {
     let ca = Authority::new("keys");
     let rig = Rig::start::<P>(&[(Port::Proxy, server(&ca, FEW))], None);
     let trusting = client(&ca, u64::MAX);
@@ -216,18 +220,18 @@ fn a_client_is_told_in_time_to_ask_by_another_connection<P: Platform>() {
         }
         // Each response takes one or two TLS records.
         assert!((FEW / 4..=FEW / 2 + 1).contains(&asked), "{asked}");
-        assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 0, "and then it ends in order");
+        assert_eq!(client.read_to_end(&mut Vec::new()).unwrap(), 0, "expected a clean close");
     }
 }
 
-fn a_node_has_its_agent_move_to_another_tunnel_in_time<P: Platform>() {
+fn tunnel_is_replaced_before_the_tls_key_of_the_node_is_exhausted<P: Platform>() {
     let ca = Authority::new("keys");
     let dials = Profile::ready(client(&ca, u64::MAX), "localhost".try_into().unwrap());
     let mut rig = Rig::start::<P>(&[(Port::Upstream, server(&ca, FEW))], Some(dials));
     assert!(rig.ask_until_moved(3) > 100);
 }
 
-fn an_agent_moves_to_another_tunnel_in_time<P: Platform>() {
+fn tunnel_is_replaced_before_the_tls_key_of_the_agent_is_exhausted<P: Platform>() {
     let ca = Authority::new("keys");
     let dials = Profile::ready(client(&ca, FEW), "localhost".try_into().unwrap());
     let mut rig = Rig::start::<P>(&[(Port::Upstream, server(&ca, u64::MAX))], Some(dials));

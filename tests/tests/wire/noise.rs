@@ -17,7 +17,7 @@ fn wires(key: u8, seed: u64) -> Wires {
 fn noise(wire: Wire) -> Noise {
     match wire {
         Wire::Noise(noise) => *noise,
-        Wire::Plain | Wire::Tls(_) | Wire::Connect(_) => panic!("there are keys"),
+        Wire::Plain | Wire::Tls(_) | Wire::Connect(_) => panic!("expected a Noise transport"),
     }
 }
 
@@ -68,7 +68,7 @@ fn pair() -> (Noise, Noise) {
 }
 
 #[test]
-fn without_keys_nothing_is_sealed_and_with_them_only_what_nodes_say() {
+fn noise_encrypts_only_cluster_traffic_and_only_with_keys() {
     let mut none = Wires::of(&Ring::default(), "pico", Seed::from_u64(1));
     assert!(matches!(none.dialled(host::Wire::Cluster), Wire::Plain));
     assert!(matches!(none.accepted(Port::Gossip), Wire::Plain));
@@ -80,7 +80,7 @@ fn without_keys_nothing_is_sealed_and_with_them_only_what_nodes_say() {
 }
 
 #[test]
-fn an_acceptor_is_open_with_the_first_record_and_not_before() {
+fn responder_opens_only_after_the_first_encrypted_record() {
     let (mut one, mut two) = pair();
     assert!(one.is_open() && !two.is_open());
     assert_eq!(two.seal(&outbox(b"too early")), 0);
@@ -93,7 +93,7 @@ fn an_acceptor_is_open_with_the_first_record_and_not_before() {
 }
 
 #[test]
-fn what_is_said_is_not_seen_on_the_way() {
+fn ciphertext_hides_the_plaintext_and_never_repeats() {
     const SECRET: &[u8] = b"GET /pico/v1/node HTTP/1.1";
     let (mut one, _) = pair();
     let mut seen = Vec::new();
@@ -104,12 +104,12 @@ fn what_is_said_is_not_seen_on_the_way() {
     for (at, record) in seen.iter().enumerate() {
         assert_eq!(record.len(), 2 + SECRET.len() + 16);
         assert!(!record.windows(4).any(|part| SECRET.windows(4).any(|word| word == part)));
-        assert!(!seen[..at].contains(record), "the same is not sealed the same");
+        assert!(!seen[..at].contains(record), "equal plaintexts must have different ciphertexts");
     }
 }
 
 #[test]
-fn what_was_recorded_lets_nobody_in() {
+fn replayed_handshake_is_rejected() {
     let (mut one, mut two) = (dialler(1), acceptor(1));
     let first = drain(&mut one);
     two.received(first.clone());
@@ -127,7 +127,7 @@ fn what_was_recorded_lets_nobody_in() {
 }
 
 #[test]
-fn who_speaks_in_the_clear_is_known_by_two_bytes() {
+fn plaintext_peer_is_detected_from_its_first_two_bytes() {
     for words in [&b"GE"[..], b"HT", b"\0\x31", b"\0\0", b"\x01\x30"] {
         for mut end in [acceptor(1), dialler(1)] {
             end.received(BytesMut::from(words));
@@ -138,16 +138,16 @@ fn who_speaks_in_the_clear_is_known_by_two_bytes() {
 }
 
 #[test]
-fn another_key_is_no_key() {
+fn handshake_with_a_different_key_fails() {
     let (mut one, mut two) = (dialler(1), acceptor(2));
     pass(&mut one, &mut two);
     assert_eq!(two.poll(), Err(Distrust::Key));
-    assert!(two.outbox().is_empty(), "nothing is answered");
+    assert!(two.outbox().is_empty(), "the responder must not reply");
     assert_eq!(one.cut(), Some(Distrust::Cut));
 }
 
 #[test]
-fn the_end_is_what_was_sealed_and_not_what_the_net_makes_up() {
+fn only_an_authenticated_end_record_ends_the_stream() {
     let (mut one, mut two) = pair();
     one.seal(&outbox(b"all"));
     one.finish();
@@ -164,7 +164,7 @@ fn the_end_is_what_was_sealed_and_not_what_the_net_makes_up() {
 }
 
 #[test]
-fn a_record_that_is_too_long_or_too_short_is_none() {
+fn record_with_an_invalid_length_is_rejected() {
     for length in [0_u16, 15, 16 * 1024 + 17, u16::MAX] {
         let (mut one, _) = pair();
         one.received(BytesMut::from(&length.to_be_bytes()[..]));
@@ -173,7 +173,7 @@ fn a_record_that_is_too_long_or_too_short_is_none() {
 }
 
 #[test]
-fn no_more_is_sealed_than_may_wait_for_the_socket() {
+fn encryption_pauses_until_pending_ciphertext_is_written() {
     let (mut one, mut two) = pair();
     let mut all = outbox(&vec![7; 200_000]);
     let mut got = 0;
@@ -181,9 +181,9 @@ fn no_more_is_sealed_than_may_wait_for_the_socket() {
     while !all.is_empty() {
         let taken = one.seal(&all);
         assert!((1..=65_536).contains(&taken));
-        assert_eq!(one.seal(&all), 0, "what was sealed goes first");
+        assert_eq!(one.seal(&all), 0, "pending ciphertext must be written first");
         one.sent(1);
-        assert_eq!(one.seal(&all), 0, "all of it");
+        assert_eq!(one.seal(&all), 0, "a partial write must not resume encryption");
         all.advance(taken);
         drain(&mut one);
         times += 1;
@@ -197,7 +197,7 @@ fn no_more_is_sealed_than_may_wait_for_the_socket() {
 }
 
 #[test]
-fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
+fn partial_record_does_not_pin_the_read_buffer() {
     const READ: usize = 64 * 1024;
     let (mut one, mut two) = pair();
     let mut buffer = BytesMut::with_capacity(READ);
@@ -210,12 +210,12 @@ fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
         buffer.extend_from_slice(&part);
         two.received(buffer.split());
         heard(&mut two);
-        assert!(buffer.try_reclaim(READ), "{} bytes hold {READ}", part.len());
+        assert!(buffer.try_reclaim(READ), "{} bytes pin a buffer of {READ}", part.len());
     }
 }
 
 #[test]
-fn keys_are_made_anew_and_both_ends_know_when() {
+fn both_peers_rekey_at_the_same_record() {
     let say = |from: &mut Noise, to: &mut Noise, number: u32| {
         from.seal(&outbox(&number.to_be_bytes()));
         to.received(drain(from));

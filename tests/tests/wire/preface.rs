@@ -209,7 +209,7 @@ fn splits(bytes: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
 }
 
 #[test]
-fn a_header_is_consumed_and_replaces_the_peer() {
+fn address_preface_is_consumed_and_replaces_the_peer_address() {
     // The data looks like a second header, which must not be consumed.
     let data = b"192.0.2.8:1\nand more data than the limit of the preface";
     for pieces in splits(&[HEADER, data].concat()) {
@@ -221,7 +221,7 @@ fn a_header_is_consumed_and_replaces_the_peer() {
 }
 
 #[test]
-fn a_preface_that_needs_no_bytes_neither_waits_nor_sends_a_notice() {
+fn connection_that_needs_no_preface_is_accepted_immediately() {
     let mut one = Accepted::from("10.0.0.2:1", with_header());
     one.read();
     assert_eq!((one.peer, &one.info), (Some(address("10.0.0.2:1")), &None));
@@ -231,7 +231,7 @@ fn a_preface_that_needs_no_bytes_neither_waits_nor_sends_a_notice() {
 }
 
 #[test]
-fn a_peek_passes_the_bytes_on_unchanged() {
+fn peeking_at_the_client_hello_passes_the_bytes_on_unchanged() {
     let hello = [&dial("raw.test").1[..], b"more"].concat();
     for pieces in splits(&[HEADER, &hello].concat()) {
         let mut one = Accepted::from(BALANCER, with_header_and_tls());
@@ -243,7 +243,7 @@ fn a_peek_passes_the_bytes_on_unchanged() {
 }
 
 #[test]
-fn tls_follows_a_header_and_a_peek() {
+fn tls_handshake_succeeds_after_an_address_preface_and_sni_peek() {
     for size in (1..=HEADER.len() + 6).chain([100, usize::MAX]) {
         let (client, hello) = dial("pico.test");
         let mut one = Accepted::from(BALANCER, with_header_and_tls());
@@ -272,7 +272,7 @@ fn invalid_oversized_and_truncated_prefaces_never_reach_the_state_machine() {
 }
 
 #[test]
-fn a_preface_has_the_timeout_and_the_limit_of_a_handshake() {
+fn pending_preface_shares_the_handshake_timeout_and_limit() {
     let (mut wires, mut handshakes) = (with_header(), PendingHandshakes::default());
     let mut channel = wires.accept(Port::Proxy, address(BALANCER));
     handshakes.track(Instant::ZERO, conn(), &channel);
@@ -284,7 +284,7 @@ fn a_preface_has_the_timeout_and_the_limit_of_a_handshake() {
 }
 
 #[test]
-fn the_released_flag_accepts_plain_http_and_tls() {
+fn or_plain_option_accepts_both_plain_http_and_tls() {
     let session = || Tls::accept(Arc::clone(&CONFIGS.0)).unwrap().or_plain(true);
     let origin = Origin::Accepted(Port::Proxy, address(CLIENT));
     let accept = || Accepted::new(Channel::new(origin, Wire::Tls(Box::new(session()))));

@@ -64,7 +64,7 @@ fn server_names_parse_as_specified() {
 }
 
 #[test]
-fn records_of_one_byte_take_few_passes_and_count_toward_the_limit() {
+fn client_hello_in_one_byte_records_takes_few_passes_and_is_size_limited() {
     use client_hello::Parsed;
     for (size, is_within_limit) in [(5000_u16, true), (6000, false)] {
         let message = [&[1, 0][..], &size.to_be_bytes(), &vec![0; size.into()]].concat();

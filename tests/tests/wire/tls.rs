@@ -107,7 +107,7 @@ fn bytes(bytes: &[u8]) -> Event {
 }
 
 #[test]
-fn both_speak_as_soon_as_they_are_open_in_every_version() {
+fn both_peers_can_send_after_the_handshake_in_every_tls_version() {
     for version in VERSIONS {
         let (mut one, mut two) = pair(version);
         assert_eq!((one.seal(&outbox(b"hello")), two.seal(&outbox(b"and you"))), (5, 7));
@@ -116,7 +116,7 @@ fn both_speak_as_soon_as_they_are_open_in_every_version() {
 }
 
 #[test]
-fn what_came_with_the_last_word_of_the_handshake_is_heard_after_it() {
+fn data_sent_with_the_finished_message_is_delivered_after_the_handshake() {
     let (mut one, mut two) = ends(client(&TLS13, &CA), server());
     pass(&mut one, &mut two);
     assert_eq!((heard(&mut two), two.is_open()), (vec![], false));
@@ -131,7 +131,7 @@ fn what_came_with_the_last_word_of_the_handshake_is_heard_after_it() {
 }
 
 #[test]
-fn records_may_be_cut_anywhere() {
+fn records_may_be_split_at_any_byte() {
     for version in VERSIONS {
         let (mut one, mut two) = ends(client(version, &CA), server());
         let (mut at_one, mut at_two) = (Vec::new(), Vec::new());
@@ -159,7 +159,7 @@ fn records_may_be_cut_anywhere() {
 }
 
 #[test]
-fn a_hundred_megabytes_come_through_each_way() {
+fn hundred_megabytes_transfer_intact_in_each_direction() {
     const SIZE: usize = 100_000_000;
     for version in VERSIONS {
         let (mut one, mut two) = pair(version);
@@ -174,7 +174,7 @@ fn a_hundred_megabytes_come_through_each_way() {
                 }
                 let taken = from.seal(&waits);
                 assert!(taken <= 64 * 1024, "{taken}");
-                assert_eq!(from.seal(&waits), 0, "what was sealed goes first");
+                assert_eq!(from.seal(&waits), 0, "pending ciphertext must be written first");
                 waits.advance(taken);
                 to.received(drain(from));
                 while let Some(event) = to.poll().unwrap() {
@@ -191,7 +191,7 @@ fn a_hundred_megabytes_come_through_each_way() {
 }
 
 #[test]
-fn who_has_ended_still_hears_and_says_nothing_more() {
+fn peer_still_receives_but_cannot_send_after_its_close_notify() {
     for version in VERSIONS {
         let (mut one, mut two) = pair(version);
         one.seal(&outbox(b"all"));
@@ -199,8 +199,8 @@ fn who_has_ended_still_hears_and_says_nothing_more() {
         pass(&mut one, &mut two);
         assert_eq!(heard(&mut two), [bytes(b"all"), Event::End]);
         one.finish();
-        assert_eq!(one.seal(&outbox(b"more")), 0, "it would vanish");
-        assert!(one.outbox().is_empty(), "an end is said once");
+        assert_eq!(one.seal(&outbox(b"more")), 0, "data after close_notify must be refused");
+        assert!(one.outbox().is_empty(), "close_notify must be sent only once");
         two.seal(&outbox(b"answer"));
         two.finish();
         pass(&mut two, &mut one);
@@ -209,7 +209,7 @@ fn who_has_ended_still_hears_and_says_nothing_more() {
 }
 
 #[test]
-fn who_goes_away_without_a_word_is_nobodys_distrust() {
+fn disconnect_without_close_notify_is_not_a_tls_error() {
     let (_, mut two) = ends(client(&TLS13, &CA), server());
     assert_eq!(two.cut(), None);
     let (mut one, mut two) = pair(&TLS13);
@@ -217,7 +217,7 @@ fn who_goes_away_without_a_word_is_nobodys_distrust() {
 }
 
 #[test]
-fn both_ends_know_why_a_certificate_is_not_taken() {
+fn both_peers_report_an_unknown_certificate_issuer() {
     let other = Authority::new("nobody's");
     for version in VERSIONS {
         let (mut one, mut two) = ends(client(version, &other), server());
@@ -227,12 +227,12 @@ fn both_ends_know_why_a_certificate_is_not_taken() {
             [TlsError::UnknownIssuer, TlsError::Refused(48)].map(|why| Some(Distrust::Tls(why)))
         );
         assert!(!one.is_open() && !two.is_open());
-        assert_eq!([one.cut(), two.cut()], ends, "it stays");
+        assert_eq!([one.cut(), two.cut()], ends, "the error must persist");
     }
 }
 
 #[test]
-fn a_name_that_the_certificate_does_not_have_is_not_taken() {
+fn certificate_for_another_host_name_is_rejected() {
     let name = "other.test".try_into().unwrap();
     let mut one = Tls::dial(client(&TLS13, &CA).into(), name).unwrap();
     let mut two = Tls::accept(server().into()).unwrap();
@@ -240,7 +240,7 @@ fn a_name_that_the_certificate_does_not_have_is_not_taken() {
 }
 
 #[test]
-fn who_speaks_another_protocol_only_is_told_so() {
+fn alpn_mismatch_is_reported_to_both_peers() {
     let mut config = client(&TLS13, &CA);
     config.alpn_protocols = vec![b"h2".to_vec()];
     let (mut one, mut two) = ends(config, server());
@@ -252,7 +252,7 @@ fn who_speaks_another_protocol_only_is_told_so() {
 }
 
 #[test]
-fn who_has_to_show_a_certificate_and_has_none_is_told_so() {
+fn missing_client_certificate_is_reported_to_both_peers() {
     for version in VERSIONS {
         let provider = Arc::new(default_provider());
         let roots = Arc::new(CA.roots());
@@ -269,7 +269,7 @@ fn who_has_to_show_a_certificate_and_has_none_is_told_so() {
 }
 
 #[test]
-fn what_is_changed_on_its_way_is_refused_and_both_know() {
+fn tampered_record_is_rejected_and_reported_to_both_peers() {
     for version in VERSIONS {
         let (mut one, mut two) = pair(version);
         one.seal(&outbox(b"pay 100"));
@@ -277,7 +277,7 @@ fn what_is_changed_on_its_way_is_refused_and_both_know() {
         *sent.last_mut().unwrap() ^= 1;
         two.received(sent);
         assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)));
-        assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)), "it stays");
+        assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)), "the error must persist");
         assert_eq!(two.seal(&outbox(b"more")), 0);
         pass(&mut two, &mut one);
         assert_eq!(one.poll(), Err(Distrust::Tls(TlsError::Refused(20))));
@@ -285,7 +285,7 @@ fn what_is_changed_on_its_way_is_refused_and_both_know() {
 }
 
 #[test]
-fn what_came_before_something_broken_is_told_first() {
+fn events_before_a_corrupt_record_are_delivered_before_the_error() {
     let (mut one, mut two) = ends(client(&TLS13, &CA), server());
     pass(&mut one, &mut two);
     heard(&mut two);
@@ -305,7 +305,7 @@ fn what_came_before_something_broken_is_told_first() {
 }
 
 #[test]
-fn who_has_ended_says_nothing_of_what_is_broken_after_it() {
+fn no_alert_is_sent_after_close_notify() {
     for version in VERSIONS {
         let (mut one, mut two) = pair(version);
         two.finish();
@@ -320,7 +320,7 @@ fn who_has_ended_says_nothing_of_what_is_broken_after_it() {
 }
 
 #[test]
-fn what_is_cut_because_keys_are_used_up_does_not_look_complete() {
+fn stream_cut_by_key_exhaustion_does_not_look_complete() {
     let builder = ServerConfig::builder_with_provider(provider(5));
     let builder = builder.with_protocol_versions(&[&TLS12]).unwrap().with_no_client_auth();
     let config = builder.with_single_cert(HOST.chain(), HOST.key()).unwrap();
@@ -338,7 +338,7 @@ fn what_is_cut_because_keys_are_used_up_does_not_look_complete() {
 }
 
 #[test]
-fn who_speaks_plain_http_is_answered_in_it() {
+fn plain_http_on_a_tls_port_gets_a_plain_400_response() {
     let mut two = Tls::accept(server().into()).unwrap();
     two.received(BytesMut::from(&b"G"[..]));
     assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Clear)));
@@ -350,7 +350,7 @@ fn who_speaks_plain_http_is_answered_in_it() {
 }
 
 #[test]
-fn what_is_no_tls_is_refused_by_an_alert() {
+fn non_tls_bytes_are_rejected_with_an_alert() {
     let mut two = Tls::accept(server().into()).unwrap();
     two.received(BytesMut::from(&[0; 64][..]));
     assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)));
@@ -358,7 +358,7 @@ fn what_is_no_tls_is_refused_by_an_alert() {
 }
 
 #[test]
-fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
+fn partial_record_does_not_pin_the_read_buffer() {
     const READ: usize = 64 * 1024;
     let (mut one, mut two) = pair(&TLS13);
     let mut buffer = BytesMut::with_capacity(READ);
@@ -372,12 +372,12 @@ fn who_waits_for_more_keeps_nothing_of_the_buffer_that_was_read_into() {
         buffer.extend_from_slice(&part);
         two.received(buffer.split());
         heard(&mut two);
-        assert!(buffer.try_reclaim(READ), "{} bytes hold {READ}", part.len());
+        assert!(buffer.try_reclaim(READ), "{} bytes pin a buffer of {READ}", part.len());
     }
 }
 
 #[test]
-fn a_message_that_never_becomes_whole_is_given_up_and_not_kept() {
+fn fragmented_oversized_client_hello_is_rejected_with_bounded_memory() {
     let (_, mut two) = ends(client(&TLS13, &CA), server());
     // Start a `ClientHello` of 65,535 bytes, and send each byte in a separate record.
     let content = [1, 0, 0xff, 0xff].into_iter().chain(std::iter::repeat(0));
@@ -428,19 +428,19 @@ impl Socket for Slow {
 }
 
 #[test]
-fn a_machine_hears_that_its_bytes_are_gone_when_the_socket_has_them_all() {
+fn write_completes_only_when_the_socket_has_accepted_all_ciphertext() {
     let (mut one, two) = pair(&TLS13);
     let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
     let mut channel = Channel::new(origin, Wire::Tls(Box::new(two)));
     let (mut socket, words) = (Slow { takes: 500, ..Slow::default() }, outbox(&[7; 1_000]));
     assert_eq!(channel.write(&mut socket, Some(&words)), Err(Stop::Pending));
-    assert_eq!(words.committed(), 1_000, "some may have arrived, should it break");
+    assert_eq!(words.committed(), 1_000, "the bytes must count as possibly sent");
     socket.takes = 100_000;
     assert_eq!(channel.write(&mut socket, Some(&words)), Ok(1_000));
     channel.finish();
     socket.takes = 5;
     assert_eq!(channel.write(&mut socket, None), Err(Stop::Pending));
-    assert!(channel.is_finished() && !socket.fin, "only its own last word is missing");
+    assert!(channel.is_finished() && !socket.fin, "the FIN must wait for close_notify");
     socket.takes = 100_000;
     assert_eq!(channel.write(&mut socket, None), Err(Stop::Pending));
     assert!(socket.fin);
@@ -449,7 +449,7 @@ fn a_machine_hears_that_its_bytes_are_gone_when_the_socket_has_them_all() {
 }
 
 #[test]
-fn sealed_bytes_may_have_arrived_unless_a_broken_socket_took_none() {
+fn encrypted_bytes_count_as_possibly_sent_unless_the_socket_accepted_none() {
     for (takes, seals, committed) in [(0, false, 0), (1, false, 1_000), (0, true, 1_000)] {
         let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
         let mut channel = Channel::new(origin, Wire::Tls(Box::new(pair(&TLS13).1)));

@@ -107,7 +107,7 @@ impl Far {
 }
 
 #[test]
-fn all_that_is_said_reaches_the_server_before_either_tls_ends() {
+fn tls_through_an_https_proxy_delivers_all_data_before_either_layer_closes() {
     let ca = Authority::new("everybody's");
     let provider = || Arc::new(default_provider());
     let accept = |name: &str| {

@@ -22,14 +22,14 @@ impl End {
         let (role, seed) = if arrow == "->" { ("dialler", 0) } else { ("acceptor", 1) };
         let seed = Seed::from_u64(2 * case.number + seed);
         let secret = case.bytes(&format!("{role} secret"));
-        assert_eq!(drawn(&seed), secret, "what the seed of the {role} gives");
+        assert_eq!(drawn(&seed), secret, "the secret generated from the seed of the {role}");
         let keys: Ring = case.all(&format!("{role} key")).map(key).collect();
         let mut wires = Wires::of(&keys, case.word("cluster"), seed);
         let wire = match role {
             "dialler" => wires.dialled(host::Wire::Cluster),
             _ => wires.accepted(Port::Gossip),
         };
-        let Wire::Noise(noise) = wire else { panic!("there are keys") };
+        let Wire::Noise(noise) = wire else { panic!("expected a Noise transport") };
         Self { noise: *noise, opened: false }
     }
 
@@ -60,7 +60,7 @@ impl End {
                 Event::Bytes(bytes) => plain = Some(bytes.to_vec()),
                 Event::End => plain = Some(Vec::new()),
                 Event::Negotiated(_) | Event::Plain(_) | Event::Truncated | Event::Expiring => {
-                    panic!("{heard:?} under keys")
+                    panic!("unexpected Noise event {heard:?}")
                 }
             }
         }
@@ -126,7 +126,7 @@ fn drawn(seed: &Seed) -> Vec<u8> {
 }
 
 #[test]
-fn both_ends_say_byte_for_byte_what_another_implementation_says() {
+fn noise_output_matches_vectors_from_an_independent_implementation() {
     let cases = cases();
     assert!(cases.len() >= 4, "{}", cases.len());
     for case in &cases {
@@ -154,6 +154,6 @@ fn both_ends_say_byte_for_byte_what_another_implementation_says() {
                 }
             }
         }
-        assert!(ends.iter().all(|end| end.opened), "both know each other");
+        assert!(ends.iter().all(|end| end.opened), "both peers must complete the handshake");
     }
 }

@@ -168,7 +168,7 @@ fn a_reset_by_the_client_closes_the_websocket_without_eof() {
 }
 
 #[test]
-fn a_stalled_peer_stops_the_other_without_a_timeout() {
+fn stalled_peer_causes_backpressure_without_a_timeout() {
     let window = Limits::default().window_bytes;
     let message = [&b"\x82\x7e\x10\x00"[..], &[0; 4096]].concat();
     let mut rig = Rig::new(options());
@@ -198,7 +198,7 @@ fn an_idle_connection_is_pinged() {
 }
 
 #[test]
-fn the_next_address_is_tried_and_then_preferred() {
+fn failed_server_address_falls_back_to_the_next_which_is_then_preferred() {
     let failures: [fn(&mut Rig, ConnId); 4] = [
         |rig, conn| rig.input(Input::Lost { conn, fault: Fault::Reset }),
         |rig, _| rig.wait(Limits::default().handshake_timeout),
@@ -234,7 +234,7 @@ fn a_refusal_resets_the_client_and_is_reported() {
 }
 
 #[test]
-fn another_subprotocol_gets_no_data() {
+fn server_that_selects_another_subprotocol_gets_no_data() {
     let mut rig = Rig::new(options());
     let (client, node) = (rig.accept("pico.example.com"), rig.connect(1));
     rig.receive(client, b"secret");

@@ -45,7 +45,7 @@ const PING: [u8; 7] = [0x89, 0x81, 0, 0, 0, 0, b'p'];
 const CLOSE: [u8; 8] = [0x88, 0x82, 0, 0, 0, 0, 0x03, 0xe8];
 
 #[test]
-fn a_peer_that_pings_and_never_reads_fills_no_memory() {
+fn ping_flood_from_a_peer_that_never_reads_uses_bounded_memory() {
     let (mut us, limits) = machine(Role::Server);
     for number in 0..100_000_u32 {
         let mut ping = vec![0x89, 0xfd, 0, 0, 0, 0];
@@ -62,7 +62,7 @@ fn a_peer_that_pings_and_never_reads_fills_no_memory() {
 }
 
 #[test]
-fn a_piece_is_the_bytes_that_arrived_and_not_a_copy() {
+fn received_payload_is_delivered_without_copying() {
     let (mut us, _) = machine(Role::Client);
     let mut bytes = BytesMut::from(&[0x82, 126, 0x20, 0x00][..]);
     bytes.resize(4 + 0x2000, 7);
@@ -76,7 +76,7 @@ fn a_piece_is_the_bytes_that_arrived_and_not_a_copy() {
 }
 
 #[test]
-fn a_large_segment_is_sent_as_it_lies_and_small_ones_end_in_one_piece() {
+fn large_payload_is_sent_without_copying_and_small_ones_are_coalesced() {
     let (mut us, _) = machine(Role::Client);
     let large = BytesMut::from(&[1; 5000][..]);
     let address = large.as_ptr();
@@ -92,7 +92,7 @@ fn a_large_segment_is_sent_as_it_lies_and_small_ones_end_in_one_piece() {
 }
 
 #[test]
-fn a_client_masks_each_frame_afresh_and_a_server_none() {
+fn client_masks_each_frame_with_a_new_key_and_server_does_not_mask() {
     let (mut client, _) = machine(Role::Client);
     let (mut server, _) = machine(Role::Server);
     let mut keys = BTreeSet::new();
@@ -108,7 +108,7 @@ fn a_client_masks_each_frame_afresh_and_a_server_none() {
 }
 
 #[test]
-fn what_the_handshake_left_goes_first() {
+fn pending_handshake_bytes_are_sent_before_the_first_frame() {
     let mut left = Outbox::new();
     left.put(b"HTTP/1.1 101\r\n\r\n");
     let limits = Arc::new(Limits::default());
@@ -118,7 +118,7 @@ fn what_the_handshake_left_goes_first() {
 }
 
 #[test]
-fn nothing_is_said_behind_a_close_but_the_peer_is_heard_out() {
+fn nothing_is_sent_after_close_but_incoming_data_is_still_delivered() {
     let (mut us, _) = machine(Role::Server);
     assert_eq!(tell(&mut us, Input::Close(Reason::Draining)), []);
     let (close, _) = flush(&mut us);
@@ -137,7 +137,7 @@ fn nothing_is_said_behind_a_close_but_the_peer_is_heard_out() {
 }
 
 #[test]
-fn a_close_that_is_not_answered_in_time_is_a_lost_connection() {
+fn unanswered_close_times_out_as_a_lost_connection() {
     let (mut us, limits) = machine(Role::Client);
     tell(&mut us, Input::Close(Reason::Closed));
     let due = START + limits.linger_timeout;
@@ -150,7 +150,7 @@ fn a_close_that_is_not_answered_in_time_is_a_lost_connection() {
 }
 
 #[test]
-fn a_peer_has_time_to_answer_the_close_from_when_it_took_what_was_before_it() {
+fn close_timeout_restarts_while_the_peer_reads_queued_data() {
     let (mut us, limits) = machine(Role::Client);
     tell(&mut us, binary(&[7; 1_000]));
     tell(&mut us, Input::Close(Reason::Closed));
@@ -168,7 +168,7 @@ fn a_peer_has_time_to_answer_the_close_from_when_it_took_what_was_before_it() {
 }
 
 #[test]
-fn a_peer_that_answers_the_close_and_stays_is_left_in_time() {
+fn peer_that_answers_close_but_stays_connected_times_out() {
     let (mut us, limits) = machine(Role::Client);
     tell(&mut us, Input::Close(Reason::Closed));
     assert_eq!(tell(&mut us, received(&[0x88, 0x02, 0x03, 0xe8])), []);
@@ -177,7 +177,7 @@ fn a_peer_that_answers_the_close_and_stays_is_left_in_time() {
 }
 
 #[test]
-fn an_answer_to_the_close_does_not_make_the_end_later() {
+fn close_reply_does_not_extend_the_close_timeout() {
     let (mut us, limits) = machine(Role::Client);
     tell(&mut us, Input::Close(Reason::Closed));
     let due = us.deadline();
@@ -188,7 +188,7 @@ fn an_answer_to_the_close_does_not_make_the_end_later() {
 }
 
 #[test]
-fn our_last_frame_is_sent_even_if_the_peer_has_finished() {
+fn close_frame_is_sent_even_after_the_peer_half_closes() {
     let (mut us, _) = machine(Role::Server);
     assert_eq!(tell(&mut us, received(&[0x83, 0x80, 0, 0, 0, 0])), [Action::Finish]);
     assert_eq!(tell(&mut us, Input::Eof), []);
@@ -198,7 +198,7 @@ fn our_last_frame_is_sent_even_if_the_peer_has_finished() {
 }
 
 #[test]
-fn a_peer_that_floods_us_behind_its_mistake_is_heard_no_longer_than_the_limit() {
+fn data_read_after_a_protocol_error_is_bounded() {
     let (mut us, limits) = machine(Role::Server);
     tell(&mut us, received(&[0x83, 0x80, 0, 0, 0, 0]));
     flush(&mut us);
@@ -215,7 +215,7 @@ fn a_peer_that_floods_us_behind_its_mistake_is_heard_no_longer_than_the_limit() 
 }
 
 #[test]
-fn a_peer_that_takes_nothing_for_too_long_is_given_up() {
+fn peer_that_stops_reading_hits_the_write_timeout() {
     let (mut us, limits) = machine(Role::Server);
     assert_eq!(us.deadline(), None);
     tell(&mut us, binary(&[0; 100]));
@@ -224,13 +224,13 @@ fn a_peer_that_takes_nothing_for_too_long_is_given_up() {
     us.handle(later, Input::Sent(1));
     us.handle(later, received(&PING));
     let due = later + limits.tunnel_write_timeout;
-    assert_eq!(us.deadline(), Some(due), "only what was taken counts");
+    assert_eq!(us.deadline(), Some(due), "only write progress extends the deadline");
     us.tick(due);
     assert_eq!(drain(&mut us), [Action::Closed(Reason::WriteTimeout)]);
 }
 
 #[test]
-fn after_the_end_nothing_moves() {
+fn closed_connection_ignores_all_input() {
     let (mut us, _) = machine(Role::Server);
     tell(&mut us, binary(b"never sent"));
     assert_eq!(tell(&mut us, Input::Eof), [Action::Closed(Reason::ConnectionLost)]);
@@ -252,7 +252,7 @@ fn after_the_end_nothing_moves() {
 }
 
 #[test]
-fn a_close_during_a_flood_of_pings_drops_the_pong_that_waits() {
+fn close_drops_a_deferred_pong() {
     let (mut us, limits) = machine(Role::Server);
     tell(&mut us, binary(&vec![0; limits.outbox_bytes + 1]));
     tell(&mut us, received(&PING));

@@ -300,7 +300,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
 
     #[test]
-    fn what_one_side_says_the_other_hears(
+    fn messages_round_trip_with_tungstenite(
         role in role(),
         script in vec(say(), 0..8),
         cuts in cuts(),
@@ -328,7 +328,7 @@ proptest! {
     }
 
     #[test]
-    fn all_said_at_once_is_heard_in_order(
+    fn pipelined_messages_arrive_in_order_with_tungstenite(
         role in role(),
         script in vec(say(), 0..8),
         cuts in cuts(),
@@ -377,7 +377,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn whatever_is_taken_tungstenite_takes_too(
+    fn tungstenite_accepts_every_frame_that_pico_accepts(
         role in role(),
         frames in vec(any_frame(), 0..12),
         cuts in cuts(),
@@ -415,6 +415,6 @@ proptest! {
             rest = more;
         }
         prop_assert_eq!(&pair.we_heard, &taken);
-        prop_assert!(pair.finished || !refused, "tungstenite refuses what was taken");
+        prop_assert!(pair.finished || !refused, "tungstenite rejects a frame that Pico accepted");
     }
 }

@@ -100,12 +100,12 @@ fn told(role: Role, mut bytes: &[u8]) -> String {
 }
 
 #[test]
-fn every_case_of_the_table_has_its_outcome_however_it_is_cut() {
+fn frame_cases_match_the_spec_table_at_any_read_boundary() {
     for [case, to, bytes, heard, sent] in rows("case") {
         let role = match &to[..] {
             "server" => Role::Server,
             "client" => Role::Client,
-            _ => panic!("{case}: to whom?"),
+            _ => panic!("{case}: unknown role"),
         };
         let bytes = unhex(&bytes);
         for size in 1..=bytes.len().max(1) {
@@ -117,7 +117,7 @@ fn every_case_of_the_table_has_its_outcome_however_it_is_cut() {
 }
 
 #[test]
-fn every_close_code_of_the_table_has_its_reason() {
+fn close_codes_map_to_the_reasons_in_the_spec_table() {
     for [code, reason] in rows("peer's code") {
         let body = code.parse().map_or(Vec::new(), |code: u16| code.to_be_bytes().to_vec());
         let frame = [&[0x88, u8::try_from(body.len()).unwrap()], &body[..]].concat();
@@ -128,7 +128,7 @@ fn every_close_code_of_the_table_has_its_reason() {
 }
 
 #[test]
-fn every_reason_crosses_the_wire_as_itself_or_as_a_normal_end() {
+fn close_reasons_round_trip_or_become_a_normal_closure() {
     for reason in Reason::ALL {
         let limits = Arc::new(Limits::default());
         let mut us = ws::Machine::new(Role::Client, &Seed::from_u64(1), limits, Outbox::new());
@@ -171,7 +171,7 @@ fn change(good: &Fields, change: &str) -> Fields {
 }
 
 #[test]
-fn every_request_of_the_table_gets_its_answer() {
+fn handshake_requests_are_answered_as_in_the_spec_table() {
     let mut dice = Seed::from_u64(7).roll();
     for [what, outcome] in rows("request") {
         let (good, key) = handshake::request(&mut dice, "pico.example", "/pico/v1/listener/a");
@@ -194,7 +194,7 @@ fn every_request_of_the_table_gets_its_answer() {
 }
 
 #[test]
-fn every_response_of_the_table_is_taken_or_refused() {
+fn handshake_responses_are_validated_as_in_the_spec_table() {
     let mut dice = Seed::from_u64(8).roll();
     let (request, key) = handshake::request(&mut dice, "pico.example", "/");
     let good = handshake::respond(&request).expect("a good request");
@@ -212,7 +212,7 @@ fn every_response_of_the_table_is_taken_or_refused() {
 }
 
 #[test]
-fn the_example_of_the_rfc_is_accepted_as_it_says() {
+fn accept_key_matches_the_example_in_rfc_6455() {
     let mut fields = Fields::new();
     for (name, value) in [
         ("Host", "server.example.com"),
@@ -232,7 +232,7 @@ fn the_example_of_the_rfc_is_accepted_as_it_says() {
 }
 
 #[test]
-fn no_two_requests_have_the_same_key() {
+fn handshake_keys_are_unique() {
     let mut dice = Seed::from_u64(9).roll();
     let mut keys: Vec<_> = (0..1000).map(|_| handshake::request(&mut dice, "a", "/").1).collect();
     keys.sort_unstable();

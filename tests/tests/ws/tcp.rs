@@ -53,7 +53,7 @@ fn next_event(stream: &mut Stream, clean: bool) -> Option<String> {
 }
 
 #[test]
-fn every_vector_holds() {
+fn tcp_over_websocket_matches_the_test_vectors() {
     let text = pico_sim::table::page("vectors/tcp.txt");
     let cases: Vec<_> = text.split("\n\n").filter(|case| !case.starts_with('#')).collect();
     assert!(cases.len() >= 10);
@@ -79,7 +79,7 @@ fn every_vector_holds() {
 }
 
 #[test]
-fn a_silent_connection_is_pinged_and_a_stalled_one_stays_open() {
+fn idle_connection_is_pinged_and_stalled_connection_stays_open() {
     let mut stream = open();
     let due = stream.deadline().unwrap();
     assert_eq!(due, NOW + Duration::from_secs(20));
