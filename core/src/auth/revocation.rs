@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_keeps_the_issuer_and_the_entry_applies_to_all_issuers() {
+    fn record_key_keeps_the_issuer_but_the_gossip_entry_covers_all_issuers() {
         let mut scoped = said("ci@x");
         scoped.name = scoped.name.with_issuer(&RevokedName::new("https://a"));
         assert_eq!(scoped.key(), "~.s.694a5880.f4865700.ci~40x@https~3a~2f~2fa");

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pending_token_is_answered_only_for_its_host() {
+    fn acme_challenge_is_answered_only_for_its_host() {
         for host in ["shop.test", "Shop.Test.:80"] {
             assert_eq!(decide(Method::GET, host, PATH), Some(Ok("token.thumbprint".into())));
         }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_of_a_managed_challenge_reaches_an_agent() {
+    fn acme_challenge_paths_of_managed_hosts_never_reach_an_agent() {
         for path in [
             "/.well-known/acme-challenge",
             "/.well-known/acme-challenge/other?a",
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_and_paths_are_proxied() {
+    fn unmanaged_hosts_and_non_challenge_paths_are_proxied() {
         for host in ["other.test", "a.shop.test", "apico.test", "passthrough.pico.test"] {
             assert_eq!(decide(Method::GET, host, PATH), None, "{host}");
         }

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn other_hashes_are_passwords_only_with_the_plain_label() {
+    fn unsupported_hashes_are_rejected_unless_labeled_as_plain_text() {
         for text in [
             "abJnggxhB/yWI",
             "abJnggxhB/yWI:19000:0:99999:7:::",

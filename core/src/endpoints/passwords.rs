@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_passwords_evict_only_each_other() {
+    fn failed_logins_do_not_evict_successful_logins_from_the_cache() {
         let mut all = Passwords::new();
         for password in 0..2 * REJECTED_MAX {
             all.complete(login(0, password).result(password == 0));

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_greedy_parties_leave_slots_for_another_and_the_total_is_bounded() {
+    fn fair_share_reserves_slots_for_new_parties_and_bounds_the_total() {
         let mut shares = Shares::default();
         assert_eq!([0, 1, 2].map(|party| take_all(&mut shares, party)), [1_024, 512, 256]);
         for party in 3..=100 {

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn sums_survive_both_encodings() {
+    fn counters_merge_identically_in_binary_and_sparse_form() {
         let (mut one, other) = (with_latencies([5, 70_000]), with_latencies([900]));
         for reason in Reason::ALL {
             one.count(&Sample { cause: Some(Cause::Pico(reason)), ..Sample::default() });

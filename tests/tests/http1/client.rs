@@ -431,7 +431,7 @@ fn abort_after_a_complete_request_body_still_sends_the_last_chunk() {
 }
 
 #[test]
-fn request_data_keeps_a_silent_response_alive() {
+fn request_data_restarts_the_stall_timeout_of_the_response() {
     let span = Limits::default().stall_timeout;
     let mut rig = Rig::client();
     rig.ask("POST", &[("Host", "a")], false);

@@ -249,7 +249,7 @@ fn lingering_close_ends_on_fin_or_timeout() {
 }
 
 #[test]
-fn a_malformed_request_is_answered_and_closed() {
+fn malformed_request_gets_400_and_the_connection_closes() {
     let mut rig = Rig::server();
     rig.feed(format!("GET / HTTP/1.1\nHost: a\n\n{GET}"));
     assert_eq!(rig.actions(), [Action::Malformed(Reason::BadRequest)]);
@@ -345,7 +345,7 @@ fn a_stalled_body_times_out_only_while_there_is_credit() {
 }
 
 #[test]
-fn response_data_keeps_a_silent_request_alive() {
+fn response_data_restarts_the_timeout_of_an_idle_request_body() {
     let span = Limits::default().body_timeout;
     let mut rig = after(POST);
     rig.input(Input::Credit(10));

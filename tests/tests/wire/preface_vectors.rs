@@ -50,7 +50,7 @@ fn proxy_protocol_headers_parse_as_specified() {
 }
 
 #[test]
-fn server_names_parse_as_specified() {
+fn sni_parsing_matches_the_test_vectors() {
     use client_hello::Parsed;
     for (name, bytes, expected) in cases("vectors/client-hello.txt") {
         let found = match client_hello::parse(&bytes) {

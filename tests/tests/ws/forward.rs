@@ -219,7 +219,7 @@ fn failed_server_address_falls_back_to_the_next_which_is_then_preferred() {
 }
 
 #[test]
-fn a_refusal_resets_the_client_and_is_reported() {
+fn rejected_upgrade_resets_the_client_and_is_reported() {
     let mut rig = Rig::new(options());
     let (client, node) = (rig.accept("pico.example.com"), rig.connect(1));
     rig.refuse(node, 502, "no_upstream");

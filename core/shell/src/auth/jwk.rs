@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn incorrectly_encoded_keys_verify_their_tokens() {
+    fn jwks_with_nonstandard_encodings_still_verify_tokens() {
         let mut keys = std::iter::repeat_with(generate);
         let key = keys.find(|key| key.public_key_raw()[1] == 0).unwrap();
         let (x, y) = key.public_key_raw()[1..].split_at(32);

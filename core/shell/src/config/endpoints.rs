@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_name_passes_through_if_the_first_matching_rule_enables_it() {
+    fn tls_passthrough_follows_the_first_rule_that_matches_the_sni() {
         let rules = "- {endpoint: web, hosts: web.test}\n- {endpoint: db-old, passthrough: false}\n\
                      - {endpoint: vault, hosts: '*.bank.test', access: public, passthrough: true}\n\
                      - {endpoint: db*, access: public, passthrough: true}\n";

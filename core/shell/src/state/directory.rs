@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn format_1_is_read_and_written() {
+    fn state_file_format_version_1_round_trips() {
         let records = sample_records();
         assert_eq!(decode(SAMPLE).unwrap().1, records);
         let scratch = Scratch::new("format");

@@ -114,7 +114,7 @@ fn encoded_headers_round_trip_and_are_indexed_when_repeated() {
 }
 
 #[test]
-fn secrets_are_never_indexed() {
+fn sensitive_headers_are_never_indexed() {
     for name in ["authorization", "cookie", "proxy-authorization", "set-cookie"] {
         let block = encode(&mut Encoder::new(), &[(name, "a")]);
         assert_eq!(block[0] & 0xf0, 0x10, "{name}");

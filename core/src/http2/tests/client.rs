@@ -462,7 +462,7 @@ fn response_with_duplicate_and_padded_content_length_is_accepted() {
 }
 
 #[test]
-fn request_data_keeps_a_silent_response_alive() {
+fn request_data_restarts_the_stall_timeout_of_the_response() {
     let stall = Limits::default().stall_timeout;
     let mut rig = Rig::new();
     rig.ask("POST", &[], false);

@@ -233,7 +233,7 @@ fn client_that_only_receives_does_not_hit_the_body_timeout() {
 }
 
 #[test]
-fn response_data_keeps_a_silent_request_alive() {
+fn response_data_restarts_the_timeout_of_an_idle_request_body() {
     let stall = Limits::default().stall_timeout;
     let mut rig = Rig::new();
     rig.head(1, POST, false);

@@ -125,7 +125,7 @@ mod tests {
     use alloc::string::ToString as _;
 
     #[test]
-    fn values_are_escaped_and_never_expanded() {
+    fn template_values_are_html_escaped_and_not_expanded_again() {
         let page =
             ErrorPage::parse("a{b{c}}{{}}{{{ status }}} {{message}}|{{request_id}}{{").unwrap();
         let text = page.render([&502, &"", &"", &"<a href='x'>\"&", &"{{code}}"]);

@@ -99,7 +99,7 @@ fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
 }
 
 #[test]
-fn a_rule_without_keys_keeps_a_token_in_use_only_during_its_first_fetch() {
+fn token_in_use_is_kept_without_keys_only_during_the_first_jwks_fetch() {
     let policy = policy(&rule("a", "'http://127.0.0.1:1/keys'", "match: {sub: mine}"));
     let reason = |subject: &str| {
         let token = token(&json!({"sub": subject}));

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_terminal_shows_the_message_of_a_tls_error_and_other_keys_unchanged() {
+    fn tls_errors_are_labeled_with_their_message_and_other_codes_are_unchanged() {
         for error in [TlsError::UnknownIssuer, TlsError::Refused(116)] {
             assert_eq!(label(key(error)), error.to_string());
         }

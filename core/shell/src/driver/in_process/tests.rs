@@ -71,7 +71,7 @@ fn an_unfinished_connection_ends_with_a_reset() {
 }
 
 #[test]
-fn only_a_request_that_the_service_has_not_seen_is_withdrawn() {
+fn closed_connection_counts_as_refused_only_if_the_request_is_unread() {
     let (driver, mut stream) = pair(PEER);
     send(&driver, b"POST", true).unwrap();
     stream.finish();

@@ -72,7 +72,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn only_settled_contents_are_loaded_and_a_failed_load_is_retried() {
+    fn file_is_loaded_once_it_stops_changing_and_a_failed_load_is_retried() {
         let path = std::env::temp_dir().join(format!("pico-watched-{}", std::process::id()));
         fs::write(&path, "one").unwrap();
         let mut file = WatchedFile::new(path.clone());
