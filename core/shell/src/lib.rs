@@ -49,6 +49,9 @@ pub mod run;
 mod embed;
 
 #[cfg(feature = "cli")]
+mod inspector;
+
+#[cfg(feature = "cli")]
 mod cli;
 
 mod compat;
@@ -85,7 +88,7 @@ pub mod internal {
     /// The state machine of the request inspector.
     #[cfg(feature = "cli")]
     pub mod inspector {
-        pub use crate::cli::inspector::server::{Client, Options, Server};
+        pub use crate::inspector::server::{Client, Options, Server};
     }
 
     /// The order of reads and writes in an event loop turn.

@@ -1,12 +1,12 @@
 //! `pico agent`: runs an agent that opens tunnels to a server.
 
-use super::inspector;
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
 use super::watch::Watch;
 use crate::config::{Agent, Refusal, Server, Warning};
 use crate::driver::{Notes, process};
+use crate::inspector;
 use crate::log::{self, AccessFile, Level, Part};
 use crate::parse::address::format_host_port;
 use crate::run::Failure;

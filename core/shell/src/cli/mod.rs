@@ -15,7 +15,6 @@ mod endpoint_name;
 mod expose;
 mod forward;
 mod init;
-pub(crate) mod inspector;
 mod invite;
 mod invite_format;
 mod local_node;

@@ -4,7 +4,7 @@
 //! another, such as JSON in an event stream or in a JSON string.
 
 use super::names::{is_secret, is_secret_object, is_secret_parameter};
-use crate::cli::inspector::parts::find;
+use crate::inspector::parts::find;
 use std::ops::Range;
 
 /// The position of a credential.

@@ -133,6 +133,6 @@ const FILES: [(&str, &str, &str); 5] = [
     (
         "/style.css",
         "text/css; charset=utf-8",
-        concat!(include_str!("../../admin/page/base.css"), include_str!("page/style.css")),
+        concat!(include_str!("../admin/page/base.css"), include_str!("page/style.css")),
     ),
 ];

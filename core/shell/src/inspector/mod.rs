@@ -33,21 +33,21 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::{io, mem};
 
 /// An inspector whose port is bound.
-pub(super) struct Bound {
+pub(crate) struct Bound {
     listener: TcpListener,
     address: SocketAddr,
     options: Options,
 }
 
 /// An inspector that serves requests until this value is dropped.
-pub(super) struct Running {
+pub(crate) struct Running {
     post: Post<Message>,
     threads: Threads<()>,
 }
 
 impl Bound {
     /// Binds the inspector's port and makes `agent` capture its calls, if the inspector is enabled.
-    pub(super) fn new(
+    pub(crate) fn new(
         agent: &mut Agent,
         listeners: &[ListenerOptions],
     ) -> Result<Option<Self>, Refusal> {
@@ -78,12 +78,12 @@ impl Bound {
         Ok(Some(Self { listener, address, options }))
     }
 
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Starts serving the calls of the workers of `plan` on a thread of its own.
-    pub(super) fn run<P: Platform>(self, plan: &Plan) -> io::Result<Running> {
+    pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<Running> {
         log::inspector_listening(self.address, &self.url());
         let (post, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
