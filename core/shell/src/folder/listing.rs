@@ -2,6 +2,7 @@
 
 use super::root::{Found, Root};
 use super::target::{Target, encode};
+use crate::log::units::size;
 use pico_core::internal::server::escape_html;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -35,17 +36,6 @@ pub(super) fn render(root: &Root, directory: &Found, target: &Target) -> io::Res
         let _ = writeln!(page, "<p>{omitted} more entries are not listed.</p>");
     }
     Ok(page)
-}
-
-/// Formats a size in the largest unit that leaves at least two digits.
-fn size(mut count: u64) -> String {
-    let mut unit = "B";
-    for larger in ["KiB", "MiB", "GiB", "TiB"] {
-        if count >= 10 << 10 {
-            (count, unit) = (count >> 10, larger);
-        }
-    }
-    format!("{count} {unit}")
 }
 
 /// The maximum number of entries in a listing, which bounds the memory for one request.

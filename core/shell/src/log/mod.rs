@@ -17,6 +17,7 @@ pub(crate) mod outage;
 mod pending;
 pub(crate) mod reload;
 pub(crate) mod tls;
+pub(crate) mod units;
 pub(crate) mod webhook;
 
 pub(crate) use access::AccessFile;

@@ -4,11 +4,10 @@
 #[cfg(test)]
 mod tests;
 
-use super::{
-    Listed, Shared, append_size, describe_outage, millis, node_only_notes, plain, refusal, url,
-};
+use super::{Listed, Shared, describe_outage, millis, node_only_notes, plain, refusal, url};
 use crate::cli::table::wrapped;
 use crate::log::escape;
+use crate::log::units::size;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
@@ -236,11 +235,7 @@ impl Block {
             viewport.width.saturating_sub(FIXED_WIDTH - RESULT_WIDTH + PATH_MIN_WIDTH + of.len());
         // On a narrow screen, omit the response size to leave more space for the path.
         let size = || {
-            if viewport.width < SIZE_MIN_WIDTH {
-                String::new()
-            } else {
-                append_size(String::new(), *bytes_out)
-            }
+            if viewport.width < SIZE_MIN_WIDTH { String::new() } else { size(*bytes_out) }
         };
         let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
         let colour = match status {

@@ -314,15 +314,3 @@ fn describe_failure(reason: Reason) -> String {
         reason.to_string()
     }
 }
-
-/// Appends a byte count to `text`, in the largest unit that fits and with one decimal place.
-fn append_size(text: String, bytes: u64) -> String {
-    let mut digits = itoa::Buffer::new();
-    let (unit, name) = match bytes {
-        0..=1023 => return text + digits.format(bytes) + " B",
-        1024..=1_048_575 => (1 << 10, " KiB"),
-        1_048_576..=1_073_741_823 => (1 << 20, " MiB"),
-        _ => (1 << 30, " GiB"),
-    };
-    text + digits.format(bytes / unit) + "." + digits.format(bytes % unit * 10 / unit) + name
-}

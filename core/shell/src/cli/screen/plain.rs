@@ -1,9 +1,9 @@
 //! Plain text output, with one line per event.
 
 use super::{
-    Listed, Shared, append_size, describe_fault, describe_outage, millis, node_only_notes, refusal,
-    url,
+    Listed, Shared, describe_fault, describe_outage, millis, node_only_notes, refusal, url,
 };
+use crate::log::units::append_size;
 use crate::run::agent_reload::Change;
 use pico_core::Reason;
 use pico_core::note::{Note, Request};

@@ -1,9 +1,10 @@
 //! Formats the output of `pico status certificates`.
 
-use super::view::{Fetch, read, span};
+use super::view::{Fetch, read};
 use super::{PAGE_MAX, missing};
 use crate::cli::table::{Table, wrapped};
 use crate::log;
+use crate::log::units::span;
 use crate::sys::clock::Clock;
 use pico_core::internal::certificates::Row;
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! `pico explain`: shows what happened to a recent failed or slow request.
 
-use super::units::{items, latency, size, span, text};
+use super::units::{age, items, latency, size, text};
 use super::{missing, traffic, view};
 use crate::cli::admin::{self, Session};
 use crate::cli::flag;
@@ -52,7 +52,7 @@ pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failu
 fn describe(request: &Value) -> String {
     let field = |name: &str| text(&request[name]);
     let at = request["at"].as_u64().and_then(Clock::utc).unwrap_or_default();
-    let age = span(request["age_ms"].as_f64().unwrap_or_default() / 1e3);
+    let age = age(&request["age_ms"]);
     let status = if request["protocol"] == "tcp" { None } else { request["status"].as_u64() };
     let status = status.map(|status| format!(" with status {status}")).unwrap_or_default();
     let mut lines = vec![

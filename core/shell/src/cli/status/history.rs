@@ -1,12 +1,13 @@
 //! `pico status history`, `pico status agents` and `pico status endpoints --offline`.
 
-use super::view::{read, span};
+use super::view::read;
 use super::{PAGE_MAX, missing};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use crate::cli::table::Table;
 use crate::config::{Refusal, long_duration};
 use crate::log::escape;
+use crate::log::units::span;
 use crate::sys::clock::Clock;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};

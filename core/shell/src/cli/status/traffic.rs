@@ -1,6 +1,6 @@
 //! `pico status`, `pico status top` and `pico status failures`: the traffic of the whole cluster.
 
-use super::units::{items, latency, percent, rate, size, span, text};
+use super::units::{age, items, latency, percent, rate, size, text};
 use super::{is_name_byte, missing, view};
 use crate::cli::admin::Session;
 use crate::cli::table::{Table, entries, wrapped};
@@ -300,7 +300,7 @@ fn failure_list(found: &Value, width: Width) -> Vec<String> {
     let mut table = Table::new(heads).with_optional_columns(&["NODE", "REQUEST", "TIME", "STATUS"]);
     for request in items(&found["requests"]) {
         table.row([
-            span(request["age_ms"].as_f64().unwrap_or_default() / 1e3),
+            age(&request["age_ms"]),
             text(&request["id"]),
             name(request),
             text(&request["status"]),

@@ -1,6 +1,8 @@
 //! Formats the numbers in traffic responses.
 
+use crate::log::units;
 use serde_json::Value;
+use std::time::Duration;
 
 /// Returns a string or a number as text, and any other value as an empty string.
 pub(super) fn text(value: &Value) -> String {
@@ -15,12 +17,7 @@ pub(super) fn items(value: &Value) -> &[Value] {
 
 /// Formats milliseconds as in `0.4ms`, `12ms` or `2.1s`, and a missing value as `-`.
 pub(super) fn latency(millis: &Value) -> String {
-    match millis.as_f64() {
-        None => "-".into(),
-        Some(millis) if millis < 9.95 => format!("{millis:.1}ms"),
-        Some(millis) if millis < 999.5 => format!("{millis:.0}ms"),
-        Some(millis) => format!("{:.1}s", millis / 1e3),
-    }
+    millis.as_f64().map_or("-".into(), units::latency)
 }
 
 /// Formats a rate, with a decimal place if it is small.
@@ -37,24 +34,13 @@ pub(super) fn percent(ratio: &Value) -> String {
     }
 }
 
-/// Formats a number of bytes as in `512B` or `1.5MiB`.
+/// Formats a number of bytes as one word, such as `512B` or `1.5MiB`.
 pub(super) fn size(bytes: &Value) -> String {
-    let mut size = bytes.as_f64().unwrap_or_default();
-    if size < 1024.0 {
-        return format!("{size:.0}B");
-    }
-    for unit in ["KiB", "MiB", "GiB"] {
-        size /= 1024.0;
-        if size < 1024.0 {
-            return format!("{size:.1}{unit}");
-        }
-    }
-    format!("{:.1}TiB", size / 1024.0)
+    units::size(bytes.as_u64().unwrap_or_default()).replace(' ', "")
 }
 
-/// Formats a number of seconds in its largest unit, rounded down.
-pub(super) fn span(seconds: f64) -> String {
-    let units = [(86_400.0, "d"), (3_600.0, "h"), (60.0, "m")];
-    let (size, unit) = units.into_iter().find(|(size, _)| seconds >= *size).unwrap_or((1.0, "s"));
-    format!("{:.0}{unit}", (seconds / size).floor())
+/// Formats an age in milliseconds in its largest unit, rounded down.
+pub(super) fn age(millis: &Value) -> String {
+    let age = Duration::try_from_secs_f64(millis.as_f64().unwrap_or_default() / 1e3);
+    units::span(age.unwrap_or_default().as_secs())
 }

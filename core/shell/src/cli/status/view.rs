@@ -6,6 +6,7 @@ use crate::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
 use crate::cli::table::{Table, entries};
+use crate::log::units::{latency, span};
 use crate::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use std::fmt::Write as _;
@@ -40,7 +41,7 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
                 node.address.unwrap_or_default(),
                 node.version.unwrap_or_default(),
                 node.endpoints.to_string(),
-                node.rtt_ms.map(millis).unwrap_or_default(),
+                node.rtt_ms.map(latency).unwrap_or_default(),
                 counts([
                     ("up", up.into()),
                     ("dialing", dialing.into()),
@@ -140,7 +141,7 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
                     tunnel.peer,
                     tunnel.subject.unwrap_or_default(),
                     tunnel.calls.to_string(),
-                    tunnel.rtt_ms.map(millis).unwrap_or_default(),
+                    tunnel.rtt_ms.map(latency).unwrap_or_default(),
                     span(tunnel.age_seconds),
                 ]);
             }
@@ -262,19 +263,6 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
 pub(super) fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
     let some = all.into_iter().filter(|(_, count)| *count > 0);
     some.map(|(of, count)| format!("{count} {of}")).collect::<Vec<_>>().join(", ")
-}
-
-fn millis(ms: f64) -> String {
-    if ms < 10.0 { format!("{ms:.1}ms") } else { format!("{ms:.0}ms") }
-}
-
-pub(super) fn span(seconds: u64) -> String {
-    match seconds {
-        0..60 => format!("{seconds}s"),
-        60..3_600 => format!("{}m", seconds / 60),
-        3_600..86_400 => format!("{}h", seconds / 3_600),
-        _ => format!("{}d", seconds / 86_400),
-    }
 }
 
 #[cfg(test)]
