@@ -6,6 +6,7 @@
 
 mod app;
 mod notice;
+pub(crate) mod recipient;
 
 pub use app::{App, Held, Io, Protocol, Raw};
 pub use notice::{ConnectionInfo, HandshakeFailure, Notice};

@@ -4,7 +4,7 @@
 pub mod acme {
     pub use crate::acme::{
         Action, Certificate, Challenge, Counters, Crypto, Event, ExternalAccount, Input, Leaf,
-        Manager, Method, Options, Request, Response, Status, Wanted,
+        Manager, Method, Options, Request, Response, Status, Wanted, certificate_name, is_private,
     };
 }
 
@@ -21,10 +21,10 @@ pub mod agent {
     pub use crate::agent::status::{Outcomes, Status};
 }
 
-/// A node's certificates, and the messages between its control plane and its ACME client.
+/// A node's certificates, and its ACME client.
 pub mod certificates {
+    pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
     pub use crate::server::certificates::{AcmeReport, Inventory, Row, STATES};
-    pub use crate::server::node::acme::{CertificateUpdate, ToAcme};
 }
 
 /// The responses to ACME challenges.
@@ -37,7 +37,7 @@ pub mod challenges {
 /// The calls that an agent captures for the inspector.
 pub mod capture {
     pub use crate::agent::capture::exchange::{Body, End, Progress, Replay, ReplayIds, Start};
-    pub use crate::agent::capture::{Batch, CaptureOptions, INSPECTOR, Update};
+    pub use crate::agent::capture::{Batch, CaptureOptions, Update};
 }
 
 /// The server name in a TLS handshake.
@@ -59,6 +59,11 @@ pub mod history {
     };
 }
 
+/// The parts of a driver that receive messages.
+pub mod host {
+    pub use crate::host::recipient::Recipient;
+}
+
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};
@@ -66,9 +71,7 @@ pub mod index {
 
 /// The endpoint rules that enable TLS passthrough.
 pub mod passthrough {
-    pub use crate::endpoints::passthrough::{
-        enable, exact_hosts, is_used, select, terminated_hosts,
-    };
+    pub use crate::endpoints::passthrough::{enable, exact_hosts, is_used, select};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.
@@ -87,10 +90,12 @@ pub mod proxy_protocol {
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
+    pub use crate::server::assembly::{Assembly, Stored};
     pub use crate::server::error_page::{ErrorPage, InvalidTemplate, escape_html};
-    pub use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+    pub use crate::server::message::{Message, ToDriver, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;
+    pub use crate::server::snapshot::Snapshot;
     pub use crate::server::status::details::{
         AvoidedUpstreams, Details, HealthDetails, Receipt, Render,
     };

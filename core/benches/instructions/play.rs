@@ -15,7 +15,7 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::agent::{Agent, ListenerOptions, Options};
-use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker};
+use pico_core::internal::server::{Assembly, Message, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
 use pico_core::rpc::Identity;
@@ -168,7 +168,7 @@ impl Setup {
         let worker = |at: usize| {
             let node_id = format!("node-{at}");
             let settings = Arc::new(Settings { node_id, boot: boot(at), ..kind.settings() });
-            Driver::new(Worker::new(now, WorkerId(0), settings, &Seed::from_u64(1)))
+            Driver::new(Assembly::bare(1, settings).worker(now, WorkerId(0), &Seed::from_u64(1)))
         };
         let mut accepted = vec![ConnIds::new(Side::Accepted); kind.nodes];
         let client = accepted[0].issue();

@@ -41,8 +41,7 @@ pub enum Message {
     /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID
     /// can be reused immediately. The message is ignored if no listener has this ID.
     RemoveListener(ListenerId),
-    /// Sent by the agent to [`Address::Verifier`](crate::host::Address::Verifier): compare a
-    /// password with its hash.
+    /// Sent by the agent to its driver: compare a password with its hash.
     CheckPassword(Box<PasswordCheck>),
     /// The response to a [`Message::CheckPassword`] of any agent in the process.
     PasswordChecked(PasswordResult),

@@ -9,6 +9,7 @@ use crate::reason::Reason;
 use crate::routing::{Change, EndpointId, Peers, Place, Routes};
 use crate::rpc::Word;
 use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
 use crate::server::{CallId, PendingCall};
 use alloc::boxed::Box;
@@ -193,6 +194,11 @@ macro_rules! conversions {
                     $($(($to, Self::$old $($fields)?) => {
                         Message::$machine($kind::$new $($fields)?)
                     })*)*
+                    // The rules are all that a released worker has of the snapshot.
+                    (Address::Worker(_), Self::Endpoints(rules)) => {
+                        let snapshot = Snapshot { rules, ..Snapshot::default() };
+                        Message::Worker(ToWorker::Snapshot(Arc::new(snapshot)))
+                    }
                     _ => return None,
                 })
             }
@@ -247,7 +253,6 @@ conversions! {
         [VerifyAgain = VerifyAgain]
         [Revoked = Revoked (a)]
         [Disconnect = Disconnect (a)]
-        [Endpoints = Endpoints (a)]
         [Ruling = Ruling (a)]
         [CertificateEnds = CertificateExpiry (a, b)]
         [UnusableFiles = UnusableFiles (a)]

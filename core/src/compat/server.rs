@@ -8,7 +8,8 @@ use crate::host::Address;
 use crate::id::WorkerId;
 use crate::routing::Routes;
 use crate::seed::Seed;
-use crate::server::{Counts, Membership, Settings, Tally, node, worker};
+use crate::server::assembly::Assembly;
+use crate::server::{Counts, Membership, Settings, Tally, worker};
 use crate::time::Instant;
 use alloc::sync::Arc;
 
@@ -26,7 +27,7 @@ wrap_host!(
 impl Worker {
     /// Creates a worker that has no connections or routes and is not ready yet.
     pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
-        Self(worker::Worker::new(now, id, settings, seed))
+        Self(Assembly::bare(1, settings).worker(now, id, seed))
     }
 
     /// Returns the number of open connections of all kinds.
@@ -75,7 +76,8 @@ wrap_host!(Node, Letter, |letter| letter.into_message(Address::Node), Letter::fr
 impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
-        Self(WholeList::new(node::Node::new(now, workers, settings), workers))
+        let node = Assembly::bare(workers, settings).control_plane(now, &Seed::from_u64(0));
+        Self(WholeList::new(node, workers))
     }
 
     /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
@@ -88,8 +90,9 @@ impl Node {
         membership: Membership,
         seed: &Seed,
     ) -> Self {
-        let node = node::Node::clustered(now, workers, settings, membership, seed);
-        Self(WholeList::new(node, workers))
+        let assembly =
+            Assembly { membership: Some(membership), ..Assembly::bare(workers, settings) };
+        Self(WholeList::new(assembly.control_plane(now, seed), workers))
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.

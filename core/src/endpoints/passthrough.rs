@@ -29,7 +29,7 @@ pub fn exact_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
 }
 
 /// Iterates over the exact custom domains for which the node terminates TLS.
-pub fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
+pub(crate) fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
     rules.hosts.exact().filter(|(_, endpoint)| !applies(rules, endpoint)).map(|(host, _)| host)
 }
 

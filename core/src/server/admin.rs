@@ -1,8 +1,8 @@
 //! Connections to the admin port: health, readiness, metrics, the status API and revocation.
 
-use super::access::Access;
 use super::admit::Admission;
 use super::answer::{self, Reply};
+use super::check::{Check, Decision};
 use super::cluster_query::Origin;
 use super::connection::{Action, Connection, Inactivity, Role, Step};
 use super::settings::Settings;
@@ -110,7 +110,11 @@ impl AdminConnection {
                 self.answer(answer::error_with_message(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
             Ok(Some(token)) if is_protected => {
-                self.actions.push_back(Action::Verify(Port::Admin, token.clone(), None));
+                self.actions.push_back(Action::Check(Check::Token(
+                    Port::Admin,
+                    token.clone(),
+                    None,
+                )));
                 self.pending = Some((token, head));
             }
             Err(reason) if is_protected => self.answer(refusal(reason, &head)),
@@ -282,13 +286,14 @@ impl Connection for AdminConnection {
         self.http.handle(now, http1::Input::Wall(wall));
     }
 
-    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
+    fn decided(&mut self, now: Instant, decision: &Decision) {
+        let Decision::Token(at, access) = decision else { return };
         self.clock.advance(now);
         if self.closed {
             return;
         }
         if let Some((_, head)) = self.pending.take_if(|pending| pending.0 == at.1) {
-            match access.and_then(|access| access.unexpired(now)) {
+            match access.clone().and_then(|access| access.unexpired(now)) {
                 Ok(_) => self.dispatch(&head),
                 Err(reason) => self.answer(refusal(reason, &head)),
             }

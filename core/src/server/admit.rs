@@ -11,11 +11,10 @@ mod tcp;
 use super::connection::{Admitted, AgentOrigin};
 use super::options::Options;
 use super::settings::Settings;
+use super::snapshot::Snapshot;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
 use crate::auth::Token;
-use crate::challenges::HttpChallenges;
-use crate::endpoints::EndpointRules;
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::history::Introduction;
 use crate::host::Port;
@@ -45,10 +44,7 @@ pub(super) struct Admission {
     draining: bool,
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
     pub(super) limit_reached: bool,
-    /// The current endpoint rules.
-    endpoints: Arc<EndpointRules>,
-    /// The ACME challenges, if the node has automatic certificates.
-    pub(super) challenges: Option<Arc<HttpChallenges>>,
+    pub(super) snapshot: Arc<Snapshot>,
     settings: Arc<Settings>,
     pub(super) options: Arc<Options>,
 }
@@ -65,18 +61,14 @@ pub(super) enum PeerQuery {
 impl Admission {
     /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
     /// the connection limit.
-    pub(super) fn new(full: bool, settings: Arc<Settings>, options: Arc<Options>) -> Self {
-        let endpoints = Arc::clone(&settings.endpoints);
+    pub(super) fn new(
+        full: bool,
+        settings: Arc<Settings>,
+        options: Arc<Options>,
+        snapshot: Arc<Snapshot>,
+    ) -> Self {
         let full = full.then_some(Reason::Overloaded);
-        Self {
-            full,
-            draining: false,
-            limit_reached: false,
-            endpoints,
-            challenges: None,
-            settings,
-            options,
-        }
+        Self { full, draining: false, limit_reached: false, snapshot, settings, options }
     }
 
     /// Marks the connection as exceeding the per-address connection quota.

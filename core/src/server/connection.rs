@@ -2,7 +2,9 @@
 
 use super::access::Access;
 use super::admin::AdminConnection;
+use super::admit::Admission;
 use super::answer::Reply;
+use super::check::{Check, Decision};
 use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
 use super::cluster_query::Origin;
 use super::message::{CallId, PendingCall};
@@ -13,9 +15,6 @@ use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, Revoked, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
-use crate::challenges::HttpChallenges;
-use crate::endpoints::EndpointRules;
-use crate::endpoints::passwords::PasswordCheck;
 use crate::head::ResponseHead;
 use crate::history::Introduction;
 use crate::host::{self, Event, Interest, Port};
@@ -23,7 +22,6 @@ use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
-use crate::quotas::{Claim, Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId, Place};
 use crate::rpc::Word;
@@ -34,7 +32,6 @@ use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -131,12 +128,9 @@ pub(super) trait Connection {
     /// ([`Action::Consult`]).
     fn replied(&mut self, _now: Instant, _reply: Reply) {}
 
-    /// Delivers the result of verifying a token, either for [`Action::Verify`] or for a token
-    /// returned by [`tokens`](Self::tokens).
-    fn verified(&mut self, _now: Instant, _at: &(Port, Token), _access: Result<Access, Reason>) {}
-
-    /// Delivers the result of the [`Action::CheckPassword`] with this serial number.
-    fn password_decided(&mut self, _now: Instant, _serial: u64, _decision: Result<(), Reason>) {}
+    /// Delivers the result of an [`Action::Check`]. A connection also receives a decision if its
+    /// [`Action::Begin`] exceeds a rate limit, and for each of its [`tokens`](Self::tokens).
+    fn decided(&mut self, _now: Instant, _decision: &Decision) {}
 
     /// Handles a revocation by an operator.
     fn revoked(&mut self, _now: Instant, _revocation: &Revocation) {}
@@ -151,23 +145,10 @@ pub(super) trait Connection {
         Vec::new()
     }
 
-    /// Delivers the result of a quota or rate limit check. `serial` identifies the
-    /// [`Action::Charge`], [`Action::Begin`] or [`Action::Claim`] that requested the check. For
-    /// `Begin`, this method is called only if the call is refused.
-    fn quota_decided(&mut self, _now: Instant, _serial: u64, _ruling: Result<(), Quota>) {}
-
-    /// Marks the connection as exceeding the per-address connection quota. It then responds with an
-    /// error and closes.
-    fn mark_over_quota(&mut self) {}
-
-    /// Sets the endpoint rules for future requests. Called on accept and whenever the rules change.
-    fn set_rules(&mut self, _rules: &Arc<EndpointRules>) {}
-
-    /// Sets the ACME challenges for future requests. Called on accept and whenever they change.
-    fn set_challenges(&mut self, _challenges: &Arc<HttpChallenges>) {}
-
-    /// Replaces the options for future requests, after the error page has changed.
-    fn set_options(&mut self, _options: &Arc<super::options::Options>) {}
+    /// Returns the state that admits the requests of a client or an agent.
+    fn admission(&mut self) -> Option<&mut Admission> {
+        None
+    }
 
     /// Aborts all calls in flight because the worker is dropping the connection. Returns the
     /// remaining actions, of which the worker uses only those for metrics and logging.
@@ -209,12 +190,8 @@ pub(super) enum Action {
     /// Choose a target for this call, report it with [`Connection::placed`], and start the call
     /// there. The second field is the subject of the caller's token, if tokens are rate limited.
     Begin(Box<PendingCall>, Option<RevokedName>),
-    /// Count a request against this address's rate limit, and report the result with
-    /// [`Connection::quota_decided`].
-    Charge(u64, IpAddr),
-    /// Reserve these quota units for a new tunnel of this endpoint, and report the result with
-    /// [`Connection::quota_decided`].
-    Claim(EndpointId, Vec<Claim>),
+    /// Decide on a suspended request, and deliver the result with [`Connection::decided`].
+    Check(Check),
     /// Send a stream event of a call to the callee.
     Ask(Place, CallId, Word),
     /// Send a stream event of a call to the caller.
@@ -260,12 +237,6 @@ pub(super) enum Action {
     /// Pass this gossip sync request to the node, and deliver the response with
     /// [`Connection::replied`].
     Consult(Bytes),
-    /// Verify this token for this port, and deliver the result with [`Connection::verified`]. The
-    /// verification counts against the given endpoint or address.
-    Verify(Port, Token, Option<Owner>),
-    /// Compare a password with its hash, and report the result with
-    /// [`Connection::password_decided`].
-    CheckPassword(u64, Box<PasswordCheck>),
     /// Convert this client connection into an agent connection: an agent has registered on the
     /// proxy port.
     Register(Box<Admitted>),

@@ -1,16 +1,19 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
+use super::acme_client::{CertificateUpdate, ToAcme};
 use super::cluster_query::{Job, Request};
-use super::node::acme::{CertificateUpdate, ToAcme};
+use super::error_page::ErrorPage;
+use super::snapshot::Snapshot;
 use super::status::details::Details;
 use super::status::{Inquiry, Part};
 use crate::auth::index::Update;
 use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
-use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::gossip::Ring;
 use crate::head::RequestHead;
+use crate::history::Delivery;
+use crate::host::recipient::Recipient;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
 use crate::quotas::{Ruling, Usage};
@@ -67,10 +70,8 @@ pub enum Message {
     Worker(ToWorker),
     /// A message to the token verifier.
     Verifier(ToVerifier),
-    /// Records to write to the state directory. Storage responds with [`ToNode::Stored`].
-    Storage(Batch),
-    /// A message to the ACME client.
-    Acme(ToAcme),
+    /// A message to a part of the driver.
+    Driver(ToDriver),
 }
 
 /// A message to the control plane.
@@ -143,11 +144,15 @@ pub enum ToNode {
     Enforced(WorkerId, u64),
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<RevokedName>),
+    /// The new endpoint rules for the proxy port.
+    Rules(Arc<EndpointRules>),
+    /// The new template of the error pages.
+    ErrorPage(ErrorPage),
     /// New keys for gossip datagrams. A node that started without keys ignores them.
     ClusterKeys(Ring),
     /// Restores the records of an earlier run.
     Restore(Vec<Record>),
-    /// Whether the records of the last [`Message::Storage`] are now durable.
+    /// Whether the records of the last [`ToDriver::Store`] are now durable.
     Stored(bool),
     /// An input for the history.
     History(Box<crate::history::Input>),
@@ -264,16 +269,12 @@ pub enum ToWorker {
     UpdateRevocations(Arc<Update>),
     /// Report the issuers of the tunnels that the revocation of this request would close.
     ListIssuers((WorkerId, AskId), Revocation),
-    /// The response to a [`ToVerifier::CheckPassword`] of any worker.
+    /// The response to a [`ToDriver::CheckPassword`] of any worker.
     PasswordChecked(PasswordResult),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
-    /// The new endpoint rules for the proxy port.
-    Endpoints(Arc<EndpointRules>),
-    /// The names with automatic certificates, and their pending HTTP challenges.
-    Challenges(Arc<HttpChallenges>),
-    /// The new template of the error pages.
-    ErrorPage(super::error_page::ErrorPage),
+    /// The new configuration.
+    Snapshot(Arc<Snapshot>),
     /// A quota decision or rate limit update.
     Ruling(Ruling),
     /// For metrics, to one worker: the earliest expiry of this port's certificates, in Unix
@@ -318,9 +319,6 @@ pub enum ToVerifier {
         /// reason for rejection, and results in a grant without any remaining time.
         again: bool,
     },
-    /// Compare a password with its hash, and respond with [`ToWorker::PasswordChecked`]. The driver
-    /// passes this message to other threads, so that it does not delay tokens.
-    CheckPassword(Box<PasswordCheck>),
     /// Keys or rules may have changed.
     VerifyAgain,
     /// The complete set of revocations.
@@ -330,6 +328,21 @@ pub enum ToVerifier {
     UpdateRevocations(Arc<Update>),
     /// The node has stopped.
     Stop,
+}
+
+/// A message to a part of the driver. The type is exhaustive, so that no driver can overlook one.
+#[derive(Clone, Debug)]
+pub enum ToDriver {
+    /// Write these records to the state directory, and respond with [`ToNode::Stored`].
+    Store(Batch),
+    /// A message to the ACME client.
+    Acme(ToAcme),
+    /// Compare a password with its hash, and send [`ToWorker::PasswordChecked`] to all workers.
+    CheckPassword(Box<PasswordCheck>),
+    /// Send this request to the webhook's receiver, and report the result to the history.
+    Webhook(Box<Delivery>),
+    /// Select TLS passthrough for new connections by the rules of this snapshot.
+    Preface(Arc<Snapshot>),
 }
 
 impl Message {
@@ -361,11 +374,17 @@ impl ToVerifier {
     }
 }
 
-impl Batch {
-    /// Returns the action that sends this batch to storage. Storage has no address of its own: the
-    /// driver of a node [with storage](super::node::Node::with_storage) intercepts the message.
+impl ToDriver {
+    /// Returns the action that sends this message.
     pub fn send(self) -> Action<Message> {
-        Action::Letter { to: Address::Node, letter: Message::Storage(self) }
+        let recipient = match self {
+            Self::Store(_) => Recipient::Storage,
+            Self::Acme(_) => Recipient::Acme,
+            Self::CheckPassword(_) => Recipient::Passwords,
+            Self::Webhook(_) => Recipient::Webhook,
+            Self::Preface(_) => Recipient::Preface,
+        };
+        Action::Letter { to: recipient.address(), letter: Message::Driver(self) }
     }
 }
 
@@ -376,8 +395,7 @@ impl fmt::Debug for Message {
             Self::Node(message) => message.fmt(f),
             Self::Worker(message) => message.fmt(f),
             Self::Verifier(message) => message.fmt(f),
-            Self::Storage(batch) => batch.fmt(f),
-            Self::Acme(message) => message.fmt(f),
+            Self::Driver(message) => message.fmt(f),
         }
     }
 }

@@ -12,10 +12,13 @@
 //! report, and distributes one routing table to all workers.
 
 mod access;
+pub(crate) mod acme_client;
 mod admin;
 pub(crate) mod admit;
 pub(crate) mod answer;
+pub(crate) mod assembly;
 pub(crate) mod certificates;
+mod check;
 mod client;
 mod cluster_query;
 mod connection;
@@ -27,6 +30,7 @@ pub(crate) mod options;
 mod settings;
 mod shares;
 mod shortcuts;
+pub(crate) mod snapshot;
 #[doc(hidden)]
 pub mod status;
 mod tally;

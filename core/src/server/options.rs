@@ -15,7 +15,7 @@ use core::time::Duration;
 pub struct Options {
     /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only.
     pub ignore_endpoint_header: bool,
-    /// The template of the error pages for browsers.
+    /// The initial template of the error pages for browsers.
     pub error_page: ErrorPage,
     /// The host names that the admin port accepts besides IP addresses and `localhost`, without
     /// trailing dots. `None` accepts every name.
@@ -29,8 +29,6 @@ pub struct Options {
     pub proxy_address: Option<SocketAddr>,
     /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
-    /// Whether workers report the connections of agents to the control plane's history.
-    pub history: bool,
     /// The latency from which a request counts as slow. `None` means one second.
     pub slow_request: Option<Duration>,
 }

@@ -45,7 +45,6 @@ pub struct Settings {
     /// [`Port::Admin`].
     pub tokens: Vec<Port>,
     /// The initial endpoint rules for the proxy port.
-    /// A message to the workers replaces them at run time.
     pub endpoints: Arc<EndpointRules>,
     /// Quotas and rate limits per address, token and endpoint.
     pub quotas: Quotas,

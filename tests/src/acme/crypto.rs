@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 pub(super) const KEY_BYTES: usize = 8;
 
-pub(super) struct FakeCrypto(pub(super) Dice);
+/// A deterministic substitute for keys and signatures, which provides no security.
+pub struct FakeCrypto(pub Dice);
 
 /// A certificate. Its JSON form takes the place of the PEM chain.
 #[derive(Serialize, Deserialize)]

@@ -12,6 +12,7 @@ mod replica;
 
 pub use ca::{Ca, Issuance, Policy};
 pub use cluster::Cluster;
+pub use crypto::FakeCrypto;
 pub use faults::run_with_faults;
 
 /// One minute, in seconds.

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Message, Node, ToNode, Worker};
+use pico_core::internal::server::{Assembly, Message, Node, ToNode, Worker};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -33,8 +33,9 @@ impl Server {
     pub fn new(now: Instant, limits: &Arc<Limits>) -> Self {
         let limits = Arc::clone(limits);
         let settings = Arc::new(Settings { limits, log_requests: false, ..Settings::default() });
-        let worker = Worker::new(now, WorkerId(0), Arc::clone(&settings), &Seed::from_u64(1));
-        let node = Node::new(now, 1, settings);
+        let (assembly, seed) = (Assembly::bare(1, settings), Seed::from_u64(1));
+        let worker = assembly.worker(now, WorkerId(0), &seed);
+        let node = assembly.control_plane(now, &seed);
         let ids = ConnIds::new(Side::Accepted);
         let mut server = Self { worker, node, ids, conns: BTreeMap::new(), serving: Vec::new() };
         server.settle(now);

@@ -4,7 +4,7 @@ use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use pico_core::host::{Event, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::server::Worker;
+use pico_core::internal::server::Assembly;
 use pico_core::internal::tcp::{Action, PATH, Stream};
 use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
@@ -18,7 +18,8 @@ pub(super) fn request(data: &[u8]) {
     let public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
     let settings = Settings { tokens: [Port::Proxy].into(), public_url, ..Settings::default() };
     let now = Instant::ZERO;
-    let mut worker = Worker::new(now, WorkerId(0), Arc::new(settings), &Seed::from_u64(0));
+    let mut worker =
+        Assembly::bare(1, Arc::new(settings)).worker(now, WorkerId(0), &Seed::from_u64(0));
     let conn = ConnIds::new(Side::Accepted).issue();
     let peer = ([192, 0, 2, 1], 1).into();
     worker.handle(now, Input::Accepted { conn, port: Port::Proxy, peer });

@@ -18,7 +18,9 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{Message, Node as Machine, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{
+    Assembly, Message, Node as Machine, ToNode, ToVerifier, ToWorker,
+};
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 use pico_core::server::{CallId, Membership, PendingCall, Settings};
 use pico_core::{Instant, Outbox, Seed};
@@ -139,7 +141,7 @@ impl Node {
                 update.changes.iter().for_each(|change| self.revoked.apply(change));
             }
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
-            Message::Node(_) | Message::Verifier(_) | Message::Storage(_) | _ => {
+            Message::Node(_) | Message::Verifier(_) | Message::Driver(_) | _ => {
                 panic!("unexpected {letter:?} from a node")
             }
         }
@@ -223,7 +225,9 @@ impl Subject for Node {
         let join = choices.pick(&seeds).iter().map(|(host, port)| ((*host).to_owned(), *port));
         let membership = Membership { gossip, join: join.collect(), abort: choices.chance(1, 4) };
         let seed = Seed::from_u64(u64::from(choices.byte()));
-        let machine = Machine::clustered(now, WORKERS, settings, membership, &seed);
+        let assembly =
+            Assembly { membership: Some(membership), ..Assembly::bare(WORKERS, settings) };
+        let machine = assembly.control_plane(now, &seed);
         let world = Self {
             dialing: Vec::new(),
             consults: Vec::new(),

@@ -17,7 +17,9 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::passwords::PasswordCheck;
-use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker, Worker as Machine};
+use pico_core::internal::server::{
+    Assembly, Message, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
+};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
 use pico_core::server::status::{self, Inquiry};
@@ -203,7 +205,7 @@ impl Worker {
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }
-            Message::Verifier(ToVerifier::CheckPassword(check)) => self.checks.push_back(*check),
+            Message::Driver(ToDriver::CheckPassword(check)) => self.checks.push_back(*check),
             Message::Node(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
         }
     }
@@ -265,7 +267,7 @@ impl Subject for Worker {
         let write = Some(pico_shell::admin::write as status::Write);
         let settings =
             Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
-        let machine = Machine::new(now, ME, Arc::clone(&settings), &Seed::from_u64(3));
+        let machine = Assembly::bare(1, Arc::clone(&settings)).worker(now, ME, &Seed::from_u64(3));
         let other_tunnel = ConnIds::new(Side::Accepted).issue();
         let world = Self {
             settings,

@@ -1,13 +1,16 @@
 //! The receiver of the webhook, in a case whose nodes keep a history.
 
 use super::Run;
-use crate::case::Role;
-use crate::kernel::SeatId;
+use crate::kernel::{Place, ProcessId, SeatId};
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::host::{self, App, Event, Io, Raw};
+use pico_core::id::ConnId;
 use pico_core::internal::history::{Delivery, Input, Options, Outcome};
-use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::internal::host::Recipient;
+use pico_core::internal::server::{Message, ToDriver, ToNode};
 use pico_core::seed::fnv1a;
+use std::collections::VecDeque;
 
 /// An attempt to deliver an event, as the receiver saw it.
 #[derive(Clone, Debug)]
@@ -31,7 +34,41 @@ pub(super) fn options() -> Options {
     options
 }
 
+/// The requests that a node has handed to its driver and that the receiver has not seen yet.
+#[derive(Default)]
+struct Outgoing(Io<Self>, VecDeque<Delivery>);
+
+impl App for Outgoing {
+    type Machine = Raw;
+    type Own = ();
+    type Key = ();
+    type Letter = Message;
+
+    fn io(&self) -> &Io<Self> {
+        &self.0
+    }
+
+    fn io_mut(&mut self) -> &mut Io<Self> {
+        &mut self.0
+    }
+
+    fn react(&mut self, input: host::Input<Message>) {
+        if let host::Input::Letter(Message::Driver(ToDriver::Webhook(delivery))) = input {
+            self.1.push_back(*delivery);
+        }
+    }
+
+    fn act(&mut self, _: ConnId, _: Event) {}
+}
+
 impl Run {
+    /// Starts the sender of the webhook for the control plane `node`.
+    pub(super) fn start_webhook(&mut self, process: ProcessId, name: &str, node: SeatId) {
+        let place = Place { process, address: Recipient::Webhook.address() };
+        let sender = self.world.seat(place, &format!("{name}/webhook"), |_, _| Outgoing::default());
+        self.webhook_senders.push((node, sender));
+    }
+
     /// Returns all attempts to deliver an event so far.
     pub fn webhook_attempts(&self) -> &[Attempt] {
         &self.webhook_attempts
@@ -40,12 +77,11 @@ impl Run {
     /// Answers the pending requests of all nodes. The receiver rejects a third of them, and its
     /// response to another third is lost.
     pub(super) fn receive_webhooks(&mut self) {
-        if !self.case.shape.history || self.case.shape.gossip_only {
-            return;
-        }
-        let nodes = self.cast.of(Role::Node).filter(|life| life.is_alive());
-        for seat in nodes.map(|life| life.seats[0]).collect::<Vec<_>>() {
-            while let Some(delivery) = self.world.host_mut::<Node>(seat).poll_delivery() {
+        let cast = &self.cast;
+        self.webhook_senders
+            .retain(|(node, _)| cast.whose(*node).is_some_and(super::Life::is_alive));
+        for &(seat, sender) in &self.webhook_senders {
+            while let Some(delivery) = self.world.host_mut::<Outgoing>(sender).1.pop_front() {
                 let (at, endpoint) = (self.world.now(), delivery.endpoint.clone());
                 let outcome = fnv1a(format!("{} {at:?}", delivery.id).as_bytes()) % 3;
                 self.webhook_attempts.push(Attempt {

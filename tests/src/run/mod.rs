@@ -72,6 +72,8 @@ pub struct Run {
     /// The token revocations so far.
     revocations: Vec<Ended>,
     webhook_attempts: Vec<Attempt>,
+    /// The control plane of each running node, and the sender of its webhook.
+    webhook_senders: Vec<(SeatId, SeatId)>,
     /// Number of endpoint changes processed so far, in a run whose nodes run only gossip.
     churned: u64,
     /// The cluster snapshot taken after the load ended.
@@ -123,6 +125,7 @@ impl Run {
             tokens_due: Instant::ZERO,
             revocations: Vec::new(),
             webhook_attempts: Vec::new(),
+            webhook_senders: Vec::new(),
             churned: 0,
             census: None,
             checkers: check::judges(),

@@ -10,7 +10,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::internal::server::{Node, Options, Worker};
+use pico_core::internal::server::Assembly;
 use pico_core::server::{Membership, Settings};
 use std::sync::Arc;
 
@@ -49,23 +49,23 @@ impl Run {
             join: self.join(),
             abort: false,
         });
-        let mut options = Options::default();
-        options.history = shape.history;
-        let make = |seed: &Seed, now| {
-            let node = match among {
-                Some(among) => Node::clustered(now, workers, Arc::clone(&settings), among, seed),
-                None => Node::new(now, workers, Arc::clone(&settings)),
-            };
-            if options.history { node.with_history(super::history::options(), seed) } else { node }
+        let assembly = Assembly {
+            workers,
+            settings: Arc::clone(&settings),
+            options: Arc::default(),
+            membership: among,
+            storage: None,
+            acme: false,
+            certificate_files: Arc::default(),
+            history: shape.history.then(super::history::options),
+            endpoint_metrics: usize::MAX,
+            render: Some(pico_shell::admin::render),
         };
-        let make = |seed: &Seed, now| make(seed, now).with_endpoint_metrics(usize::MAX);
+        let make = |seed: &Seed, now| assembly.control_plane(now, seed);
         let mut seats = vec![self.world.seat(place, name, make)];
         for id in (0..workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };
-            let make = |seed: &Seed, now| {
-                Worker::new(now, id, Arc::clone(&settings), seed)
-                    .with_options(options.clone().into())
-            };
+            let make = |seed: &Seed, now| assembly.worker(now, id, seed);
             seats.push(self.world.seat(place, &format!("{name}/{}", id.0), make));
         }
         // A node of another cluster that reuses the address does not accept clients or agents.
@@ -82,6 +82,9 @@ impl Run {
             }
         }
         self.secure(member, &seats[1..]);
+        if assembly.history.is_some() {
+            self.start_webhook(process, name, seats[0]);
+        }
         seats
     }
 

@@ -10,7 +10,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
 use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
-use pico_core::internal::capture::INSPECTOR;
+use pico_core::internal::host::Recipient;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
@@ -114,7 +114,9 @@ impl Rig {
                 Action::Letter { letter: Message::CheckPassword(check), .. } => {
                     self.checks.push(*check);
                 }
-                Action::Letter { to: INSPECTOR, letter } => self.captures.push(letter),
+                Action::Letter { to, letter } if to == Recipient::Inspector.address() => {
+                    self.captures.push(letter)
+                }
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("unexpected action from an agent")
                 }

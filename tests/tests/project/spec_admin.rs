@@ -18,12 +18,10 @@ use std::collections::BTreeSet;
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
-    let mut rig = Rig::among(2, settings).with_details().with_history();
-    rig.node = rig.node.with_endpoint_metrics(1);
     let mut options = Options::default();
     options.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
-    let first = rig.workers.remove(0).with_options(options.into());
-    rig.workers.insert(0, first);
+    let rig = Rig::among(2, settings).with_details().with_history().with_options(options);
+    let mut rig = rig.reassembled(|node| node.endpoint_metrics = 1);
     let mut agent = Agent::online(&mut rig, 1, "a");
     for endpoint in ["a", "none"] {
         let fields = format!("Host: x\r\nX-Pico-Endpoint: {endpoint}\r\n\r\n");

@@ -1,9 +1,10 @@
 //! HTTP challenges on a node's ports (`spec/acme-node.md`).
 
 use crate::kit::{Agent, Rig};
-use pico_core::host::{Input, Port};
+use pico_core::host::{Address, Port};
+use pico_core::internal::certificates::CertificateUpdate;
 use pico_core::internal::challenges::HttpChallenges;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::server::Settings;
 
 fn request(host: &str, token: &str) -> String {
@@ -18,7 +19,8 @@ fn node_answers_acme_challenges_for_managed_names_on_proxy_and_redirect_ports() 
     let earlier = rig.accept(0, Port::Proxy);
     let mut challenges = HttpChallenges::new(["shop.test"]);
     challenges.add("shop.test", "token", "token.thumbprint");
-    rig.input(0, Input::Letter(Message::Worker(ToWorker::Challenges(challenges.into()))));
+    let update = CertificateUpdate::Challenges(challenges.into());
+    rig.write_to(Address::Node, Message::Node(ToNode::Certificates(update)));
 
     for (token, status, end) in [("token", 200, "\r\n\r\ntoken.thumbprint"), ("other", 404, "}\n")]
     {

@@ -8,9 +8,9 @@ use crate::kit::{Agent, At, Cluster, Rig, data};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;
-use pico_core::host::{Input, Port};
+use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::server::{ErrorPage, Message, ToWorker};
+use pico_core::internal::server::{ErrorPage, Message, ToNode};
 use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ fn new_error_page_template_applies_to_open_connections() {
     let mut rig = Rig::new(1);
     let client = rig.accept(0, Port::Proxy);
     let page = ErrorPage::parse("<p>{{status}} {{code}} {{request_id}}").unwrap();
-    rig.input(0, Input::Letter(Message::Worker(ToWorker::ErrorPage(page))));
+    rig.write_to(Address::Node, Message::Node(ToNode::ErrorPage(page)));
     for client in [client, rig.accept(0, Port::Proxy)] {
         let text = offline(&mut rig, client, "GET", NAVIGATE);
         assert!(text.ends_with("\r\n\r\n<p>502 no_upstream id-1"), "{text}");

@@ -12,7 +12,7 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{self, Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId};
-use pico_core::internal::server::{Message, Node, ToNode, ToWorker};
+use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToWorker};
 use pico_core::note::{Gone, Missing, Note};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
@@ -52,7 +52,8 @@ impl Rig {
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
         let membership = Membership { gossip, join, abort };
         let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
-        let node = Node::clustered(now, 1, settings, membership, &Seed::from_u64(1));
+        let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
+        let node = assembly.control_plane(now, &Seed::from_u64(1));
         let mut rig = Self {
             node,
             now,

@@ -37,6 +37,7 @@ mod selection;
 mod shed;
 mod shortcuts;
 mod silent_tunnels;
+mod snapshot;
 mod stale_routes;
 mod status;
 mod tcp;

@@ -4,7 +4,7 @@ use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::internal::server::{Assembly, Message, Node, ToNode};
 use pico_core::note::{Gone, Note};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::server::{Membership, Settings};
@@ -33,7 +33,8 @@ fn a_tunnel() -> Message {
 
 #[test]
 fn node_emits_no_actions_after_shutdown() {
-    let mut node = Node::new(Instant::ZERO, 1, Arc::new(Settings::default()));
+    let mut node =
+        Assembly::bare(1, Arc::default()).control_plane(Instant::ZERO, &Seed::from_u64(1));
     drain(&mut node);
     tell(&mut node, Message::Node(ToNode::Drain));
     tell(&mut node, Message::Node(ToNode::Idle(WorkerId(0))));
@@ -61,7 +62,8 @@ fn tick_leaves_no_expired_deadline() {
     let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
     let membership = Membership { gossip, join, abort: false };
     let mut now = Instant::ZERO;
-    let mut node = Node::clustered(now, 1, settings, membership, &Seed::from_u64(1));
+    let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
+    let mut node = assembly.control_plane(now, &Seed::from_u64(1));
     for _ in 0..100 {
         node.tick(now);
         let due = node.deadline().expect("a deadline for the next DNS lookup");

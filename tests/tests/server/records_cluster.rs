@@ -14,7 +14,7 @@ use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, Boot, ConnId, WorkerId};
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
 use pico_core::server::status::Part;
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
@@ -82,7 +82,8 @@ impl Net {
         let membership = Membership { gossip: gossip_settings(node), join, abort: false };
         let settings = Arc::new(Settings { tokens: vec![Port::Proxy], ..Settings::default() });
         let rng = Seed::from_u64(node.into());
-        self.nodes.insert(node, Node::clustered(self.now(), 1, settings, membership, &rng));
+        let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
+        self.nodes.insert(node, assembly.control_plane(self.now(), &rng));
     }
 
     fn handle(&mut self, node: u16, input: Input<Message>) {

@@ -7,7 +7,7 @@ use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
-use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
 use pico_core::server::status::{Inquiry, Part, Query};
 use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, Wall};
@@ -49,10 +49,15 @@ fn changes(messages: &[Message]) -> Vec<Change> {
     updates.flatten().collect()
 }
 
+fn control_plane(tokens: &[Port]) -> Node {
+    let assembly = Assembly::bare(1, Arc::new(settings(tokens)));
+    assembly.control_plane(Instant::ZERO, &pico_core::Seed::from_u64(1))
+}
+
 #[test]
-fn the_verifier_receives_each_unexpired_revocation_once() {
+fn the_verifier_receives_each_uneives_each_unexpired_revocation_once() {
     for (tokens, expected) in [(&[Port::Proxy][..], &[20, 30, 50][..]), (&[], &[])] {
-        let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings(tokens)));
+        let mut node = control_plane(tokens);
         let mut sent = Vec::new();
         for (now, until) in [(10, 10), (10, 20), (10, 20), (10, 30), (40, 30), (40, 50)] {
             sent.extend(feed(&mut node, Input::Wall(Wall::from_unix(now))));
@@ -66,7 +71,7 @@ fn the_verifier_receives_each_unexpired_revocation_once() {
 
 #[test]
 fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
-    let mut node = Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
+    let mut node = control_plane(&[Port::Proxy]);
     for number in 0..REVOCATIONS_MAX {
         let revocation = subject(&number.to_string(), if number == 0 { 10 } else { 99 });
         node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(revocation))));
@@ -193,8 +198,7 @@ fn a_revocation_is_confirmed_only_when_all_workers_enforce_it() {
 
 #[test]
 fn a_revocation_is_confirmed_only_when_it_is_stored() {
-    let mut rig = rig();
-    rig.node = Node::new(rig.now, 2, Arc::new(settings(&[Port::Admin]))).with_storage();
+    let mut rig = rig().with_storage();
     set_time(&mut rig, NOW);
     // The second request is for the same revocation, and must not wait for the backoff.
     for (writes, success, status) in [(1, false, 500), (2, true, 200)] {

@@ -10,7 +10,7 @@ use pico_core::event::AgentState;
 use pico_core::head::ResponseHead;
 use pico_core::host::{Input, Port};
 use pico_core::id::{StreamId, WorkerId};
-use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::rpc::{Reset, Word};
@@ -19,7 +19,6 @@ use pico_core::{Machine as _, Reason};
 use pico_shell::clock::Clock;
 use pico_sim::scrape;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -402,8 +401,8 @@ fn endpoints_are_searched_sorted_and_paged() {
 #[test]
 fn metrics_by_endpoint_are_optional_and_limited() {
     let scrape = |limit| {
-        let mut rig = Rig::with(1, settings(0)).with_details();
-        rig.node = Node::new(rig.now, 1, Arc::new(settings(0))).with_endpoint_metrics(limit);
+        let rig = Rig::with(1, settings(0)).with_details();
+        let rig = rig.reassembled(|node| node.endpoint_metrics = limit);
         let mut site = Site::on(rig, &["a", "b", "c"]);
         site.send("invented", "any");
         site.pass(SECOND);

@@ -117,7 +117,7 @@ impl Verifier {
                 }
             }
             ToVerifier::Stop => self.io.actions.push_back(Action::Done),
-            ToVerifier::CheckPassword(_) | _ => {
+            _ => {
                 debug_assert!(false, "the verifier does not handle {message:?}");
             }
         }

@@ -7,6 +7,7 @@ use crate::sys::clock::Clock;
 use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
+use pico_core::internal::host::Recipient;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
 use std::fmt::{self, Debug};
 use std::mem;
@@ -27,18 +28,16 @@ pub struct Post<L> {
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
     events: Option<Arc<EventSink>>,
-    intercept: Option<Arc<Intercept<L>>>,
+    dispatch: Option<Arc<Dispatch<L>>>,
     in_process: Arc<RwLock<Vec<Arc<Dialer>>>>,
 }
 
-/// A callback that consumes some of the messages to the verifier, and returns the others.
-struct Intercept<L>(AssertUnwindSafe<Box<InterceptFn<L>>>);
+/// The callback that receives the messages for each [`Recipient`] that has no mailbox.
+struct Dispatch<L>(AssertUnwindSafe<Box<dyn Fn(L) + Send + Sync>>);
 
-type InterceptFn<L> = dyn Fn(L) -> Option<L> + Send + Sync;
-
-impl<L> Debug for Intercept<L> {
+impl<L> Debug for Dispatch<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Intercept")
+        f.write_str("Dispatch")
     }
 }
 
@@ -84,7 +83,7 @@ impl<L> Post<L> {
             balancer: None,
             forward: None,
             events: None,
-            intercept: None,
+            dispatch: None,
             in_process: Arc::default(),
         }
     }
@@ -96,7 +95,7 @@ impl<L> Post<L> {
             balancer: None,
             forward: Some(Arc::new(forward)),
             events: None,
-            intercept: None,
+            dispatch: None,
             in_process: Arc::default(),
         }
     }
@@ -108,21 +107,10 @@ impl<L> Post<L> {
         Self { events: Some(Arc::new(EventSink(AssertUnwindSafe(Box::new(sink))))), ..self }
     }
 
-    /// Passes each message for the verifier to `intercept`, and delivers only those that it
-    /// returns. The callback runs on the sender's thread and must not block.
-    pub(crate) fn intercepting(
-        self,
-        intercept: impl Fn(L) -> Option<L> + Send + Sync + 'static,
-    ) -> Self
-    where
-        L: 'static,
-    {
-        let earlier = self.intercept.clone();
-        let intercept = move |letter| match &earlier {
-            Some(earlier) => (earlier.0.0)(letter).and_then(&intercept),
-            None => intercept(letter),
-        };
-        Self { intercept: Some(Arc::new(Intercept(AssertUnwindSafe(Box::new(intercept))))), ..self }
+    /// Makes the returned handle pass the messages for each [`Recipient`] other than the inspector
+    /// to `dispatch`, which runs on the sender's thread and must not block.
+    pub(crate) fn with_dispatch(self, dispatch: impl Fn(L) + Send + Sync + 'static) -> Self {
+        Self { dispatch: Some(Arc::new(Dispatch(AssertUnwindSafe(Box::new(dispatch))))), ..self }
     }
 
     /// Lets every driver that uses the returned handle dial these in-process services.
@@ -190,14 +178,10 @@ impl<L> Post<L> {
 
     /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
     pub(crate) fn deliver(&self, index: usize, letters: &mut Vec<L>) {
-        if let Some(intercept) = &self.intercept
-            && index == mailbox_index(Address::Verifier)
-        {
-            *letters = mem::take(letters).into_iter().filter_map(&*intercept.0.0).collect();
-        }
-        match self.mailboxes.get(index) {
-            Some(mailbox) => mailbox.deliver(letters),
-            None => letters.clear(),
+        match (self.mailboxes.get(index), &self.dispatch) {
+            (_, Some(dispatch)) if index == DISPATCH => letters.drain(..).for_each(&*dispatch.0.0),
+            (Some(mailbox), _) if index != DISPATCH => mailbox.deliver(letters),
+            _ => letters.clear(),
         }
     }
 
@@ -247,7 +231,7 @@ impl<L> Clone for Post<L> {
             balancer,
             forward,
             events: self.events.clone(),
-            intercept: self.intercept.clone(),
+            dispatch: self.dispatch.clone(),
             in_process: Arc::clone(&self.in_process),
         }
     }
@@ -307,13 +291,18 @@ impl<L> Drop for Mailbox<L> {
     }
 }
 
-/// Returns the index of a state machine's mailbox.
+/// Returns the index of a mailbox.
 pub(crate) fn mailbox_index(of: Address) -> usize {
-    match of {
-        Address::Node => 0,
-        Address::Verifier => 1,
-        Address::Worker(worker) => usize::from(worker.0) + FIRST_WORKER,
+    match (of, Recipient::at(of)) {
+        (Address::Node, _) => 0,
+        (Address::Verifier, _) => 1,
+        (_, Some(Recipient::Inspector)) => 2,
+        (_, Some(_)) => DISPATCH,
+        (Address::Worker(worker), None) => usize::from(worker.0) + FIRST_WORKER,
     }
 }
 
-const FIRST_WORKER: usize = 2;
+/// The index of the messages that go to the [`Dispatch`] callback. It is below the workers'
+/// indexes, so that the workers receive the messages of a turn first.
+const DISPATCH: usize = 3;
+const FIRST_WORKER: usize = 4;

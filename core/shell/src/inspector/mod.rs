@@ -27,7 +27,7 @@ use crate::sys::listen;
 use crate::sys::platform::Platform;
 use pico_core::host::Port;
 use pico_core::internal::agent::{ListenerOptions, Message};
-use pico_core::internal::capture::INSPECTOR;
+use pico_core::internal::host::Recipient;
 use server::{Options, Server};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::{io, mem};
@@ -87,7 +87,8 @@ impl Bound {
         log::inspector_listening(self.address, &self.url());
         let (post, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
-        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &post, INSPECTOR) };
+        let wiring =
+            Wiring { ports, ..Wiring::plain(plan.clock(), &post, Recipient::Inspector.address()) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>(
             "pico-inspector".into(),
@@ -101,7 +102,7 @@ impl Bound {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.post.send(INSPECTOR, Message::Drain);
+        self.post.send(Recipient::Inspector.address(), Message::Drain);
         // The workers determine the agent's result, so ignore a failure of this thread.
         let _ = mem::take(&mut self.threads).join();
     }

@@ -1,7 +1,6 @@
 //! Parsers for text that users write: YAML, addresses, keys and secrets.
 
 pub(crate) mod address;
-pub(crate) mod certificate_name;
 pub(crate) mod cluster_keys;
 pub(crate) mod file_name;
 pub(crate) mod list;

@@ -4,7 +4,7 @@ use super::agent_reload::{self, Reload};
 use super::exposed::Exposed;
 use super::merged_notes::merged_notes;
 use super::watch::Watcher;
-use super::{Failure, agent_admin, folders, passwords, token_file, users_file};
+use super::{Failure, agent_admin, dispatch, folders, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
@@ -188,7 +188,7 @@ impl Plan {
         } else {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
-        let post = passwords::for_agent(post, self.clock, workers);
+        let post = dispatch::for_agent(post, self.clock, workers);
         let worker = |(me, notes): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));

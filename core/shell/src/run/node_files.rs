@@ -10,7 +10,6 @@ use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
-use crate::transport::wire::preface::Passthrough;
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{Message, ToNode, ToWorker};
@@ -23,17 +22,15 @@ use std::time::Duration;
 /// Watches the node's files, if it has any.
 ///
 /// The node receives the certificates' deadlines and the number of invalid files for its metrics, at
-/// startup and whenever they change. `on_reload` is called after new certificate files or endpoint
-/// rules have taken effect.
+/// startup and whenever they change. `listed` holds the certificate files that the node started with.
 pub(super) fn watch(
     server: &Server,
     wires: Wires,
     post: Post<Message>,
-    passthrough: Arc<Passthrough>,
-    on_reload: Option<Box<dyn Fn() + Send>>,
+    mut listed: Arc<Vec<Row>>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
-    let (endpoints, workers) = (server.endpoints.clone(), server.workers);
+    let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
@@ -41,16 +38,12 @@ pub(super) fn watch(
         return Ok(None);
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
-    let (mut unusable, mut listed) = (0, Arc::default());
+    let mut unusable = 0;
     let poll = move || {
         let before = replace(&mut unusable, 0);
-        let reloaded = || on_reload.iter().for_each(|notify| notify());
         for (port, monitor) in ports.iter().zip(&mut monitors) {
             match port.reload() {
-                Some(Change::Applied) => {
-                    log::certificates_reloaded(port.name());
-                    reloaded();
-                }
+                Some(Change::Applied) => log::certificates_reloaded(port.name()),
                 Some(Change::Invalid(why)) => log::certificates_unusable(port.name(), &why),
                 None => {}
             }
@@ -68,17 +61,11 @@ pub(super) fn watch(
             }));
         }
         if let Some(file) = &endpoints {
-            unusable += file.reload_if_changed(|rules| {
-                for worker in (0..workers).map(WorkerId) {
-                    post.to_worker(worker, ToWorker::Endpoints(Arc::clone(&rules)));
-                }
-                passthrough.set_rules(rules);
-                reloaded();
-            });
+            unusable += file.reload_if_changed(|rules| post.to_node(ToNode::Rules(rules)));
         }
         if let Some(file) = &error_page {
             unusable += u64::from(file.reload_if_changed(|page| {
-                post.send_to_workers(Message::Worker(ToWorker::ErrorPage(page)));
+                post.to_node(ToNode::ErrorPage(page));
             }));
         }
         unusable += auth::reload_if_changed(&auth_ports, &post);
@@ -93,7 +80,7 @@ pub(super) fn watch(
 }
 
 /// Lists the certificate files for the status API.
-fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
+pub(super) fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
     let mut rows = BTreeMap::new();
     for port in ports {
         for (path, Summary { names, validity, expiry }) in port.files() {

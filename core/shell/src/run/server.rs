@@ -1,13 +1,13 @@
 //! Binds a node's ports and runs its state machines.
 
-use super::{Failure, acme, node_files, passwords, prefaces};
+use super::{Failure, acme, dispatch, node_files, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Refusal, Server, Warning};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, Notes, Wiring};
-use crate::state::{RevocationsFile, StateDir, StoringNode};
+use crate::state::{RevocationsFile, StateDir, Writer};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
 use crate::sys::hangup;
@@ -16,16 +16,16 @@ use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
 use crate::transport::wire::preface::Passthrough;
 use crate::{admin, log};
+use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
-use pico_core::host::{Address, Input, Port};
+use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
-use pico_core::internal::server::{Message, Node, ToNode, ToVerifier, Worker};
+use pico_core::internal::server::{Assembly, Message, Stored, ToNode, ToVerifier};
 use pico_core::note::Note;
 use pico_core::server::Membership;
-use pico_core::{Machine as _, Seed, Wall};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::mpsc::Sender;
@@ -112,14 +112,11 @@ impl Plan {
         }
         let post = Post::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
-        let post = passwords::for_node(post, clock, server.workers);
-        let post = acme.iter().fold(post, |post, acme| acme.connect(post));
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
         let boot = Boot(seed.fork("boot").roll().long().max(1));
         server.node.boot = boot;
         server.restrict_hosts();
-        server.options.history = server.history.options().is_some();
         server.node.write = Some(admin::write);
         server.node.about.started_ms = Clock::milliseconds_since_1970();
         if !server.named {
@@ -210,28 +207,42 @@ impl Plan {
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
         self.server.node.about.runtime = P::NAME;
         let mut threads = Threads::default();
-        let others = (1..self.server.workers).map(WorkerId);
-        let others = others.map(|id| Ok((id, self.wiring(Address::Worker(id))?, self.worker(id))));
-        let others = others.collect::<io::Result<Vec<_>>>()?;
-        let node = self.control_plane()?.with_webhook(self.webhook::<P>()?);
+        let (assembly, writer) = self.assemble()?;
+        let mut node = assembly.control_plane(self.clock.now(), &self.seed.fork("node"));
+        // The verifier must have the revocations before any worker can send it a token.
+        if let Some(update) = node.take_revocation_update() {
+            self.post.to_verifier(update);
+        }
+        let recipients = dispatch::Recipients {
+            storage: writer.as_ref().map(Writer::storage),
+            acme: self.acme.as_ref().map(acme::Plan::inbox),
+            webhook: self.webhook::<P>()?,
+            passthrough: Arc::clone(&self.passthrough),
+        };
+        let post = dispatch::for_node(self.post.clone(), self.clock, recipients);
+        let workers = (0..assembly.workers).map(WorkerId).map(|id| {
+            let worker = assembly.worker(self.clock.now(), id, &self.seed);
+            Ok((worker, self.wiring(&post, Address::Worker(id))?))
+        });
+        let mut workers = workers.collect::<io::Result<Vec<_>>>()?;
+        let first = workers.remove(0);
         let datagrams = Some(self.gossip.1.try_clone()?);
-        let node = (node, Wiring { datagrams, ..self.wiring(Address::Node)? });
+        let node = (node, Wiring { datagrams, ..self.wiring(&post, Address::Node)? });
         let verifier = self.verifier::<P>()?;
-        let first = self.wiring(Address::Worker(WorkerId(0)))?;
-        let first = (self.worker(WorkerId(0))(), first);
-        let (wires, passthrough) = (self.wires.clone(), Arc::clone(&self.passthrough));
-        let (post, on_reload) = (self.post.clone(), self.acme.as_ref().map(acme::Plan::on_reload));
-        let watcher = node_files::watch(&self.server, wires, post, passthrough, on_reload)?;
+        let files = Arc::clone(&assembly.certificate_files);
+        drop(assembly);
+        let watcher =
+            node_files::watch(&self.server, self.wires.clone(), self.post.clone(), files)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.post.clone(), watcher.clone());
-            acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, node.0.records())
+            acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)
         });
         let acme = acme.transpose()?;
         #[cfg(unix)]
         if let Some(watcher) = watcher.clone().filter(|_| signals) {
             hangup::take_over(move || watcher.trigger())?;
         }
-        let (post, drain) = (self.post.clone(), signals.then(|| self.drain()));
+        let drain = signals.then(|| self.drain());
         // Drop these handles so that the ports close when the workers drop their copies during a
         // drain.
         let Self { gossip, proxy, redirect, fixed, upstream, admin, .. } = self;
@@ -240,8 +251,13 @@ impl Plan {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
             let signals = drain.is_some().then(P::signals).transpose()?;
-            for (id, wiring, worker) in others {
-                threads.spawn::<P, _>(format!("pico-worker-{}", id.0), wiring, worker, |_| ())?;
+            for (id, (worker, wiring)) in (1..).zip(workers) {
+                threads.spawn::<P, _>(
+                    format!("pico-worker-{id}"),
+                    wiring,
+                    move || worker,
+                    |_| (),
+                )?;
             }
             let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
             let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
@@ -249,42 +265,36 @@ impl Plan {
                 .await
         })??;
         threads.join()?;
-        drop((acme, watcher));
+        drop((writer, acme, watcher));
         post.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
 
-    /// Creates the control plane, and restores the state of the previous run.
-    fn control_plane(&mut self) -> io::Result<StoringNode> {
-        let settings = Arc::new(self.server.node.clone());
-        let membership = self.membership.clone();
-        let (now, workers) = (self.clock.now(), self.server.workers);
-        let mut node = Node::clustered(now, workers, settings, membership, &self.seed.fork("node"));
-        node = node.with_endpoint_metrics(self.server.endpoint_metrics);
+    /// Describes the node to core, and starts the thread that writes its state, if it keeps any.
+    fn assemble(&mut self) -> io::Result<(Assembly, Option<Writer>)> {
         let (dir, records) = self.state.take().unzip();
-        let file = self.server.revocations.take();
-        if dir.is_some() || file.is_some() {
-            node = node.with_storage();
-        }
-        if self.acme.is_some() {
-            node = node.with_acme();
-        }
-        if let Some(options) = self.server.history.options() {
-            node = node.with_history(options, &self.seed);
-        }
-        node.handle(now, Input::Wall(Wall::from_unix(Clock::milliseconds_since_1970() / 1_000)));
-        let from_file = file.iter().flat_map(RevocationsFile::entries).cloned();
-        for message in
-            records.map(ToNode::Restore).into_iter().chain(from_file.map(ToNode::Revoked))
-        {
-            node.handle(now, Input::Letter(Message::Node(message)));
-        }
-        // The verifier must have the revocations before any worker can send it a token.
-        if let Some(update) = node.take_revocation_update() {
-            self.post.to_verifier(update);
-        }
-        let post = self.post.clone();
-        StoringNode::new(node, (dir, file), move |success| post.to_node(ToNode::Stored(success)))
+        let (server, post) = (&mut self.server, self.post.clone());
+        let file = server.revocations.take();
+        let storage = (dir.is_some() || file.is_some()).then(|| Stored {
+            wall: Clock::wall(),
+            records: records.unwrap_or_default(),
+            revocations: file.iter().flat_map(RevocationsFile::entries).cloned().collect(),
+        });
+        let report = move |success| post.to_node(ToNode::Stored(success));
+        let writer = storage.is_some().then(|| Writer::start(dir, file, report)).transpose()?;
+        let assembly = Assembly {
+            workers: server.workers,
+            settings: Arc::new(server.node.clone()),
+            options: Arc::new(server.options.clone()),
+            membership: Some(self.membership.clone()),
+            storage,
+            acme: self.acme.is_some(),
+            certificate_files: Arc::new(node_files::file_rows(&server.tls_ports)),
+            history: server.history.options(),
+            endpoint_metrics: server.endpoint_metrics,
+            render: Some(admin::render),
+        };
+        Ok((assembly, writer))
     }
 
     /// Starts the threads that send the webhook's requests, if there is a webhook.
@@ -309,20 +319,9 @@ impl Plan {
         Ok(threads)
     }
 
-    fn worker(&self, id: WorkerId) -> impl FnOnce() -> Worker + Send + 'static {
-        let (clock, seed) = (self.clock, self.seed.clone());
-        let settings = Arc::new(self.server.node.clone());
-        let options = Arc::new(self.server.options.clone());
-        move || {
-            Worker::new(clock.now(), id, settings, &seed)
-                .with_options(options)
-                .with_renderer(admin::render)
-        }
-    }
-
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
     /// upstream and gossip ports. Only the first worker listens on the admin port.
-    fn wiring(&self, me: Address) -> io::Result<Wiring<Message>> {
+    fn wiring(&self, post: &Post<Message>, me: Address) -> io::Result<Wiring<Message>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
             // Fixed ports count as listeners of the proxy port, and so share its limits and drain.
@@ -344,7 +343,7 @@ impl Plan {
         let wires = self.wires.fork(seed).secured(tls_ports, limits.connections);
         let wires = prefaces::install(wires, &self.server, Arc::clone(&self.passthrough));
         let notes = Arc::clone(&self.notes);
-        Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, &self.post, me) })
+        Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, post, me) })
     }
 }
 

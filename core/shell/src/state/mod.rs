@@ -7,4 +7,4 @@ mod writer;
 
 pub(crate) use directory::StateDir;
 pub(crate) use revocations_file::RevocationsFile;
-pub(crate) use writer::StoringNode;
+pub(crate) use writer::{Storage, Writer};

@@ -13,7 +13,8 @@ use crate::call::{self, Record, Response};
 use crate::endpoints::passwords::{PasswordCheck, Progress};
 use crate::endpoints::{Refused, basic_challenge};
 use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::host::{Action, Address, Fault};
+use crate::host::recipient::Recipient;
+use crate::host::{Action, Fault};
 use crate::http1::{Cause, Defect, framing, rules};
 use crate::id::{ConnId, StreamId};
 use crate::note::Note;
@@ -114,7 +115,7 @@ impl<'a> Callers<'a> {
             Progress::Waiting(Some(check)) => {
                 self.io.timers.want(Timer::Passwords, Some(check.deadline));
                 let letter = Message::CheckPassword(check);
-                self.io.push(Action::Letter { to: Address::Verifier, letter });
+                self.io.push(Action::Letter { to: Recipient::Passwords.address(), letter });
             }
             Progress::Waiting(None) => {}
         }

@@ -1,7 +1,6 @@
 //! Calls that the inspector starts. They have no tunnel, and their responses are only captured.
 
 use super::{Call, CallId, Callers, Request};
-use crate::agent::capture::INSPECTOR;
 use crate::agent::capture::exchange::Replay;
 use crate::agent::in_process::client_address;
 use crate::agent::io::Timer;
@@ -10,6 +9,7 @@ use crate::agent::message::Message;
 use crate::agent::services::{Route, Services};
 use crate::call::Response;
 use crate::host::Action;
+use crate::host::recipient::Recipient;
 use crate::id::StreamId;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
@@ -48,9 +48,10 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
         })
     });
     let Some(call) = call else {
-        return cx
-            .io
-            .push(Action::Letter { to: INSPECTOR, letter: Message::ReplayRefused(ids.id) });
+        return cx.io.push(Action::Letter {
+            to: Recipient::Inspector.address(),
+            letter: Message::ReplayRefused(ids.id),
+        });
     };
     if cx.calls.replays.len() >= REPLAYS_MAX
         && let Some(oldest) = cx.calls.replays.front().copied()

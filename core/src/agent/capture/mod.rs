@@ -9,7 +9,8 @@ pub(crate) mod exchange;
 use super::io::Io;
 use super::message::Message;
 use crate::head::{Fields, ResponseHead};
-use crate::host::{Action, Address};
+use crate::host::Action;
+use crate::host::recipient::Recipient;
 use crate::id::WorkerId;
 use crate::reason::Reason;
 use crate::time::Instant;
@@ -212,7 +213,7 @@ impl Recorder {
         (self.awaits_ack, self.has_news) = (true, false);
         (self.sent, self.room) = (io.now(), self.options.batch_bytes);
         let letter = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
-        io.push(Action::Letter { to: INSPECTOR, letter });
+        io.push(Action::Letter { to: Recipient::Inspector.address(), letter });
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
@@ -231,10 +232,6 @@ impl Recorder {
         }
     }
 }
-
-/// The inspector's mailbox. An agent's process has no token verifier, and its password checks are
-/// taken out before they reach this mailbox.
-pub const INSPECTOR: Address = Address::Verifier;
 
 /// The minimum interval between batches that only update sizes, so that a long download does not
 /// wake the inspector for every read.

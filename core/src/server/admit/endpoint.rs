@@ -5,8 +5,7 @@ use crate::auth::{EndpointPattern, Token};
 use crate::challenges::Verdict;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
-    Access, EndpointRule, EndpointRules, Lookup, Refused, basic_challenge, basic_credentials,
-    look_up, passthrough,
+    Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up, passthrough,
 };
 use crate::head::{Fields, RequestHead, valid_value};
 use crate::host::Port;
@@ -18,7 +17,6 @@ use crate::server::answer::{self, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use core::fmt::Display;
 use core::net::IpAddr;
 use http::Method;
@@ -54,18 +52,14 @@ pub(in crate::server) struct Refusal {
 }
 
 impl Admission {
-    /// Replaces the endpoint rules.
-    pub(in crate::server) fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
-        self.endpoints = Arc::clone(rules);
-    }
-
     /// Returns the node's own response if the request is for the ACME challenge path of a name with
     /// an automatic certificate.
     pub(in crate::server) fn challenge(&self, head: &RequestHead) -> Option<Result<Reply, Reason>> {
         let public = self.settings.public_url.as_ref();
         // A service behind TLS passthrough needs a certificate of its own.
-        let is_exempt = |host: &str| passthrough::select(&self.endpoints, public, host).is_some();
-        Some(match self.challenges.as_ref()?.decide(head, is_exempt)? {
+        let is_exempt =
+            |host: &str| passthrough::select(&self.snapshot.rules, public, host).is_some();
+        Some(match self.snapshot.challenges.as_ref()?.decide(head, is_exempt)? {
             Verdict::Answer(text) => Ok(answer::plain(200, text)),
             Verdict::Refuse => Err(Reason::NotFound),
         })
@@ -85,12 +79,12 @@ impl Admission {
         let named =
             endpoint_by_header(&head.fields).filter(|_| !self.options.ignore_endpoint_header);
         let endpoint = named.unwrap_or_else(|| {
-            endpoint_by_host(&self.endpoints.hosts, self.settings.public_url.as_ref(), head)
+            endpoint_by_host(&self.snapshot.rules.hosts, self.settings.public_url.as_ref(), head)
         });
-        let rule = endpoint.as_ref().ok().and_then(|endpoint| self.endpoints.of(endpoint));
+        let rule = endpoint.as_ref().ok().and_then(|endpoint| self.snapshot.rules.of(endpoint));
         let credentials = match (&endpoint, rule) {
             // This precedes the rule's checks, because a client repeats the request only after 421.
-            (Ok(endpoint), Some(_)) if passthrough::applies(&self.endpoints, endpoint) => {
+            (Ok(endpoint), Some(_)) if passthrough::applies(&self.snapshot.rules, endpoint) => {
                 Err(without_rule(Reason::Misdirected))
             }
             (Ok(endpoint), Some(rule)) => self.by_rule(rule, endpoint, head, peer, known),
@@ -107,7 +101,7 @@ impl Admission {
         peer: IpAddr,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        let rule = self.endpoints.of(endpoint);
+        let rule = self.snapshot.rules.of(endpoint);
         if head.method == Method::CONNECT {
             let wants_password = rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)));
             use_proxy_credentials(&mut head.fields, wants_password);

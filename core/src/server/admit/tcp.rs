@@ -66,7 +66,7 @@ impl Admission {
     /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.
     pub(in crate::server) fn tcp_request(&self, request: Request) -> TcpRequest {
         if request.head.method == Method::CONNECT {
-            let (hosts, public) = (&self.endpoints.hosts, self.settings.public_url.as_ref());
+            let (hosts, public) = (&self.snapshot.rules.hosts, self.settings.public_url.as_ref());
             let endpoint = endpoint_by_authority(hosts, public, request.head.target());
             let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
             return TcpRequest { way, endpoint, head: request.head, accept: None };

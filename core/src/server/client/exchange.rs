@@ -1,16 +1,15 @@
 //! One client request and its response, independent of the HTTP version.
 
+mod checks;
 mod errors;
-mod passwords;
 mod tcp;
 mod tokens;
 
 use super::forward::{self, RequestContext};
 use super::vary::Vary;
 use super::{Client, max_forwards, redirect};
-use crate::auth::Token;
 use crate::call::{self, Call, Caller, Placement, Record, Response};
-use crate::head::{Fields, RequestHead};
+use crate::head::Fields;
 use crate::host::Port;
 use crate::http1::{rules, server::Request};
 use crate::http2;
@@ -27,11 +26,10 @@ use crate::server::message::PendingCall;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
+use checks::{PendingRequest, Suspended};
 use core::fmt::Display;
-use core::net::IpAddr;
 use errors::Page;
 use http::{Method, Version};
-use tokens::Operation;
 pub(super) use tokens::PresentedToken;
 
 /// Handles one client request at a time, and owns the call that proxies it.
@@ -57,27 +55,13 @@ pub(super) struct Exchange {
     vary: Vary,
     /// The response to send instead of proxying the request, once the request is authorized.
     own_response: Option<Box<Reply>>,
-    /// The request that is waiting for the per-address rate limit check or a password check.
-    charged: Option<Box<PendingRequest>>,
+    /// The request, while it waits for a decision.
+    suspended: Option<Box<Suspended>>,
     /// The token presented most recently, if the port requires tokens.
     pub(super) presented: Option<Box<PresentedToken>>,
     /// An accepted agent registration, stored until the worker converts this client connection into
     /// an agent connection.
     pub(super) registration: Option<Box<Admitted>>,
-}
-
-/// What to do with a request once it passes the per-address rate limit: answer it, refuse it, proxy
-/// it, or register an agent.
-#[derive(Debug)]
-enum PendingRequest {
-    /// Send this response without proxying the request.
-    Answer(Reply),
-    /// Refuse the request for this reason.
-    Refuse(Reason),
-    /// Check these credentials, and proxy the request to the endpoint.
-    Call(EndpointId, Result<Credentials, Refusal>, RequestHead, bool),
-    /// Verify this token, and register the agent.
-    Register(Result<Option<Token>, Reason>, Box<(Admitted, Record)>, bool),
 }
 
 /// Whether a connection can be reused after a request.
@@ -234,68 +218,6 @@ impl Exchange {
         };
         self.charge(client, rate_limit_key, next);
         reuse
-    }
-
-    /// Asks the worker to check the per-address rate limit, and suspends the request until the
-    /// result arrives. If no such limit applies, the request continues immediately.
-    fn charge(
-        &mut self,
-        client: &mut Client,
-        rate_limit_key: Option<IpAddr>,
-        next: PendingRequest,
-    ) {
-        let Some(rate_limit_key) = rate_limit_key else { return self.proceed(client, next) };
-        self.serial += 1;
-        self.charged = Some(Box::new(next));
-        client.actions.push_back(Action::Charge(self.serial, rate_limit_key));
-    }
-
-    /// Continues a request that passed the per-address rate limit.
-    fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
-        match next {
-            PendingRequest::Answer(answer) => self.answer(client, answer, None),
-            PendingRequest::Refuse(reason @ Reason::NotImplemented) if self.http2 => {
-                self.refuse_with(client, reason, &tcp::NEEDS_HTTP1);
-            }
-            PendingRequest::Refuse(reason) => self.refuse(client, reason),
-            PendingRequest::Call(endpoint, credentials, head, end) => {
-                let token = match credentials {
-                    Ok(Credentials::NotRequired) => None,
-                    Ok(Credentials::Token(token)) => Some(token),
-                    Ok(Credentials::Password(check, refusal)) => {
-                        let refused = PendingRequest::Call(endpoint, Err(refusal), head, end);
-                        return self.await_password(client, check, refused);
-                    }
-                    Err(refusal) => return self.deny(client, &endpoint, refusal),
-                };
-                self.admit(client, Port::Proxy, Ok(token), Operation::Call(endpoint, head, end));
-            }
-            PendingRequest::Register(token, agent, end) => {
-                self.admit(client, Port::Upstream, token, Operation::Registration(agent, end));
-            }
-        }
-    }
-
-    /// Handles the result of the rate limit check with this serial number.
-    pub(super) fn quota_decided(
-        &mut self,
-        client: &mut Client,
-        serial: u64,
-        ruling: Result<(), Quota>,
-    ) {
-        if serial != self.serial {
-            return;
-        }
-        match (ruling, self.charged.take().map(|next| *next)) {
-            (Ok(()), Some(next)) => self.proceed(client, next),
-            (Ok(()), None) => {}
-            (Err(quota), next) => {
-                if let Some(PendingRequest::Register(_, agent, end)) = next {
-                    self.open(client, end, false, agent.1);
-                }
-                self.mark_over_quota(client, quota);
-            }
-        }
     }
 
     /// Refuses a request that exceeds `quota`.

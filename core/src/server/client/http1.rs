@@ -7,21 +7,18 @@ use super::http2::Http2Connection;
 use super::tcp::TcpConnection;
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
-use crate::challenges::HttpChallenges;
-use crate::endpoints::EndpointRules;
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
 use crate::http2::PREFACE;
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
-use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
-use crate::server::access::Access;
+use crate::server::admit::Admission;
+use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use crate::server::options::Options;
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -350,10 +347,10 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
+    fn decided(&mut self, now: Instant, decision: &Decision) {
         self.client.clock.advance(now);
         if !self.closed {
-            self.exchange.verified(&mut self.client, at, access);
+            self.exchange.resume(&mut self.client, decision);
             self.pump();
         }
     }
@@ -366,24 +363,8 @@ impl Connection for Http1Connection {
         }
     }
 
-    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
-        self.client.clock.advance(now);
-        if !self.closed {
-            self.exchange.quota_decided(&mut self.client, serial, ruling);
-            self.pump();
-        }
-    }
-
-    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
-        self.client.clock.advance(now);
-        if !self.closed {
-            self.exchange.password_decided(&mut self.client, serial, decision);
-            self.pump();
-        }
-    }
-
-    fn mark_over_quota(&mut self) {
-        self.client.admission.mark_over_quota();
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.client.admission)
     }
 
     fn token_endpoints(&self) -> Vec<EndpointId> {
@@ -392,18 +373,6 @@ impl Connection for Http1Connection {
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         self.exchange.token().into_iter().collect()
-    }
-
-    fn set_options(&mut self, options: &Arc<Options>) {
-        self.client.admission.options = Arc::clone(options);
-    }
-
-    fn set_challenges(&mut self, challenges: &Arc<HttpChallenges>) {
-        self.client.admission.challenges = Some(Arc::clone(challenges));
-    }
-
-    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
-        self.client.admission.set_rules(rules);
     }
 
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {

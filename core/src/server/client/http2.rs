@@ -5,22 +5,19 @@ use super::exchange::{Exchange, PresentedToken, Reuse};
 use super::http1_form::{self, AwaitedBodies};
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
-use crate::challenges::HttpChallenges;
-use crate::endpoints::EndpointRules;
 use crate::event;
 use crate::host::{Event, Port};
 use crate::http1::server::Request;
 use crate::http2::{Buffered, StreamId, Violation, server as http2};
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
-use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
-use crate::server::access::Access;
+use crate::server::admit::Admission;
+use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use crate::server::options::Options;
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -310,32 +307,8 @@ impl Connection for Http2Connection {
         self.pump();
     }
 
-    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
-        self.client.clock.advance(now);
-        self.with(stream_of(serial), |one, client| one.quota_decided(client, serial, ruling));
-        self.pump();
-    }
-
-    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
-        self.client.clock.advance(now);
-        self.with(stream_of(serial), |one, client| one.password_decided(client, serial, decision));
-        self.pump();
-    }
-
-    fn mark_over_quota(&mut self) {
-        self.client.admission.mark_over_quota();
-    }
-
-    fn set_options(&mut self, options: &Arc<Options>) {
-        self.client.admission.options = Arc::clone(options);
-    }
-
-    fn set_challenges(&mut self, challenges: &Arc<HttpChallenges>) {
-        self.client.admission.challenges = Some(Arc::clone(challenges));
-    }
-
-    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
-        self.client.admission.set_rules(rules);
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.client.admission)
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -430,9 +403,14 @@ impl Connection for Http2Connection {
         self.pump();
     }
 
-    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
+    fn decided(&mut self, now: Instant, decision: &Decision) {
         self.client.clock.advance(now);
-        self.with_all(|one, client| one.verified(client, at, access.clone()));
+        match decision.serial() {
+            Some(serial) => {
+                self.with(stream_of(serial), |one, client| one.resume(client, decision))
+            }
+            None => self.with_all(|one, client| one.resume(client, decision)),
+        }
         self.pump();
     }
 

@@ -4,7 +4,6 @@ use super::Client;
 use super::exchange::Exchange;
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
-use crate::endpoints::EndpointRules;
 use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Port};
 use crate::http1::put_response;
@@ -12,13 +11,13 @@ use crate::http1::server::{self as http1, Request};
 use crate::machine::next_action;
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
-use crate::server::access::Access;
+use crate::server::admit::Admission;
 use crate::server::admit::{TcpRequest, Way};
+use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::tcp::{self, Stream};
 use crate::time::Instant;
@@ -308,12 +307,8 @@ impl Connection for TcpConnection {
         self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, word));
     }
 
-    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
-        self.with(now, |exchange, client| exchange.verified(client, at, access));
-    }
-
-    fn password_decided(&mut self, now: Instant, serial: u64, decision: Result<(), Reason>) {
-        self.with(now, |exchange, client| exchange.password_decided(client, serial, decision));
+    fn decided(&mut self, now: Instant, decision: &Decision) {
+        self.with(now, |exchange, client| exchange.resume(client, decision));
     }
 
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
@@ -328,16 +323,8 @@ impl Connection for TcpConnection {
         self.exchange.token().into_iter().collect()
     }
 
-    fn quota_decided(&mut self, now: Instant, serial: u64, ruling: Result<(), Quota>) {
-        self.with(now, |exchange, client| exchange.quota_decided(client, serial, ruling));
-    }
-
-    fn mark_over_quota(&mut self) {
-        self.client.admission.mark_over_quota();
-    }
-
-    fn set_rules(&mut self, rules: &Arc<EndpointRules>) {
-        self.client.admission.set_rules(rules);
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.client.admission)
     }
 
     fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {

@@ -2,46 +2,19 @@
 
 use super::Node;
 use super::cluster::Cluster;
-use crate::host::{Action, Address};
-use crate::records::{Kind, WriteError};
+use crate::records::Kind;
 use crate::routing::PeerHealth;
-use crate::server::certificates::{AcmeReport, Inventory, Row};
-use crate::server::message::Message;
-use crate::wall::Wall;
+use crate::server::acme_client::{CertificateUpdate, ToAcme};
+use crate::server::assembly::Assembly;
+use crate::server::certificates::Inventory;
+use crate::server::message::ToDriver;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// A message from the control plane to the ACME client.
-#[derive(Clone)]
-pub enum ToAcme {
-    /// The key and the current value of a record that has changed.
-    Record(Bytes, Option<Bytes>),
-    /// The IDs of the live nodes. The first such message follows the records of the initial sync,
-    /// and the node becomes ready only after the response, [`CertificateUpdate::Installed`].
-    Members(Vec<String>),
-    /// The initial sync has found none of the other nodes that the seeds name.
-    JoinFailed,
-    /// A [`CertificateUpdate::Write`] has failed.
-    WriteFailed(WriteError),
-}
-
-/// A message to the control plane about certificates.
-#[derive(Clone)]
-pub enum CertificateUpdate {
-    /// Write the ACME record with this key, value and expiry time, or delete it.
-    Write(Bytes, Option<Bytes>, Wall),
-    /// The certificates in all earlier records are in use.
-    Installed,
-    /// The new state of the ACME client.
-    Acme(Arc<AcmeReport>),
-    /// The new list of certificates from files.
-    Files(Arc<Vec<Row>>),
-}
-
 /// The control plane's knowledge of certificates.
-#[derive(Default, Debug)]
+#[derive(Debug)]
 pub(super) struct Certificates {
     pub(super) inventory: Inventory,
     client: Client,
@@ -49,9 +22,8 @@ pub(super) struct Certificates {
 }
 
 /// The state of the ACME client.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Client {
-    #[default]
     Disabled,
     /// The initial sync is in progress, so the records may be incomplete.
     Joining,
@@ -60,14 +32,15 @@ enum Client {
     Running,
 }
 
-impl Node {
-    /// Makes the node send [`Message::Acme`]. Call this before the first input.
-    #[must_use]
-    pub fn with_acme(mut self) -> Self {
-        self.certificates.client = Client::Joining;
-        self
+impl Certificates {
+    pub(super) fn new(assembly: &Assembly) -> Self {
+        let files = Arc::clone(&assembly.certificate_files);
+        let client = if assembly.acme { Client::Joining } else { Client::Disabled };
+        Self { inventory: Inventory { files, acme: Arc::default() }, client, members: Vec::new() }
     }
+}
 
+impl Node {
     /// Returns the node's certificates.
     pub const fn certificates(&self) -> &Inventory {
         &self.certificates.inventory
@@ -90,7 +63,13 @@ impl Node {
                 self.ready();
             }
             CertificateUpdate::Acme(report) => self.certificates.inventory.acme = report,
-            CertificateUpdate::Files(rows) => self.certificates.inventory.files = rows,
+            CertificateUpdate::Challenges(challenges) => {
+                self.publish(|snapshot| snapshot.challenges = Some(challenges));
+            }
+            CertificateUpdate::Files(rows) => {
+                self.certificates.inventory.files = Arc::clone(&rows);
+                self.publish(|snapshot| snapshot.certificate_files = rows);
+            }
         }
     }
 
@@ -128,35 +107,9 @@ impl Node {
         }
     }
 
-    /// The client has no address of its own: the driver intercepts the message.
-    fn send_to_acme(&mut self, message: ToAcme) {
+    pub(super) fn send_to_acme(&mut self, message: ToAcme) {
         if self.certificates.client != Client::Disabled {
-            let letter = Message::Acme(message);
-            self.actions.push_back(Action::Letter { to: Address::Verifier, letter });
-        }
-    }
-}
-
-/// Omits the values of records, which contain private keys.
-impl core::fmt::Debug for ToAcme {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Record(key, _) => f.debug_tuple("Record").field(key).finish_non_exhaustive(),
-            Self::Members(members) => f.debug_tuple("Members").field(members).finish(),
-            Self::JoinFailed => f.write_str("JoinFailed"),
-            Self::WriteFailed(error) => f.debug_tuple("WriteFailed").field(error).finish(),
-        }
-    }
-}
-
-/// Omits the values of records, which contain private keys.
-impl core::fmt::Debug for CertificateUpdate {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        match self {
-            Self::Write(key, ..) => f.debug_tuple("Write").field(key).finish_non_exhaustive(),
-            Self::Installed => f.write_str("Installed"),
-            Self::Acme(report) => report.fmt(f),
-            Self::Files(rows) => rows.fmt(f),
+            self.actions.push_back(ToDriver::Acme(message).send());
         }
     }
 }

@@ -1,38 +1,17 @@
 //! Connects the [history](crate::history) to the node's records, routes and membership.
 
-use super::{Lifecycle, Node};
+use super::Node;
 use crate::gossip::{Member, State};
-use crate::history::{Action, Delivery, History, Input, Options, PeerState};
+use crate::history::{Action, History, Input, PeerState};
 use crate::machine::Machine as _;
 use crate::routing::EndpointId;
-use crate::seed::Seed;
+use crate::server::message::ToDriver;
 use crate::time::Instant;
 
 impl Node {
-    /// Makes the node keep a history. Call this before the first input, and set
-    /// [`history`](crate::server::options::Options::history) for the workers.
-    #[must_use]
-    pub fn with_history(mut self, options: Options, seed: &Seed) -> Self {
-        let (now, settings) = (self.clock.now(), &self.settings);
-        let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
-        let (unix_ms, me) =
-            (settings.about.started_ms + elapsed, (settings.boot, &*settings.node_id));
-        self.history = Some(History::new(now, unix_ms, me, options, seed).into());
-        if matches!(self.lifecycle, Lifecycle::Serving) {
-            self.send_to_history(Input::Ready);
-        }
-        self
-    }
-
     /// Returns the node's history, if it keeps one.
     pub fn history(&self) -> Option<&History> {
         self.history.as_deref()
-    }
-
-    /// Returns the next request for the webhook's receiver. The driver of a node with a webhook
-    /// must call this after each `tick`, and report each result with [`Input::Delivered`].
-    pub fn poll_delivery(&mut self) -> Option<Delivery> {
-        self.deliveries.pop_front()
     }
 
     pub(super) fn send_to_history(&mut self, input: Input) {
@@ -82,7 +61,9 @@ impl Node {
                 Action::Write { kind, key, value, expires } => {
                     has_written |= self.records.put(kind, key.as_bytes(), &value, expires).is_ok();
                 }
-                Action::Deliver(delivery) => self.deliveries.push_back(delivery),
+                Action::Deliver(delivery) => {
+                    self.actions.push_back(ToDriver::Webhook(delivery.into()).send())
+                }
                 Action::Event(event) => self.events.push(event),
             }
         }

@@ -1,6 +1,6 @@
 //! The control plane of a node: routing table, cluster membership and shutdown.
 
-pub(crate) mod acme;
+mod acme;
 mod balance;
 mod cluster;
 mod cluster_queries;
@@ -21,11 +21,14 @@ mod traffic;
 
 pub use cluster::Membership;
 
-use super::message::{Message, ToNode, ToWorker};
+use super::acme_client::ToAcme;
+use super::assembly::{Assembly, Stored};
+use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::settings::Settings;
+use super::snapshot::Snapshot;
 use crate::event::{self, Events};
 use crate::gossip;
-use crate::history::{Delivery, History, Input as HistoryInput};
+use crate::history::{History, Input as HistoryInput};
 use crate::host::{Action, Host, Input};
 use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
@@ -56,6 +59,7 @@ use revoke_requests::RevokeRequests;
 #[derive(Debug)]
 pub struct Node {
     workers: u16,
+    snapshot: Arc<Snapshot>,
     /// For metrics: when a certificate's renewal is overdue, by port name.
     renew_by: BTreeMap<&'static str, u64>,
     certificates: acme::Certificates,
@@ -76,8 +80,6 @@ pub struct Node {
     traffic: crate::traffic::Store,
     records: records::Machine,
     history: Option<Box<History>>,
-    /// The webhook's requests that the driver has not taken yet.
-    deliveries: VecDeque<Delivery>,
     revocations: Revocations,
     revoke_requests: RevokeRequests,
     cluster_queries: ClusterQueries,
@@ -121,52 +123,26 @@ struct Drain {
 }
 
 impl Node {
-    /// Creates a standalone node with `workers` workers. It is ready immediately.
-    pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
-        let records = records::Options::new(settings.boot);
-        let mut node = Self::with(now, workers, settings, None, records, &Seed::from_u64(0));
-        node.ready();
-        node
-    }
-
-    /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
-    /// endpoints of the other nodes.
-    pub fn clustered(
-        now: Instant,
-        workers: u16,
-        settings: Arc<Settings>,
-        membership: Membership,
-        seed: &Seed,
-    ) -> Self {
-        let limits = Arc::clone(&settings.limits);
-        let mut records = records::Options::new(membership.gossip.boot);
-        records.share_secrets = !membership.gossip.keys.is_empty();
-        let cluster = Cluster::new(now, membership, limits, seed);
-        Self::with(now, workers, settings, Some(cluster), records, seed)
-    }
-
-    /// Makes the node send changed records as [`Message::Storage`]. Send [`ToNode::Restore`] before
-    /// any other message.
-    #[must_use]
-    pub fn with_storage(mut self) -> Self {
-        self.records.enable_storage();
-        self
-    }
-
-    fn with(
-        now: Instant,
-        workers: u16,
-        settings: Arc<Settings>,
-        cluster: Option<Cluster>,
-        records: records::Options,
-        seed: &Seed,
-    ) -> Self {
+    pub(super) fn new(now: Instant, assembly: &Assembly, seed: &Seed) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
-        Self {
+        let (workers, settings) = (assembly.workers, Arc::clone(&assembly.settings));
+        let gossip = assembly.membership.as_ref().map(|membership| &membership.gossip);
+        let mut records = records::Options::new(gossip.map_or(settings.boot, |it| it.boot));
+        if let Some(gossip) = gossip {
+            records.share_secrets = !gossip.keys.is_empty();
+        }
+        let join = |membership| Cluster::new(now, membership, Arc::clone(&settings.limits), seed);
+        let history = |options| {
+            let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
+            let me = (settings.boot, &*settings.node_id);
+            Box::new(History::new(now, settings.about.started_ms + elapsed, me, options, seed))
+        };
+        let mut node = Self {
             workers,
+            snapshot: assembly.snapshot(),
             renew_by: BTreeMap::new(),
-            certificates: acme::Certificates::default(),
+            certificates: acme::Certificates::new(assembly),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
             move_agents_after: Instant::ZERO,
@@ -177,8 +153,7 @@ impl Node {
             health: Health::default(),
             traffic: crate::traffic::Store::default(),
             records: records::Machine::new(records),
-            history: None,
-            deliveries: VecDeque::new(),
+            history: assembly.history.map(history),
             revocations: Revocations::default(),
             revoke_requests: RevokeRequests::default(),
             cluster_queries: ClusterQueries::default(),
@@ -186,12 +161,30 @@ impl Node {
             pending_claims: VecDeque::new(),
             rates: Rates::default(),
             lifecycle: Lifecycle::Joining,
-            cluster,
+            cluster: assembly.membership.clone().map(join),
             clock,
             actions: VecDeque::new(),
             events: Events::default(),
             settings,
+        };
+        node.traffic.label_endpoints(assembly.endpoint_metrics);
+        if let Some(Stored { wall, records, revocations }) = assembly.storage.clone() {
+            node.records.enable_storage();
+            node.handle(now, Input::Wall(wall));
+            node.receive(now, ToNode::Restore(records));
+            for revocation in revocations {
+                node.receive(now, ToNode::Revoked(revocation));
+            }
         }
+        if node.cluster.is_none() {
+            node.ready();
+        }
+        node
+    }
+
+    /// Returns the current configuration.
+    pub const fn snapshot(&self) -> &Arc<Snapshot> {
+        &self.snapshot
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.
@@ -241,6 +234,8 @@ impl Node {
             ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
+            ToNode::Rules(rules) => self.publish(|snapshot| snapshot.rules = rules),
+            ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => self.count(calls),
             ToNode::Idle(worker) => self.on_worker_idle(worker),
@@ -275,6 +270,15 @@ impl Node {
             ToNode::Traffic(batch) => self.traffic.add(now, batch, &self.routes),
             ToNode::Usage(usage) => self.handle_usage(usage),
         }
+    }
+
+    /// Changes the configuration, and sends the new snapshot to all parts of the node.
+    fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
+        change(Arc::make_mut(&mut self.snapshot));
+        let snapshot = Arc::clone(&self.snapshot);
+        self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
+        self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
+        self.send_to_acme(ToAcme::Snapshot(snapshot));
     }
 
     fn ready(&mut self) {
@@ -487,7 +491,7 @@ impl Node {
     }
 
     fn over(&mut self, cut: u64) {
-        self.actions.extend(self.records.final_batch().map(records::Batch::send));
+        self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
         self.actions.push_back(Action::Done);

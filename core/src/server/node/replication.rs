@@ -5,6 +5,7 @@ use crate::gossip;
 use crate::history;
 use crate::machine::Machine as _;
 use crate::records::{Action, Input, Kind};
+use crate::server::message::ToDriver;
 
 impl Node {
     pub(super) fn send_to_records(&mut self, input: Input) {
@@ -36,7 +37,7 @@ impl Node {
                         self.records.handle(now, Input::Pulled(request.to, None));
                     }
                 }
-                Action::Store(batch) => self.actions.push_back(batch.send()),
+                Action::Store(batch) => self.actions.push_back(ToDriver::Store(batch).send()),
                 Action::Stored { .. } => self.confirm_requests(),
                 Action::Changed(record) if history::is_own(record.kind) => {
                     if let Some(history) = &mut self.history {

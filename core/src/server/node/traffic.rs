@@ -7,13 +7,6 @@ use crate::varint::wide;
 use alloc::vec::Vec;
 
 impl Node {
-    /// Enables the metrics by endpoint, for up to `limit` endpoints.
-    #[must_use]
-    pub fn with_endpoint_metrics(mut self, limit: usize) -> Self {
-        self.traffic.label_endpoints(limit);
-        self
-    }
-
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
     /// the limit.
     pub fn endpoint_metrics(&self) -> Vec<(Option<EndpointId>, Counts)> {

@@ -17,14 +17,13 @@ use crate::id::{Boot, WorkerId};
 use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::{Owner, Quota};
+use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::seed::Seed;
-use crate::server::access::Access;
 use crate::server::admit::Admission;
-use crate::server::answer;
+use crate::server::check::{Check, Decision};
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
@@ -276,7 +275,11 @@ impl AgentConnection {
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
                     let owner = Owner::Endpoint(registration.endpoint.clone());
-                    self.actions.push_back(Action::Verify(Port::Upstream, token, Some(owner)));
+                    self.actions.push_back(Action::Check(Check::Token(
+                        Port::Upstream,
+                        token,
+                        Some(owner),
+                    )));
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,
@@ -425,9 +428,13 @@ impl Connection for AgentConnection {
         self.stage.is_closed()
     }
 
-    fn verified(&mut self, now: Instant, at: &(Port, Token), access: Result<Access, Reason>) {
+    fn decided(&mut self, now: Instant, decision: &Decision) {
         let now = self.clock.advance(now);
-        self.handle_verification(now, at, access);
+        match decision {
+            Decision::Token(at, access) => self.handle_verification(now, at, access.clone()),
+            Decision::Quota(_, ruling) => self.handle_quota(now, *ruling),
+            Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
+        }
         self.open(now);
     }
 
@@ -437,28 +444,8 @@ impl Connection for AgentConnection {
         self.open(now);
     }
 
-    fn quota_decided(&mut self, now: Instant, _serial: u64, ruling: Result<(), Quota>) {
-        let now = self.clock.advance(now);
-        if let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|waiting| *waiting) {
-            match ruling {
-                Ok(()) => self.register(now, admitted),
-                Err(quota) => {
-                    let (port, peer, reason) = (Port::Upstream, self.peer, Reason::QuotaExceeded);
-                    if let Stage::Opening(handshake) = &mut self.stage {
-                        handshake.reply(now, answer::error_with_message(reason, &quota, ""));
-                    }
-                    let token = admitted.token.as_ref().map(|(token, _)| token);
-                    self.actions.extend(admitted.refusal(token, reason));
-                    let note = Note::Refused { port, peer, reason, suppressed: 0 };
-                    self.actions.push_back(Action::note(note));
-                }
-            }
-        }
-        self.open(now);
-    }
-
-    fn mark_over_quota(&mut self) {
-        self.admission.mark_over_quota();
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.admission)
     }
 
     fn token_endpoints(&self) -> Vec<EndpointId> {

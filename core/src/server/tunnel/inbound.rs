@@ -103,7 +103,8 @@ impl InboundLink {
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
         let (settings, options) = (Arc::clone(&self.settings), Arc::clone(&self.admission.options));
-        let admission = Admission::new(self.admission.is_full(), Arc::clone(&settings), options);
+        let (full, snapshot) = (self.admission.is_full(), Arc::clone(&self.admission.snapshot));
+        let admission = Admission::new(full, Arc::clone(&settings), options, snapshot);
         let number = self.me.1.number();
         let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
         agent.take_over_splice(now, handshake, request);

@@ -60,7 +60,7 @@ impl Worker {
     pub(super) fn send_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
         let is_http = endpoint.tcp_name().is_none();
         let Some(url) = self.settings.public_url.as_ref().filter(|_| is_http) else { return };
-        let (now, urls) = (self.clock.now(), url.all(endpoint, &self.endpoints.hosts));
+        let (now, urls) = (self.clock.now(), url.all(endpoint, &self.snapshot.rules.hosts));
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             agent.send_urls(now, urls);
             self.touch(conn);

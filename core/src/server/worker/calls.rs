@@ -9,6 +9,7 @@ use crate::outbox::unpin;
 use crate::reason::Reason;
 use crate::routing::{self, EndpointId, Failure, Place, Tried, Upstream, choose, choose_sticky};
 use crate::rpc::{Reset, Word};
+use crate::server::check::Decision;
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 use alloc::boxed::Box;
@@ -22,10 +23,9 @@ impl Worker {
         if role == Some(Role::Client)
             && pending.tried.is_none()
             && let Err(quota) = self.charge_call(&pending.endpoint, token)
-            && let Some(entry) = self.conns.get_mut(pending.call.conn)
         {
-            let now = self.clock.now();
-            return entry.connection_mut().quota_decided(now, pending.call.serial, Err(quota));
+            return self
+                .decide(pending.call.conn, &Decision::Quota(pending.call.serial, Err(quota)));
         }
         self.begin(pending, false);
     }

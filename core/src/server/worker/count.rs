@@ -240,8 +240,7 @@ impl Worker {
                 // Ignore the remaining actions. In particular, the callees of the aborted calls
                 // need no reset, because their connections are closing too.
                 connection::Action::Begin(..)
-                | connection::Action::Charge(..)
-                | connection::Action::Claim(..)
+                | connection::Action::Check(_)
                 | connection::Action::Ask(..)
                 | connection::Action::Answer(..)
                 | connection::Action::Detach(..)
@@ -253,8 +252,6 @@ impl Worker {
                 | connection::Action::RevokeIfUnambiguous(_)
                 | connection::Action::Unrevoke(..)
                 | connection::Action::Consult(_)
-                | connection::Action::Verify(..)
-                | connection::Action::CheckPassword(..)
                 | connection::Action::Register(_)
                 | connection::Action::ConnectTcp(_)
                 | connection::Action::Shortcut(_)

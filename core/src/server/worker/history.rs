@@ -123,7 +123,7 @@ impl Worker {
     pub(super) fn report_to_history(&mut self, conn: ConnId, report: Report) {
         match report {
             Report::TokenEnded(event) => self.events.push(event),
-            Report::Tunnel(..) | Report::Refused(_) if !self.options.history => {}
+            Report::Tunnel(..) | Report::Refused(_) if !self.has_history => {}
             Report::Tunnel(endpoint, change) => {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.observe(Observation::Tunnel(endpoint, place, change));
@@ -136,7 +136,7 @@ impl Worker {
     pub(super) fn report_handshake(&mut self, failure: &HandshakeFailure) {
         let HandshakeFailure { port, peer, server_name, error } = failure;
         let on_proxy_port = *port == Port::Proxy && self.settings.agents_at_proxy;
-        if self.options.history
+        if self.has_history
             && (on_proxy_port || *port == Port::Upstream)
             && let Some(cause) = Cause::of_handshake(*error)
         {

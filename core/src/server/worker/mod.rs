@@ -2,17 +2,16 @@
 
 mod agents;
 mod calls;
+mod checks;
 mod cluster_queries;
 mod count;
 mod drain;
-mod endpoints;
 mod eviction;
 mod health;
 pub(super) mod history;
 mod holders;
 mod links;
 mod overload;
-mod passwords;
 mod quotas;
 mod refusals;
 mod revocations;
@@ -24,17 +23,18 @@ mod traffic;
 use super::admin::AdminConnection;
 use super::admit::{self, Admission};
 use super::answer;
+use super::assembly::Assembly;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use super::connection::{self, Entry, Kind, QuotaState, Role};
 use super::message::{CallId, Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
 use super::shortcuts::Shortcuts;
+use super::snapshot::Snapshot;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::call::Remainder;
-use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};
 use crate::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
@@ -82,6 +82,8 @@ pub struct Worker {
     /// The request bodies that are still being forwarded after their clients have finished.
     remainders: BTreeMap<CallId, Box<Remainder>>,
     health: Health,
+    /// Whether the control plane keeps a history.
+    has_history: bool,
     history: history::Refusals,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
@@ -111,9 +113,7 @@ pub struct Worker {
     revocations: Revocations,
     /// The requests that wait for a password hash, by connection and serial number.
     passwords: Passwords<(ConnId, u64)>,
-    /// The current endpoint rules.
-    endpoints: Arc<EndpointRules>,
-    challenges: Option<Arc<crate::challenges::HttpChallenges>>,
+    snapshot: Arc<Snapshot>,
     /// The token buckets for rate limits.
     rates: Rates,
     status_queries: StatusQueries,
@@ -126,8 +126,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Creates a worker that has no connections or routes and is not ready yet.
-    pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
+    pub(super) fn new(now: Instant, id: WorkerId, assembly: &Assembly, seed: &Seed) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
         let seed = seed.fork_at("worker", u64::from(id.0));
@@ -141,6 +140,7 @@ impl Worker {
             loads: Loads::new(),
             remainders: BTreeMap::new(),
             health: Health::default(),
+            has_history: assembly.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
@@ -162,28 +162,22 @@ impl Worker {
             refusals: Refusals::default(),
             tokens: Tokens::default(),
             revocations: Revocations::default(),
-            endpoints: Arc::clone(&settings.endpoints),
-            challenges: None,
+            snapshot: assembly.snapshot(),
             passwords: Passwords::new(),
             rates: Rates::default(),
-            status_queries: StatusQueries::default(),
+            status_queries: StatusQueries::new(assembly.render),
             ready: false,
             listening: true,
             lifecycle: Lifecycle::Serving,
-            settings,
-            options: Arc::default(),
+            settings: Arc::clone(&assembly.settings),
+            options: Arc::clone(&assembly.options),
         }
-    }
-
-    /// Replaces the default options. Call this before the first connection.
-    #[must_use]
-    pub fn with_options(self, options: Arc<Options>) -> Self {
-        Self { options, ..self }
     }
 
     /// Creates the admission state for a connection, which exceeds the connection limit if `full`.
     fn admission(&self, full: bool) -> Admission {
-        Admission::new(full, Arc::clone(&self.settings), Arc::clone(&self.options))
+        let (settings, options) = (Arc::clone(&self.settings), Arc::clone(&self.options));
+        Admission::new(full, settings, options, Arc::clone(&self.snapshot))
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
@@ -238,10 +232,7 @@ impl Worker {
                 Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission, settings)))
             }
         };
-        let mut entry = Entry::new(kind);
-        entry.connection_mut().set_rules(&self.endpoints);
-        self.challenges.iter().for_each(|all| entry.connection_mut().set_challenges(all));
-        self.conns.insert(conn, entry);
+        self.conns.insert(conn, Entry::new(kind));
         self.count(conn);
         self.sync_drain_step(conn);
         self.claim_connection(conn, port, peer.ip());
@@ -333,8 +324,7 @@ impl Worker {
     fn carry_out(&mut self, conn: ConnId, action: connection::Action) {
         match action {
             connection::Action::Begin(sought, token) => self.begin_call(sought, token),
-            connection::Action::Charge(serial, address) => self.charge(conn, serial, address),
-            connection::Action::Claim(endpoint, claims) => self.claim(conn, endpoint, claims),
+            connection::Action::Check(check) => self.check(conn, check),
             connection::Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
             connection::Action::Answer(call, word) => self.send_to_caller(call, word),
             connection::Action::Detach(call, rest) => self.forward_remainder(call, rest),
@@ -363,12 +353,8 @@ impl Worker {
             connection::Action::Consult(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
-            connection::Action::Verify(port, token, owner) => self.verify(conn, port, token, owner),
             connection::Action::Register(admitted) => self.register(conn, *admitted),
             connection::Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
-            connection::Action::CheckPassword(serial, check) => {
-                self.check_password(conn, serial, check);
-            }
             connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
             connection::Action::Serves(endpoint, number, holder) => {
                 self.serves(conn, endpoint, number, holder);
@@ -426,6 +412,25 @@ impl Worker {
         self.count_removed(entry);
     }
 
+    /// Replaces the configuration for all future requests, also on open connections.
+    fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
+        self.each(|entry, _| {
+            if let Some(admission) = entry.connection_mut().admission() {
+                admission.snapshot = Arc::clone(&snapshot);
+            }
+        });
+        let before = core::mem::replace(&mut self.snapshot, snapshot);
+        if Arc::ptr_eq(&before.rules, &self.snapshot.rules) {
+            return;
+        }
+        self.refusals.forget_rules();
+        if before.rules.hosts != self.snapshot.rules.hosts {
+            for ((endpoint, _), conn) in self.serving.clone() {
+                self.send_urls(conn, &endpoint);
+            }
+        }
+    }
+
     fn send_to_node(&mut self, message: ToNode) {
         self.actions.push_back(message.send());
     }
@@ -478,9 +483,7 @@ impl Worker {
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
             ToWorker::ListIssuers(request, revocation) => self.report_issuers(request, &revocation),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
-            ToWorker::Endpoints(rules) => self.replace_rules(rules),
-            ToWorker::ErrorPage(page) => self.replace_error_page(page),
-            ToWorker::Challenges(challenges) => self.replace_challenges(challenges),
+            ToWorker::Snapshot(snapshot) => self.apply_snapshot(snapshot),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
         }
     }

@@ -10,6 +10,7 @@ use crate::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admit::RESERVE;
+use crate::server::check::Decision;
 use crate::server::connection::QuotaState;
 use crate::server::message::ToNode;
 use alloc::vec::Vec;
@@ -61,9 +62,11 @@ impl Worker {
         entry.quota_state = QuotaState::Counted;
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
         if !is_new {
-            entry.connection_mut().quota_decided(now, 0, allowed);
-        } else if allowed.is_err() {
-            entry.connection_mut().mark_over_quota();
+            self.decide(conn, &Decision::Quota(0, allowed));
+        } else if allowed.is_err()
+            && let Some(admission) = entry.connection_mut().admission()
+        {
+            admission.mark_over_quota();
         }
         self.touch(conn);
         if let Err(Exceeded { claim, excess }) = ruling {
@@ -87,15 +90,6 @@ impl Worker {
         self.remove(conn);
     }
 
-    /// Counts a request against its address's rate limit, and delivers the result to the
-    /// connection.
-    pub(super) fn charge(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
-        let ruling = self.spend(Quota::AddressRequests, || Owner::at(address));
-        if let Some(entry) = self.conns.get_mut(conn) {
-            entry.connection_mut().quota_decided(self.clock.now(), serial, ruling);
-        }
-    }
-
     /// Counts a client's call against the rate limits of its token's subject and of its endpoint.
     pub(super) fn charge_call(
         &mut self,
@@ -109,7 +103,11 @@ impl Worker {
     }
 
     /// Counts one request against a rate limit, if that limit is configured.
-    fn spend(&mut self, quota: Quota, owner: impl FnOnce() -> Owner) -> Result<(), Quota> {
+    pub(super) fn spend(
+        &mut self,
+        quota: Quota,
+        owner: impl FnOnce() -> Owner,
+    ) -> Result<(), Quota> {
         let Some(most) = self.settings.quotas.get(quota) else { return Ok(()) };
         let claim = Claim { quota, owner: owner() };
         let (now, workers) = (self.clock.now(), self.settings.quotas.workers);

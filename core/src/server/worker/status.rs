@@ -48,6 +48,12 @@ struct StatusQuery {
     due: Instant,
 }
 
+impl StatusQueries {
+    pub(super) fn new(render: Option<Render>) -> Self {
+        Self { render, ..Self::default() }
+    }
+}
+
 impl StatusQuery {
     fn is_complete(&self) -> bool {
         self.node.as_ref().is_some_and(|(_, workers)| self.missing_replies(*workers) == 0)
@@ -60,14 +66,6 @@ impl StatusQuery {
 }
 
 impl Worker {
-    /// Renders the results of status queries with `render` instead of
-    /// [`Settings::write`](crate::server::Settings::write), which cannot receive their details.
-    #[must_use]
-    pub fn with_renderer(mut self, render: Render) -> Self {
-        self.status_queries.render = Some(render);
-        self
-    }
-
     /// Starts a status query, whose response goes to the connection `asker`. If `node` is set, the
     /// query is forwarded to the node with that name.
     pub(super) fn inquire(

@@ -7,6 +7,7 @@ use crate::id::ConnId;
 use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::server::access::Access;
+use crate::server::check::Decision;
 use crate::server::message::ToVerifier;
 use crate::server::shares::Shares;
 use alloc::collections::BTreeMap;
@@ -140,12 +141,10 @@ impl Worker {
         presented: &(Port, Token),
         access: Result<Access, Reason>,
     ) {
-        let now = self.clock.now();
         let access = access.map(|access| self.without_revoked_endpoints(conn, access));
-        if let Some(entry) = self.conns.get_mut(conn) {
-            entry.with_wall_clock(now, self.wall).verified(now, presented, access.clone());
+        if self.conns.get(conn).is_some() {
+            self.decide(conn, &Decision::Token(presented.clone(), access.clone()));
             self.index_holder(conn, access.as_ref().ok());
-            self.touch(conn);
         }
     }
 }

@@ -20,11 +20,13 @@ use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, 
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
-use pico_core::internal::server::{Message, Node, Options, ToNode, ToVerifier, ToWorker, Worker};
+use pico_core::internal::server::{
+    Assembly, Message, Node, Options, Stored, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
+};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
 use pico_core::server::{Membership, Settings};
-use pico_core::{Instant, Machine as _, Reason, Seed};
+use pico_core::{Instant, Machine as _, Reason, Seed, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,6 +72,9 @@ pub struct Rig {
     pub unheard: Vec<Message>,
     /// The batches that the node has sent to storage.
     pub batches: Vec<Batch>,
+    /// The node's other messages to its driver.
+    pub sent_to_driver: Vec<ToDriver>,
+    assembly: Assembly,
     letters: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
@@ -81,8 +86,7 @@ impl Rig {
     }
 
     pub fn with(workers: u16, settings: Settings) -> Self {
-        let node = Node::new(START, workers, Arc::new(settings.clone()));
-        Self::of(workers, settings, node)
+        Self::of(Assembly::bare(workers, Arc::new(settings)))
     }
 
     /// Creates a node that has gossip enabled but no peers yet.
@@ -98,19 +102,18 @@ impl Rig {
             pace: Pace::default(),
         };
         let membership = Membership { gossip, join: Vec::new(), abort: false };
-        let (shared, seed) = (Arc::new(settings.clone()), Seed::from_u64(6));
-        Self::of(workers, settings, Node::clustered(START, workers, shared, membership, &seed))
+        let bare = Assembly::bare(workers, Arc::new(settings));
+        Self::of(Assembly { membership: Some(membership), ..bare })
     }
 
-    fn of(workers: u16, settings: Settings, node: Node) -> Self {
-        let now = START;
-        let settings = Arc::new(settings);
+    fn of(assembly: Assembly) -> Self {
+        let (now, workers) = (START, assembly.workers);
         let seed = Seed::from_u64(5);
-        let worker = |id| Worker::new(now, WorkerId(id), Arc::clone(&settings), &seed);
+        let worker = |id| assembly.worker(now, WorkerId(id), &seed);
         let count = usize::from(workers);
         let mut rig = Self {
             now,
-            node,
+            node: assembly.control_plane(now, &Seed::from_u64(6)),
             workers: (0..workers).map(worker).collect(),
             ids: vec![ConnIds::new(Side::Accepted); count],
             out: BTreeMap::new(),
@@ -131,33 +134,39 @@ impl Rig {
             batches: Vec::new(),
             letters: VecDeque::new(),
             done: vec![false; count + 1],
+            sent_to_driver: Vec::new(),
+            assembly,
         };
         rig.settle();
         rig
     }
 
-    /// Gives `options` to the workers.
-    pub fn with_options(mut self, options: Options) -> Self {
-        let options = Arc::new(options);
-        let workers = self.workers.into_iter();
-        self.workers = workers.map(|worker| worker.with_options(Arc::clone(&options))).collect();
-        self
+    /// Starts over with a node whose assembly `change` has modified.
+    pub fn reassembled(mut self, change: impl FnOnce(&mut Assembly)) -> Self {
+        change(&mut self.assembly);
+        Self::of(self.assembly)
+    }
+
+    pub fn with_options(self, options: Options) -> Self {
+        self.reassembled(|node| node.options = Arc::new(options))
     }
 
     /// Makes the admin port render the details of its responses, as `pico server` does.
-    pub fn with_details(mut self) -> Self {
-        let workers = std::mem::take(&mut self.workers).into_iter();
-        self.workers = workers.map(|one| one.with_renderer(pico_shell::admin::render)).collect();
-        self
+    pub fn with_details(self) -> Self {
+        self.reassembled(|node| node.render = Some(pico_shell::admin::render))
     }
 
-    /// Makes the node keep a history. This replaces the workers' options.
-    pub fn with_history(mut self) -> Self {
-        let history = pico_core::internal::history::Options::default();
-        self.node = self.node.with_history(history, &Seed::from_u64(7));
-        let mut options = Options::default();
-        options.history = true;
-        self.with_options(options)
+    pub fn with_history(self) -> Self {
+        self.reassembled(|node| {
+            node.history = Some(pico_core::internal::history::Options::default())
+        })
+    }
+
+    /// Gives the node empty storage, whose writes the test must answer.
+    pub fn with_storage(self) -> Self {
+        let empty =
+            Stored { wall: Wall::from_unix(0), records: Vec::new(), revocations: Vec::new() };
+        self.reassembled(|node| node.storage = Some(empty))
     }
 
     /// Accepts a connection on `port`.
@@ -359,9 +368,6 @@ impl Rig {
 
     /// Answers a token verification request in place of the verifier thread.
     fn verify(&mut self, letter: Message) {
-        if let Message::Verifier(ToVerifier::CheckPassword(check)) = letter {
-            return self.checks.push(*check);
-        }
         if let Message::Verifier(ToVerifier::Verify { worker, port, token, .. }) = letter {
             let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
@@ -385,7 +391,13 @@ impl Rig {
                 self.unlistened.push((who, port));
                 self.workers[who].handle(self.now, Input::Unlistened(port));
             }
-            Action::Letter { letter: Message::Storage(batch), .. } => self.batches.push(batch),
+            Action::Letter { letter: Message::Driver(message), .. } => match message {
+                ToDriver::Store(batch) => self.batches.push(batch),
+                ToDriver::CheckPassword(check) => self.checks.push(*check),
+                ToDriver::Acme(_) | ToDriver::Webhook(_) | ToDriver::Preface(_) => {
+                    self.sent_to_driver.push(message)
+                }
+            },
             Action::Letter { to, letter } => {
                 if let (Address::Node, Message::Node(ToNode::LinkLost(boot))) = (to, &letter) {
                     self.lost.push(*boot);

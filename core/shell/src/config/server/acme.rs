@@ -6,11 +6,11 @@ use crate::config::key::Key;
 use crate::config::tls;
 use crate::config::value::{address, flag, host_name, items};
 use crate::http_client::Url;
-use crate::parse::certificate_name::{certificate_name, is_private};
 use crate::parse::secret::read_secret_line;
 use crate::transport::tls::{ClientTls, ManagedCertificates};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::host::Port;
+use pico_core::internal::acme::{certificate_name, is_private};
 use pico_core::routing::PublicUrl;
 use std::fmt;
 use std::net::SocketAddr;
@@ -238,12 +238,16 @@ impl Server {
     /// Describes the ACME settings that are valid but probably mistakes.
     pub(super) fn acme_warnings(&self) -> Vec<String> {
         let Some(acme) = &self.acme else { return Vec::new() };
-        let private = acme.domains.iter().filter(|name| !acme.can_issue(name)).map(|name| {
-            format!(
-                "acme.domains: Let's Encrypt issues no certificate for {name}, which is not a \
+        let private = acme
+            .domains
+            .iter()
+            .filter(|name| acme.has_public_ca() && is_private(name))
+            .map(|name| {
+                format!(
+                    "acme.domains: Let's Encrypt issues no certificate for {name}, which is not a \
                  public name; set acme.directory to a private CA, or use pico cert"
-            )
-        });
+                )
+            });
         let example = "a".parse().ok().and_then(|id| self.node.public_url.as_ref()?.of(&id));
         let plain = example.filter(|url| url.starts_with("http://")).map(|_| {
             "proxy.public-url: the URL starts with http://, but the proxy port serves HTTPS; \
@@ -255,9 +259,9 @@ impl Server {
 }
 
 impl Acme {
-    /// Returns `false` if the CA is known to refuse this valid name.
-    pub(crate) fn can_issue(&self, name: &str) -> bool {
-        self.directory != LETS_ENCRYPT || !is_private(name)
+    /// Returns whether the CA is known to refuse names that cannot exist in the public DNS.
+    pub(crate) fn has_public_ca(&self) -> bool {
+        self.directory == LETS_ENCRYPT
     }
 
     /// Returns the public URL that the first wildcard implies, if clients connect to `port`.

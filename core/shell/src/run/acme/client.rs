@@ -3,7 +3,6 @@
 //! answers to challenges.
 
 use super::dns::DnsServer;
-use super::names::Names;
 use crate::acme::{AwsLc, Requests, run_command};
 use crate::config::{Acme, Server};
 use crate::driver::mail::Post;
@@ -12,15 +11,10 @@ use crate::run::watch::Watcher;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::tls::ManagedCertificate;
-use bytes::Bytes;
-use pico_core::internal::acme::{
-    Action, Challenge, ExternalAccount, Input, Manager, Method, Options, Status, Wanted,
-};
-use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row, ToAcme};
-use pico_core::internal::challenges::{HttpChallenges, Zones};
-use pico_core::internal::records::{self, Kind};
-use pico_core::internal::server::{Message, ToNode, ToWorker};
-use pico_core::{Machine as _, Seed, Wall};
+use pico_core::internal::acme::{ExternalAccount, Input, Manager, Options};
+use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
+use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::{Machine as _, Seed};
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
@@ -31,8 +25,6 @@ use std::time::Duration;
 /// An input to the event loop.
 pub(super) enum Event {
     Node(ToAcme),
-    /// The endpoint rules or the certificate files have changed.
-    Reloaded,
     /// A request or a command has finished.
     Finished(Input),
     Stop,
@@ -49,28 +41,22 @@ pub(super) struct Outputs {
 
 /// The ACME state machine and everything that performs its actions.
 pub(super) struct Client {
-    manager: Manager,
+    machine: AcmeClient,
     clock: Clock,
     settings: Acme,
-    names: Names,
-    wanted: Vec<Wanted>,
-    challenges: Vec<Challenge>,
     requests: Arc<Requests>,
     /// The certificates in use with their chains in PEM, so that only new ones are parsed.
     installed: BTreeMap<String, (String, ManagedCertificate)>,
-    /// The names of the ports that serve the certificates.
-    ports: Vec<String>,
-    reported: Arc<AcmeReport>,
-    has_joined: bool,
     outputs: Outputs,
 }
 
 impl Client {
+    /// Creates the client of `node`, and installs the certificates among the node's records.
     pub(super) fn new<P: Platform>(
         server: &Server,
-        clock: Clock,
-        seed: &Seed,
+        (clock, seed): (Clock, &Seed),
         outputs: Outputs,
+        node: &Node,
     ) -> Self {
         let settings = server.acme.clone().expect("only a node with ACME settings has a plan");
         let mut options = Options::new(settings.directory.clone(), server.node.node_id.clone());
@@ -78,84 +64,56 @@ impl Client {
         let external = settings.external_account.clone();
         options.external_account =
             external.map(|(key_id, key)| ExternalAccount { key_id, hmac_key: key.0 });
+        let manager = Manager::new(options, Box::new(AwsLc), &seed.fork("acme"));
+        let names = Names {
+            domains: settings.domains.clone(),
+            has_public_ca: settings.has_public_ca(),
+            has_http_port: server.redirect.is_some(),
+            has_dns_command: !settings.dns_command.is_empty(),
+            name_server: settings.name_server.clone(),
+        };
         let ports = server.tls_ports.iter().filter(|port| settings.ports.contains(&port.port()));
-        Self {
-            manager: Manager::new(options, Box::new(AwsLc), &seed.fork("acme")),
+        let ports = ports.map(|port| port.name().into()).collect();
+        let mut client = Self {
+            machine: AcmeClient::new((clock.now(), Clock::wall()), manager, names, ports, node),
             clock,
-            names: Names::new(server, &settings),
-            wanted: Vec::new(),
-            challenges: Vec::new(),
             requests: Arc::new(Requests::new::<P>(settings.root_cas.clone())),
             installed: BTreeMap::new(),
-            ports: ports.map(|port| port.name().into()).collect(),
-            reported: Arc::default(),
-            has_joined: false,
             settings,
             outputs,
-        }
-    }
-
-    /// Loads the records of the previous run, and installs their certificates.
-    pub(super) fn restore(&mut self, records: &records::Machine) {
-        self.handle(Input::Wall(Clock::wall()));
-        for record in records.iter(Kind::ACME) {
-            let value = records.get(Kind::ACME, &record.key).map(Bytes::copy_from_slice);
-            self.handle(Input::Record { key: Bytes::copy_from_slice(&record.key), value });
-        }
-        self.update_names();
-        self.settle();
+        };
+        client.settle();
+        client
     }
 
     /// Runs until [`Event::Stop`].
     pub(super) fn run(mut self, events: &Receiver<Event>) {
         loop {
-            let wait = self.manager.deadline().map(|due| due.since(self.clock.now()));
+            let wait = self.machine.manager().deadline().map(|due| due.since(self.clock.now()));
             let first = events.recv_timeout(wait.unwrap_or(WAKE_INTERVAL).min(WAKE_INTERVAL));
             self.handle(Input::Wall(Clock::wall()));
-            let had_joined = self.has_joined;
             for event in first.into_iter().chain(events.try_iter()) {
                 match event {
-                    Event::Node(message) => self.on_message(message),
-                    Event::Reloaded => self.update_names(),
+                    Event::Node(message) => self.machine.receive(self.clock.now(), message),
                     Event::Finished(input) => self.handle(input),
                     Event::Stop => return,
                 }
             }
-            self.manager.tick(self.clock.now());
+            self.machine.tick(self.clock.now());
             self.settle();
-            if self.has_joined && !had_joined {
-                self.send_to_node(CertificateUpdate::Installed);
-            }
         }
     }
 
     fn handle(&mut self, input: Input) {
-        self.manager.handle(self.clock.now(), input);
+        self.machine.handle(self.clock.now(), input);
     }
 
-    fn on_message(&mut self, message: ToAcme) {
-        match message {
-            ToAcme::Record(key, value) => self.handle(Input::Record { key, value }),
-            ToAcme::Members(members) => {
-                self.has_joined = true;
-                self.handle(Input::Members(members));
-            }
-            ToAcme::JoinFailed => self.handle(Input::JoinFailed),
-            ToAcme::WriteFailed(why) => log::acme::write_failed(&why),
-        }
-    }
-
-    fn update_names(&mut self) {
-        self.wanted = self.names.wanted();
-        self.serve_challenges();
-        self.handle(Input::Wanted(self.wanted.clone()));
-    }
-
-    /// Performs the pending actions, and reports the resulting state.
+    /// Performs the pending actions.
     fn settle(&mut self) {
-        while let Some(action) = self.manager.poll() {
+        while let Some(action) = self.machine.poll() {
             match action {
-                Action::Request { id, request } => {
+                Action::ToNode(update) => self.outputs.post.to_node(ToNode::Certificates(update)),
+                Action::Request(id, request) => {
                     let requests = Arc::clone(&self.requests);
                     let finish = move |result| Input::Response { id, result };
                     self.spawn(move || requests.send(request), finish);
@@ -165,18 +123,17 @@ impl Client {
                     let finish = move |result| Input::CommandDone { id, result };
                     self.spawn(move || run_command(&command, present, &name, &value), finish);
                 }
-                Action::Write { key, value, expires } => {
-                    self.send_to_node(CertificateUpdate::Write(key, value, expires));
+                Action::Zones(zones) => {
+                    if let Some(dns) = &self.outputs.dns {
+                        dns.serve(zones);
+                    }
                 }
-                Action::Challenges(challenges) => {
-                    self.challenges = challenges;
-                    self.serve_challenges();
-                }
-                Action::CertificatesChanged => self.install(),
+                Action::Install => self.install(),
                 Action::Event(event) => log::acme::event(&event),
+                Action::HostSkipped(host) => log::acme::host_skipped(&host),
+                Action::WriteFailed(why) => log::acme::write_failed(&why),
             }
         }
-        self.report();
         log::flush();
     }
 
@@ -193,26 +150,9 @@ impl Client {
         }
     }
 
-    fn serve_challenges(&self) {
-        let mut http = HttpChallenges::new(self.wanted.iter().map(|wanted| &*wanted.name));
-        let by_dns = self.wanted.iter().filter(|wanted| wanted.method == Method::Dns01);
-        let names = by_dns.map(|wanted| &wanted.name).chain(&self.settings.domains);
-        let mut zones = Zones::new(names.map(String::as_str), self.settings.name_server.as_deref());
-        for challenge in &self.challenges {
-            match challenge {
-                Challenge::Http { host, token, response } => http.add(host, token, response),
-                Challenge::Dns { name, value } => zones.add(name, value),
-            }
-        }
-        self.outputs.post.send_to_workers(Message::Worker(ToWorker::Challenges(Arc::new(http))));
-        if let Some(dns) = &self.outputs.dns {
-            dns.serve(zones);
-        }
-    }
-
     fn install(&mut self) {
         let mut before = mem::take(&mut self.installed);
-        for certificate in self.manager.certificates() {
+        for certificate in self.machine.manager().certificates() {
             let (name, chain) = (&certificate.name, &certificate.chain);
             let mut current = before.remove(name);
             if current.as_ref().is_none_or(|(known, _)| known != chain) {
@@ -229,41 +169,6 @@ impl Client {
         let all = self.installed.iter().map(|(name, (_, loaded))| (name.clone(), loaded.clone()));
         self.settings.certificates.replace(all.collect());
         self.outputs.watcher.iter().for_each(Watcher::wake);
-    }
-
-    fn report(&mut self) {
-        let now = Clock::wall().as_unix();
-        let rows = self.manager.status().into_iter().map(|one| self.row(one).with_state_at(now));
-        let counters = self.manager.counters();
-        let report =
-            AcmeReport { rows: rows.collect(), issued: counters.issued, failed: counters.failed };
-        if report != *self.reported {
-            self.reported = Arc::new(report);
-            self.send_to_node(CertificateUpdate::Acme(Arc::clone(&self.reported)));
-        }
-    }
-
-    fn row(&self, status: Status) -> Row {
-        let (not_before, not_after) = status.validity.unzip();
-        let challenge = if status.method == Method::Http01 { "http-01" } else { "dns-01" };
-        Row {
-            names: vec![status.name.clone()],
-            name: status.name,
-            source: "acme".into(),
-            ports: self.ports.clone(),
-            challenge: Some(challenge.into()),
-            not_before: not_before.map(Wall::as_unix),
-            not_after: not_after.map(Wall::as_unix),
-            next_attempt: status.next_attempt.map(Wall::as_unix),
-            ordering_node: status.ordering_node,
-            failures: status.failures,
-            last_error: status.last_error,
-            ..Row::default()
-        }
-    }
-
-    fn send_to_node(&self, update: CertificateUpdate) {
-        self.outputs.post.to_node(ToNode::Certificates(update));
     }
 }
 

@@ -3,7 +3,6 @@
 
 mod client;
 mod dns;
-mod names;
 
 use super::server::bind;
 use super::watch::Watcher;
@@ -16,8 +15,8 @@ use crate::sys::platform::Platform;
 use client::{Client, Event};
 use dns::DnsServer;
 use pico_core::Seed;
-use pico_core::internal::records;
-use pico_core::internal::server::Message;
+use pico_core::internal::certificates::ToAcme;
+use pico_core::internal::server::{Message, Node};
 use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -33,6 +32,9 @@ pub(super) struct Plan {
     receiver: Mutex<Receiver<Event>>,
     dns: Option<(TcpListener, UdpSocket)>,
 }
+
+/// The queue of the control plane's messages to the client.
+pub(super) struct Inbox(Sender<Event>);
 
 /// A running ACME client. Dropping it stops the client.
 pub(super) struct Running {
@@ -54,21 +56,8 @@ impl Plan {
         Ok(Some(Self { events, receiver: Mutex::new(receiver), dns: dns.transpose()? }))
     }
 
-    /// Returns mailboxes that pass the control plane's messages to the client.
-    pub(super) fn connect(&self, post: Post<Message>) -> Post<Message> {
-        let events = self.events.clone();
-        post.intercepting(move |message| {
-            let Message::Acme(message) = message else { return Some(message) };
-            // Sending fails only after the client has stopped.
-            _ = events.send(Event::Node(message));
-            None
-        })
-    }
-
-    /// Returns a function to call when endpoint rules or certificate files have changed.
-    pub(super) fn on_reload(&self) -> Box<dyn Fn() + Send> {
-        let events = self.events.clone();
-        Box::new(move || _ = events.send(Event::Reloaded))
+    pub(super) fn inbox(&self) -> Inbox {
+        Inbox(self.events.clone())
     }
 
     pub(super) fn log_port(&self) -> io::Result<()> {
@@ -78,24 +67,30 @@ impl Plan {
         Ok(())
     }
 
-    /// Starts the client. The certificates among the stored `records` are in use when this function
-    /// returns, so a restarted node fails no handshake.
+    /// Starts the client. The certificates among the records of `node` are in use when this
+    /// function returns, so a restarted node fails no handshake.
     pub(super) fn start<P: Platform>(
         self,
         server: &Server,
         (clock, seed): (Clock, &Seed),
         (post, watcher): (Post<Message>, Option<Watcher>),
-        records: &records::Machine,
+        node: &Node,
     ) -> io::Result<Running> {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
         let outputs = client::Outputs { post, watcher, dns, events: events.clone() };
-        let mut client = Client::new::<P>(server, clock, seed, outputs);
-        client.restore(records);
+        let client = Client::new::<P>(server, (clock, seed), outputs, node);
         let thread =
             Builder::new().name("pico-acme".into()).spawn(move || client.run(&receiver))?;
         Ok(Running { events, thread: Some(thread) })
+    }
+}
+
+impl Inbox {
+    pub(super) fn send(&self, message: ToAcme) {
+        // Sending fails only after the client has stopped.
+        _ = self.0.send(Event::Node(message));
     }
 }
 

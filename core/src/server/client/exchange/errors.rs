@@ -96,7 +96,7 @@ impl Exchange {
         self.page = Page::Sending;
         client.pages += 1;
         let id = self.call.as_ref().map_or("", |call| call.record.id.as_str());
-        error_page::respond(&client.admission.options.error_page, head, error, id)
+        error_page::respond(&client.admission.snapshot.error_page, head, error, id)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Token authorization of client requests on ports that require a token.
 
-use super::Exchange;
+use super::{Exchange, Suspended};
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::Record;
 use crate::head::RequestHead;
@@ -9,8 +9,9 @@ use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
+use crate::server::check::Check;
 use crate::server::client::Client;
-use crate::server::connection::{Action, Admitted};
+use crate::server::connection::Admitted;
 use alloc::boxed::Box;
 
 /// The token that a client presented most recently, and its verification state.
@@ -20,8 +21,6 @@ pub(in crate::server::client) struct PresentedToken {
     /// The token's permissions, once it is verified.
     access: Option<Access>,
     freshness: Freshness,
-    /// The request that is waiting for the verification.
-    pub(super) operation: Option<Operation>,
     /// The endpoint that was last requested with the token.
     endpoint: EndpointId,
 }
@@ -42,18 +41,17 @@ impl PresentedToken {
         &self.at.1
     }
 
+    /// Returns whether this is the given token on the given port.
+    pub(super) fn is(&self, at: &(Port, Token)) -> bool {
+        self.at == *at
+    }
+
     /// Copies the token and its verification result, so that a later request with the same token
     /// can skip verification. Returns `None` if the result is missing or stale.
     pub(in crate::server::client) fn known(&self) -> Option<Box<Self>> {
         let access = self.access.clone().filter(|_| self.freshness == Freshness::Current)?;
         let (at, endpoint) = (self.at.clone(), self.endpoint.clone());
-        Some(Box::new(Self {
-            at,
-            access: Some(access),
-            freshness: self.freshness,
-            operation: None,
-            endpoint,
-        }))
+        Some(Box::new(Self { at, access: Some(access), freshness: self.freshness, endpoint }))
     }
 }
 
@@ -67,7 +65,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    fn endpoint(&self) -> &EndpointId {
+    pub(super) fn endpoint(&self) -> &EndpointId {
         match self {
             Self::Call(endpoint, ..) => endpoint,
             Self::Registration(operation, _) => &operation.0.endpoint,
@@ -125,10 +123,9 @@ impl Exchange {
             at,
             access: None,
             freshness: Freshness::Current,
-            operation: Some(operation),
             endpoint,
         }));
-        client.actions.push_back(Action::Verify(port, token, Some(owner)));
+        self.suspend(client, Check::Token(port, token, Some(owner)), Suspended::Token(operation));
     }
 
     fn decide(
@@ -189,34 +186,23 @@ impl Exchange {
         self.presented.as_ref()?.access.as_ref()?.subject().cloned()
     }
 
-    /// Drops the operation that waits for a rate limit check or token verification, because the
-    /// request was answered or canceled.
-    pub(super) fn clear_pending(&mut self) {
-        self.charged = None;
-        self.own_response = None;
-        if let Some(presented) = &mut self.presented {
-            presented.operation = None;
-        }
-    }
-
-    /// Handles the result of verifying a token.
-    pub(in crate::server::client) fn verified(
+    /// Performs or refuses the operation that waited for the verification of the presented token.
+    pub(super) fn verified(
         &mut self,
         client: &mut Client,
-        at: &(Port, Token),
+        operation: Operation,
         access: Result<Access, Reason>,
     ) {
-        let now = client.clock.now();
-        let Some(presented) = self.presented.as_mut().filter(|presented| presented.at == *at)
-        else {
-            return;
-        };
-        if let Some(operation) = presented.operation.take() {
-            let access = access.and_then(|access| access.unexpired(now));
-            (presented.access, presented.freshness) = (access.clone().ok(), Freshness::Current);
-            let token = at.1.clone();
-            return self.decide(client, operation, access.map(|access| Some((token, access))));
-        }
+        let presented = self.presented.as_mut().expect("the decision is about this token");
+        let access = access.and_then(|access| access.unexpired(client.clock.now()));
+        (presented.access, presented.freshness) = (access.clone().ok(), Freshness::Current);
+        let token = presented.at.1.clone();
+        self.decide(client, operation, access.map(|access| Some((token, access))));
+    }
+
+    /// Handles a new result for the presented token, for which no operation waits.
+    pub(super) fn reverified(&mut self, client: &mut Client, access: Result<Access, Reason>) {
+        let presented = self.presented.as_mut().expect("the decision is about this token");
         // Other results are for new requests on this connection, whose token may have expired.
         if presented.freshness != Freshness::Rechecking {
             return;
@@ -240,9 +226,8 @@ impl Exchange {
         client: &mut Client,
         revocation: &Revocation,
     ) {
-        let Some(presented) = self.presented.as_mut().filter(|one| one.operation.is_none()) else {
-            return;
-        };
+        let is_verifying = matches!(self.suspended.as_deref(), Some(Suspended::Token(_)));
+        let Some(presented) = self.presented.as_mut().filter(|_| !is_verifying) else { return };
         // The next request may be for another endpoint, so it needs a new result in any case.
         if presented.freshness == Freshness::Current {
             presented.freshness = Freshness::Stale;

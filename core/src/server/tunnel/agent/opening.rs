@@ -9,9 +9,11 @@ use crate::host::Port;
 use crate::http1::server as http1;
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::Owner;
+use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::server::access::Lease;
+use crate::server::answer;
+use crate::server::check::Check;
 use crate::server::connection::{Action, Admitted};
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
@@ -48,7 +50,11 @@ impl AgentConnection {
                 let waiting = Waiting::Token(admitted, token.clone());
                 self.waiting = Some(Box::new(waiting));
                 let owner = Owner::at(self.peer.ip());
-                self.actions.push_back(Action::Verify(Port::Upstream, token, Some(owner)));
+                self.actions.push_back(Action::Check(Check::Token(
+                    Port::Upstream,
+                    token,
+                    Some(owner),
+                )));
             }
             (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
             (Err(reason), _) => self.refuse(now, reason),
@@ -64,7 +70,20 @@ impl AgentConnection {
         }
         let endpoint = admitted.key.clone();
         self.waiting = Some(Box::new(Waiting::Quotas(admitted)));
-        self.actions.push_back(Action::Claim(endpoint, claims));
+        self.actions.push_back(Action::Check(Check::TunnelQuota(endpoint, claims)));
+    }
+
+    /// Registers or refuses the agent that waits for a decision on its tunnel quotas.
+    pub(super) fn handle_quota(&mut self, now: Instant, ruling: Result<(), Quota>) {
+        let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|it| *it) else { return };
+        let Err(quota) = ruling else { return self.register(now, admitted) };
+        let (port, peer, reason) = (Port::Upstream, self.peer, Reason::QuotaExceeded);
+        if let Stage::Opening(handshake) = &mut self.stage {
+            handshake.reply(now, answer::error_with_message(reason, &quota, ""));
+        }
+        let token = admitted.token.as_ref().map(|(token, _)| token);
+        self.actions.extend(admitted.refusal(token, reason));
+        self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {

@@ -29,9 +29,9 @@ impl Passthrough {
     }
 
     /// Replaces the rules for new connections.
-    pub(crate) fn set_rules(&self, rules: Arc<EndpointRules>) {
-        let is_used = passthrough::is_used(&rules);
-        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = rules;
+    pub(crate) fn set_rules(&self, rules: &Arc<EndpointRules>) {
+        let is_used = passthrough::is_used(rules);
+        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(rules);
         self.is_used.store(is_used, Ordering::Release);
     }
 }

@@ -1,9 +1,11 @@
 //! Names for which an ACME CA can issue certificates.
 
-use std::net::IpAddr;
+use alloc::format;
+use alloc::string::String;
+use core::net::IpAddr;
 
 /// Parses a DNS name or a wildcard. Returns it in lowercase and without a trailing dot.
-pub(crate) fn certificate_name(text: &str) -> Result<String, String> {
+pub fn certificate_name(text: &str) -> Result<String, String> {
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let base = name.strip_prefix("*.").unwrap_or(&name);
     let is_label = |label: &str| {
@@ -33,7 +35,7 @@ pub(crate) fn certificate_name(text: &str) -> Result<String, String> {
 }
 
 /// Returns whether a name cannot exist in the public DNS, so that no public CA issues for it.
-pub(crate) fn is_private(name: &str) -> bool {
+pub fn is_private(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
     name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
 }

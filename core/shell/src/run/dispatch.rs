@@ -1,0 +1,66 @@
+//! Delivers the messages of state machines to the threads that perform slow work for them.
+
+use crate::auth::passwords::Hasher;
+use crate::driver::mail::Post;
+use crate::state::Storage;
+use crate::sys::clock::Clock;
+use crate::transport::wire::preface::Passthrough;
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use pico_core::internal::agent;
+use pico_core::internal::history::Delivery;
+use pico_core::internal::server::{Message, ToDriver, ToWorker};
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+
+/// The recipients of a node's [`ToDriver`] messages. A node sends nothing to those that it lacks.
+pub(super) struct Recipients {
+    pub(super) storage: Option<Storage>,
+    pub(super) acme: Option<super::acme::Inbox>,
+    pub(super) webhook: Option<Sender<Delivery>>,
+    pub(super) passthrough: Arc<Passthrough>,
+}
+
+/// Returns the mailboxes for the state machines of a node.
+pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Post<Message> {
+    let replies = post.clone();
+    let hasher = Hasher::new(clock, move |result| {
+        replies.send_to_workers(Message::Worker(ToWorker::PasswordChecked(result)));
+    });
+    post.with_dispatch(move |message| {
+        let Message::Driver(message) = message else { return message.misaddressed() };
+        match (message, &to) {
+            (ToDriver::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
+            (ToDriver::Acme(message), Recipients { acme: Some(to), .. }) => to.send(message),
+            (ToDriver::Webhook(delivery), Recipients { webhook: Some(to), .. }) => {
+                // Sending fails only if all of the webhook's threads have panicked.
+                _ = to.send(*delivery);
+            }
+            (ToDriver::CheckPassword(check), _) => hasher.submit(*check),
+            (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
+            (message @ (ToDriver::Store(_) | ToDriver::Acme(_) | ToDriver::Webhook(_)), _) => {
+                Message::Driver(message).misaddressed();
+            }
+        }
+    })
+}
+
+/// Returns the mailboxes for the workers of an agent.
+pub(super) fn for_agent(
+    post: Post<agent::Message>,
+    clock: Clock,
+    workers: u16,
+) -> Post<agent::Message> {
+    let replies = post.clone();
+    let hasher = Hasher::new(clock, move |result| {
+        // An agent with few listeners starts fewer workers than it has mailboxes.
+        for worker in (0..workers).map(WorkerId) {
+            replies.send(Address::Worker(worker), agent::Message::PasswordChecked(result));
+        }
+    });
+    post.with_dispatch(move |message| {
+        if let agent::Message::CheckPassword(check) = message {
+            hasher.submit(*check);
+        }
+    })
+}

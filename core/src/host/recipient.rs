@@ -1,0 +1,61 @@
+//! The recipients of messages that have no variant in [`Address`].
+
+use super::Address;
+use crate::id::WorkerId;
+
+/// A part of the driver that receives messages from state machines.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Recipient {
+    /// The writer of the state directory.
+    Storage,
+    /// The ACME client.
+    Acme,
+    /// The threads that compute password hashes.
+    Passwords,
+    /// The sender of the webhook's requests.
+    Webhook,
+    /// The preface that selects TLS passthrough.
+    Preface,
+    /// An agent's inspector.
+    Inspector,
+}
+
+impl Recipient {
+    const ALL: [Self; 6] =
+        [Self::Storage, Self::Acme, Self::Passwords, Self::Webhook, Self::Preface, Self::Inspector];
+
+    /// Returns the recipient's own address. [`Address`] is released and cannot gain variants, so
+    /// the highest worker IDs are reserved for this purpose.
+    pub const fn address(self) -> Address {
+        let index = match self {
+            Self::Storage => 0,
+            Self::Acme => 1,
+            Self::Passwords => 2,
+            Self::Webhook => 3,
+            Self::Preface => 4,
+            Self::Inspector => 5,
+        };
+        Address::Worker(WorkerId(u16::MAX - index))
+    }
+
+    /// Returns the recipient at `address`, or `None` if that is the address of a state machine.
+    pub fn at(address: Address) -> Option<Self> {
+        let Address::Worker(WorkerId(id)) = address else { return None };
+        Self::ALL.get(usize::from(u16::MAX - id)).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_recipient_has_an_address_of_its_own() {
+        for recipient in Recipient::ALL {
+            assert_eq!(Recipient::at(recipient.address()), Some(recipient));
+        }
+        for machine in [Address::Node, Address::Verifier, Address::Worker(WorkerId(0))] {
+            assert_eq!(Recipient::at(machine), None);
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! The messages between the control plane and the ACME client.
+
+use crate::challenges::HttpChallenges;
+use crate::records::WriteError;
+use crate::server::certificates::{AcmeReport, Row};
+use crate::server::snapshot::Snapshot;
+use crate::wall::Wall;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// A message from the control plane to the ACME client.
+#[derive(Clone)]
+pub enum ToAcme {
+    /// The key and the current value of a record that has changed.
+    Record(Bytes, Option<Bytes>),
+    /// The IDs of the live nodes. The first such message follows the records of the initial sync,
+    /// and the node becomes ready only after the response, [`CertificateUpdate::Installed`].
+    Members(Vec<String>),
+    /// The initial sync has found none of the other nodes that the seeds name.
+    JoinFailed,
+    /// The new configuration.
+    Snapshot(Arc<Snapshot>),
+    /// A [`CertificateUpdate::Write`] has failed.
+    WriteFailed(WriteError),
+}
+
+/// A message to the control plane about certificates.
+#[derive(Clone)]
+pub enum CertificateUpdate {
+    /// Write the ACME record with this key, value and expiry time, or delete it.
+    Write(Bytes, Option<Bytes>, Wall),
+    /// The certificates in all earlier records are in use.
+    Installed,
+    /// Serve these challenges. The snapshot that contains them is the confirmation.
+    Challenges(Arc<HttpChallenges>),
+    /// The new state of the ACME client.
+    Acme(Arc<AcmeReport>),
+    /// The new list of certificates from files.
+    Files(Arc<Vec<Row>>),
+}
+
+/// Omits the values of records, which contain private keys.
+impl core::fmt::Debug for ToAcme {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Record(key, _) => f.debug_tuple("Record").field(key).finish_non_exhaustive(),
+            Self::Members(members) => f.debug_tuple("Members").field(members).finish(),
+            Self::Snapshot(snapshot) => snapshot.fmt(f),
+            Self::JoinFailed => f.write_str("JoinFailed"),
+            Self::WriteFailed(error) => f.debug_tuple("WriteFailed").field(error).finish(),
+        }
+    }
+}
+
+/// Omits the values of records, which contain private keys.
+impl core::fmt::Debug for CertificateUpdate {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Write(key, ..) => f.debug_tuple("Write").field(key).finish_non_exhaustive(),
+            Self::Installed => f.write_str("Installed"),
+            Self::Challenges(challenges) => challenges.fmt(f),
+            Self::Acme(report) => report.fmt(f),
+            Self::Files(rows) => rows.fmt(f),
+        }
+    }
+}

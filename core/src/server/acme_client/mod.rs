@@ -1,0 +1,261 @@
+//! A node's ACME client (`spec/acme-node.md`): connects a [`Manager`] to the control plane, and
+//! decides which names need certificates. The driver runs it on a thread of its own.
+
+mod message;
+mod names;
+
+pub use message::{CertificateUpdate, ToAcme};
+pub use names::Names;
+
+use super::certificates::{AcmeReport, Row};
+use super::node::Node;
+use super::snapshot::Snapshot;
+use crate::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
+use crate::challenges::{HttpChallenges, Zones};
+use crate::machine::Machine as _;
+use crate::records::{Kind, WriteError};
+use crate::time::Instant;
+use crate::wall::Wall;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// Obtains the certificates that a node's configuration requires.
+#[derive(Debug)]
+pub struct AcmeClient {
+    manager: Manager,
+    names: Names,
+    /// The names of the ports that serve the certificates.
+    ports: Vec<String>,
+    snapshot: Arc<Snapshot>,
+    wanted: Vec<Wanted>,
+    /// The hosts that were already reported as unfit for a certificate.
+    skipped: BTreeSet<String>,
+    challenges: Vec<Challenge>,
+    /// The challenges that the workers may not have received yet. The manager's later actions wait
+    /// for them, because those actions make the CA validate.
+    unconfirmed: Option<Arc<HttpChallenges>>,
+    join: Join,
+    reported: Arc<AcmeReport>,
+    /// Whether an input may have changed the state since the last report.
+    is_report_due: bool,
+    wall: Wall,
+    actions: VecDeque<Action>,
+}
+
+/// The client's part in making the node ready.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Join {
+    Syncing,
+    Installing,
+    Done,
+}
+
+/// An operation that an [`AcmeClient`] requests.
+#[derive(Debug)]
+pub enum Action {
+    /// Send a message to the control plane.
+    ToNode(CertificateUpdate),
+    /// Send an HTTPS request to the CA, and report [`Input::Response`] with this ID.
+    Request(u64, acme::Request),
+    /// Run the command that creates or removes a TXT record.
+    Command {
+        /// The ID for [`Input::CommandDone`].
+        id: u64,
+        /// Whether to create the record.
+        present: bool,
+        /// The record's name.
+        name: String,
+        /// The record's text.
+        value: String,
+    },
+    /// Make the DNS responder serve these zones.
+    Zones(Zones),
+    /// Serve the current [`Manager::certificates`].
+    Install,
+    /// Log an event of the manager.
+    Event(acme::Event),
+    /// Log that this host of an endpoint rule cannot get a certificate.
+    HostSkipped(String),
+    /// Log that a record could not be written.
+    WriteFailed(WriteError),
+}
+
+impl AcmeClient {
+    /// Creates the client of `node`, which must not have been polled yet. The first actions install
+    /// the stored certificates, so a driver that performs them before it accepts connections fails
+    /// no handshake after a restart.
+    pub fn new(
+        (now, wall): (Instant, Wall),
+        manager: Manager,
+        names: Names,
+        ports: Vec<String>,
+        node: &Node,
+    ) -> Self {
+        let mut client = Self {
+            manager,
+            names,
+            ports,
+            snapshot: Arc::clone(node.snapshot()),
+            wanted: Vec::new(),
+            skipped: BTreeSet::new(),
+            challenges: Vec::new(),
+            unconfirmed: None,
+            join: Join::Syncing,
+            reported: Arc::default(),
+            is_report_due: true,
+            wall,
+            actions: VecDeque::new(),
+        };
+        client.handle(now, Input::Wall(wall));
+        for record in node.records().iter(Kind::ACME) {
+            let value = node.records().get(Kind::ACME, &record.key).map(Bytes::copy_from_slice);
+            client.handle(now, Input::Record { key: Bytes::copy_from_slice(&record.key), value });
+        }
+        client.update_names(now);
+        // The manager orders nothing before the initial sync, so these actions need not wait.
+        while let Some(action) = client.manager.poll() {
+            client.translate(action);
+        }
+        client
+    }
+
+    /// Handles the wall-clock time, or the result of a request or a command.
+    pub fn handle(&mut self, now: Instant, input: Input) {
+        if let Input::Wall(wall) = input {
+            self.wall = wall;
+        }
+        self.is_report_due = true;
+        self.manager.handle(now, input);
+    }
+
+    /// Handles a message from the control plane.
+    pub fn receive(&mut self, now: Instant, message: ToAcme) {
+        match message {
+            ToAcme::Record(key, value) => self.handle(now, Input::Record { key, value }),
+            ToAcme::Members(members) => {
+                if self.join == Join::Syncing {
+                    self.join = Join::Installing;
+                }
+                self.handle(now, Input::Members(members));
+            }
+            ToAcme::JoinFailed => self.handle(now, Input::JoinFailed),
+            ToAcme::Snapshot(new) => {
+                let served = new.challenges.as_ref();
+                self.unconfirmed.take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
+                let old = core::mem::replace(&mut self.snapshot, Arc::clone(&new));
+                if !Arc::ptr_eq(&old.rules, &new.rules)
+                    || old.certificate_files != new.certificate_files
+                {
+                    self.update_names(now);
+                }
+            }
+            ToAcme::WriteFailed(why) => self.actions.push_back(Action::WriteFailed(why)),
+        }
+    }
+
+    /// Fires the timers that have expired.
+    pub fn tick(&mut self, now: Instant) {
+        self.is_report_due = true;
+        self.manager.tick(now);
+    }
+
+    /// Returns the next action.
+    pub fn poll(&mut self) -> Option<Action> {
+        while self.actions.is_empty() && self.unconfirmed.is_none() {
+            let Some(action) = self.manager.poll() else {
+                self.report();
+                break;
+            };
+            self.translate(action);
+        }
+        self.actions.pop_front()
+    }
+
+    /// Returns the manager, which has the certificates and the deadline for [`tick`](Self::tick).
+    pub const fn manager(&self) -> &Manager {
+        &self.manager
+    }
+
+    fn update_names(&mut self, now: Instant) {
+        let (wanted, unfit) = self.names.wanted(&self.snapshot);
+        self.actions.extend(unfit.difference(&self.skipped).cloned().map(Action::HostSkipped));
+        (self.wanted, self.skipped) = (wanted, unfit);
+        self.serve_challenges();
+        self.handle(now, Input::Wanted(self.wanted.clone()));
+    }
+
+    fn translate(&mut self, action: acme::Action) {
+        self.actions.push_back(match action {
+            acme::Action::Request { id, request } => Action::Request(id, request),
+            acme::Action::Command { id, present, name, value } => {
+                Action::Command { id, present, name, value }
+            }
+            acme::Action::Write { key, value, expires } => {
+                Action::ToNode(CertificateUpdate::Write(key, value, expires))
+            }
+            acme::Action::CertificatesChanged => Action::Install,
+            acme::Action::Event(event) => Action::Event(event),
+            acme::Action::Challenges(challenges) => {
+                self.challenges = challenges;
+                return self.serve_challenges();
+            }
+        });
+    }
+
+    fn serve_challenges(&mut self) {
+        let mut http = HttpChallenges::new(self.wanted.iter().map(|wanted| &*wanted.name));
+        let by_dns = self.wanted.iter().filter(|wanted| wanted.method == Method::Dns01);
+        let names = by_dns.map(|wanted| &wanted.name).chain(&self.names.domains);
+        let mut zones = Zones::new(names.map(String::as_str), self.names.name_server.as_deref());
+        for challenge in &self.challenges {
+            match challenge {
+                Challenge::Http { host, token, response } => http.add(host, token, response),
+                Challenge::Dns { name, value } => zones.add(name, value),
+            }
+        }
+        let http = Arc::clone(self.unconfirmed.insert(Arc::new(http)));
+        self.actions.push_back(Action::ToNode(CertificateUpdate::Challenges(http)));
+        self.actions.push_back(Action::Zones(zones));
+    }
+
+    /// Reports the client's state, after all actions of the manager have been performed.
+    fn report(&mut self) {
+        if core::mem::take(&mut self.is_report_due) {
+            let rows = self.manager.status().into_iter().map(|status| self.row(status)).collect();
+            let counters = self.manager.counters();
+            let report = AcmeReport { rows, issued: counters.issued, failed: counters.failed };
+            if report != *self.reported {
+                self.reported = Arc::new(report);
+                let update = CertificateUpdate::Acme(Arc::clone(&self.reported));
+                self.actions.push_back(Action::ToNode(update));
+            }
+        }
+        if self.join == Join::Installing {
+            self.join = Join::Done;
+            self.actions.push_back(Action::ToNode(CertificateUpdate::Installed));
+        }
+    }
+
+    fn row(&self, status: Status) -> Row {
+        let (not_before, not_after) = status.validity.unzip();
+        let challenge = if status.method == Method::Http01 { "http-01" } else { "dns-01" };
+        let row = Row {
+            names: Vec::from([status.name.clone()]),
+            name: status.name,
+            source: "acme".into(),
+            ports: self.ports.clone(),
+            challenge: Some(challenge.into()),
+            not_before: not_before.map(Wall::as_unix),
+            not_after: not_after.map(Wall::as_unix),
+            next_attempt: status.next_attempt.map(Wall::as_unix),
+            ordering_node: status.ordering_node,
+            failures: status.failures,
+            last_error: status.last_error,
+            ..Row::default()
+        };
+        row.with_state_at(self.wall.as_unix())
+    }
+}

@@ -1,0 +1,56 @@
+//! Determines the names that need automatic certificates, and their challenges.
+
+use crate::acme::{Method, Wanted, certificate_name, is_private};
+use crate::endpoints::passthrough;
+use crate::server::snapshot::Snapshot;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The settings that determine which names get certificates, and how the CA validates them.
+#[derive(Clone, Debug)]
+pub struct Names {
+    /// The names in `acme.domains`.
+    pub domains: Vec<String>,
+    /// Whether the CA refuses names that cannot exist in the public DNS.
+    pub has_public_ca: bool,
+    /// Whether the nodes serve plain HTTP, which HTTP-01 requires.
+    pub has_http_port: bool,
+    /// Whether a command publishes DNS challenges, instead of the nodes' DNS responders.
+    pub has_dns_command: bool,
+    /// The host name to which the NS record for DNS challenges points.
+    pub name_server: Option<String>,
+}
+
+impl Names {
+    /// Returns `acme.domains` and the exact hosts of the rules that no other certificate covers,
+    /// and separately those of the hosts for which the CA would issue no certificate.
+    pub(super) fn wanted(&self, snapshot: &Snapshot) -> (Vec<Wanted>, BTreeSet<String>) {
+        let files = snapshot.certificate_files.iter();
+        let files = files.filter(|file| file.ports.iter().any(|port| port == "proxy"));
+        let covered: BTreeSet<&str> =
+            files.flat_map(|file| &file.names).chain(&self.domains).map(String::as_str).collect();
+        let is_covered = |host: &str| {
+            let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+            covered.contains(host) || wildcard.is_some_and(|wildcard| covered.contains(&*wildcard))
+        };
+        let hosts = passthrough::terminated_hosts(&snapshot.rules).filter(|host| !is_covered(host));
+        let (fit, unfit): (BTreeSet<_>, _) = hosts.map(String::from).partition(|host| {
+            certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
+        });
+        let names = self.domains.iter().cloned().chain(fit);
+        (names.map(|name| Wanted { method: self.method(&name), name }).collect(), unfit)
+    }
+
+    /// Prefers HTTP, which requires nothing from the owner of a domain but an address record.
+    fn method(&self, name: &str) -> Method {
+        if self.has_http_port && !name.starts_with("*.") {
+            Method::Http01
+        } else if self.has_dns_command {
+            Method::Dns01Command
+        } else {
+            Method::Dns01
+        }
+    }
+}

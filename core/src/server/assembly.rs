@@ -1,0 +1,97 @@
+//! The one place where the state machines of a node are created.
+
+use super::certificates::Row;
+use super::node::{Membership, Node};
+use super::options::Options;
+use super::settings::Settings;
+use super::snapshot::Snapshot;
+use super::status::details::Render;
+use super::worker::Worker;
+use crate::auth::Revocation;
+use crate::history;
+use crate::id::WorkerId;
+use crate::records::Record;
+use crate::seed::Seed;
+use crate::time::Instant;
+use crate::wall::Wall;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// Everything that determines what a node does. The shell and the simulator both assemble their
+/// nodes from it.
+///
+/// The type is exhaustive and has no default, so that each driver must decide on each feature.
+#[derive(Clone, Debug)]
+pub struct Assembly {
+    /// The number of workers.
+    pub workers: u16,
+    /// The released settings.
+    pub settings: Arc<Settings>,
+    /// The other settings.
+    pub options: Arc<Options>,
+    /// The cluster to join, or `None` for a standalone node.
+    pub membership: Option<Membership>,
+    /// The contents of storage, if the driver handles [`Store`](super::message::ToDriver::Store).
+    pub storage: Option<Stored>,
+    /// Whether the driver runs an [`AcmeClient`](super::acme_client::AcmeClient).
+    pub acme: bool,
+    /// The certificates from files, at startup.
+    pub certificate_files: Arc<Vec<Row>>,
+    /// The settings of the history, if the node keeps one.
+    pub history: Option<history::Options>,
+    /// The maximum number of endpoints that get metrics of their own.
+    pub endpoint_metrics: usize,
+    /// Renders the results of status queries. Without it, the admin port serves only what the
+    /// released state machines serve.
+    pub render: Option<Render>,
+}
+
+/// The state that an earlier run of a node has stored.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// The current time, which determines what has expired since.
+    pub wall: Wall,
+    /// The records from the state directory.
+    pub records: Vec<Record>,
+    /// The entries of the revocations file.
+    pub revocations: Vec<Revocation>,
+}
+
+impl Assembly {
+    /// Describes a standalone node that needs nothing from its driver but sockets and time.
+    pub fn bare(workers: u16, settings: Arc<Settings>) -> Self {
+        Self {
+            workers,
+            settings,
+            options: Arc::default(),
+            membership: None,
+            storage: None,
+            acme: false,
+            certificate_files: Arc::default(),
+            history: None,
+            endpoint_metrics: 0,
+            render: None,
+        }
+    }
+
+    /// Creates the control plane. It becomes ready once it has synced with its cluster, and its
+    /// ACME client has installed the cluster's certificates.
+    pub fn control_plane(&self, now: Instant, seed: &Seed) -> Node {
+        Node::new(now, self, seed)
+    }
+
+    /// Creates a worker that has no connections or routes and is not ready yet.
+    pub fn worker(&self, now: Instant, id: WorkerId, seed: &Seed) -> Worker {
+        Worker::new(now, id, self, seed)
+    }
+
+    /// Returns the snapshot with which all parts of the node start.
+    pub(super) fn snapshot(&self) -> Arc<Snapshot> {
+        Arc::new(Snapshot {
+            rules: Arc::clone(&self.settings.endpoints),
+            challenges: None,
+            certificate_files: Arc::clone(&self.certificate_files),
+            error_page: self.options.error_page.clone(),
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! The decisions for which a connection suspends a request.
+//!
+//! The connection emits a [`Check`], and continues when its worker delivers the [`Decision`],
+//! which can happen at once or after a message from another thread.
+
+use super::access::Access;
+use crate::auth::Token;
+use crate::endpoints::passwords::PasswordCheck;
+use crate::host::Port;
+use crate::quotas::{Claim, Owner, Quota};
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// A question that a connection cannot answer by itself.
+#[derive(Debug)]
+pub(super) enum Check {
+    /// Count the request with this serial number against this address's rate limit.
+    RateLimit(u64, IpAddr),
+    /// Reserve these quota units for a new tunnel of this endpoint.
+    TunnelQuota(EndpointId, Vec<Claim>),
+    /// Verify this token for this port. The verification counts against the endpoint or address.
+    Token(Port, Token, Option<Owner>),
+    /// Compare the password of the request with this serial number with its hash.
+    Password(u64, Box<PasswordCheck>),
+}
+
+/// The result of a [`Check`].
+#[derive(Debug)]
+pub(super) enum Decision {
+    /// Whether the request with this serial number, or a new tunnel, is within all quotas.
+    Quota(u64, Result<(), Quota>),
+    /// What this token allows on this port. It applies to all requests that present the token.
+    Token((Port, Token), Result<Access, Reason>),
+    /// Whether the password of the request with this serial number is correct.
+    Password(u64, Result<(), Reason>),
+}
+
+impl Decision {
+    /// Returns the serial number of the request, unless the decision can apply to several.
+    pub(super) const fn serial(&self) -> Option<u64> {
+        match self {
+            Self::Quota(serial, _) | Self::Password(serial, _) => Some(*serial),
+            Self::Token(..) => None,
+        }
+    }
+}

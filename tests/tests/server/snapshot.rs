@@ -1,0 +1,149 @@
+//! How the control plane publishes its configuration, and what the ACME client makes of it.
+
+use crate::kit::Rig;
+use pico_core::endpoints::EndpointRules;
+use pico_core::host::Address;
+use pico_core::internal::acme::{self, Input, Manager, Method};
+use pico_core::internal::certificates::{
+    AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
+};
+use pico_core::internal::passthrough;
+use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::routing::Hosts;
+use pico_core::{Seed, Wall};
+use pico_sim::acme::FakeCrypto;
+use pico_sim::laws::passwords::{ANN, rule};
+use std::sync::Arc;
+
+/// A node together with its ACME client.
+struct Site {
+    rig: Rig,
+    client: AcmeClient,
+    skipped: Vec<String>,
+    requests: usize,
+}
+
+impl Site {
+    fn new(domains: &[&str]) -> Self {
+        let rig = Rig::new(1).reassembled(|node| node.acme = true);
+        let options = acme::Options::new("https://ca.example.org/dir".into(), "pico".into());
+        let manager = Manager::new(
+            options,
+            Box::new(FakeCrypto(Seed::from_u64(1).roll())),
+            &Seed::from_u64(1),
+        );
+        let names = Names {
+            domains: domains.iter().map(|name| (*name).into()).collect(),
+            has_public_ca: true,
+            has_http_port: true,
+            has_dns_command: false,
+            name_server: None,
+        };
+        let time = (rig.now, Wall::from_unix(1_800_000_000));
+        let client = AcmeClient::new(time, manager, names, vec!["proxy".into()], &rig.node);
+        Self { rig, client, skipped: Vec::new(), requests: 0 }
+    }
+
+    fn send(&mut self, message: ToNode) {
+        self.rig.write_to(Address::Node, Message::Node(message));
+    }
+
+    /// Performs the client's actions.
+    fn poll(&mut self) {
+        while let Some(action) = self.client.poll() {
+            if let Action::ToNode(update) = action {
+                self.send(ToNode::Certificates(update));
+            } else if let Action::HostSkipped(host) = action {
+                self.skipped.push(host);
+            } else if let Action::Request(..) = action {
+                self.requests += 1;
+            }
+        }
+    }
+
+    /// Delivers the control plane's messages that `is_due` selects.
+    fn deliver(&mut self, is_due: impl Fn(&ToAcme) -> bool) {
+        let due = |it: &mut ToDriver| matches!(it, ToDriver::Acme(message) if is_due(message));
+        for message in self.rig.sent_to_driver.extract_if(.., due) {
+            let ToDriver::Acme(message) = message else { unreachable!() };
+            self.client.receive(self.rig.now, message);
+        }
+        self.client.tick(self.rig.now);
+    }
+
+    fn settle(&mut self) {
+        self.poll();
+        while self.rig.sent_to_driver.iter().any(|it| matches!(it, ToDriver::Acme(_))) {
+            self.deliver(|_| true);
+            self.poll();
+        }
+    }
+
+    fn wanted(&self) -> Vec<(String, Method)> {
+        self.client.manager().status().into_iter().map(|it| (it.name, it.method)).collect()
+    }
+}
+
+/// Returns rules with these custom domains, without and with TLS passthrough.
+fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<EndpointRules> {
+    let mut hosts = Hosts::default();
+    for (names, endpoint) in [(terminated, "web"), (passed_through, "db")] {
+        for name in names {
+            hosts.add(name, &endpoint.parse().unwrap()).unwrap();
+        }
+    }
+    let rules = EndpointRules::new(vec![rule("web", ANN), rule("db", ANN)], hosts);
+    Arc::new(passthrough::enable(rules, [1].into()))
+}
+
+#[test]
+fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
+    let mut site = Site::new(&[]);
+    site.rig.sent_to_driver.clear();
+    let new = rules(&["shop.example.org"], &[]);
+    site.send(ToNode::Rules(Arc::clone(&new)));
+    let [ToDriver::Preface(preface), ToDriver::Acme(ToAcme::Snapshot(acme))] =
+        &site.rig.sent_to_driver[..]
+    else {
+        panic!("{:?}", site.rig.sent_to_driver)
+    };
+    assert!(Arc::ptr_eq(preface, acme) && Arc::ptr_eq(&preface.rules, &new));
+}
+
+#[test]
+fn custom_domains_get_certificates_unless_covered_passed_through_or_private() {
+    let mut site = Site::new(&["*.example.com"]);
+    let hosts = ["a.example.com", "own.example.org", "shop.example.org", "shop.internal"];
+    let new = rules(&hosts, &["db.example.org"]);
+    site.send(ToNode::Rules(Arc::clone(&new)));
+    site.settle();
+    let names = |site: &Site| site.wanted().into_iter().map(|it| it.0).collect::<Vec<_>>();
+    assert_eq!(names(&site), ["*.example.com", "own.example.org", "shop.example.org"]);
+
+    // Only a file of the proxy port makes a certificate unnecessary.
+    let file = |port: &str, name: &str| Row {
+        names: vec![name.into()],
+        ports: vec![port.into()],
+        ..Row::default()
+    };
+    let files = vec![file("proxy", "own.example.org"), file("admin", "shop.example.org")];
+    site.send(ToNode::Certificates(CertificateUpdate::Files(Arc::new(files))));
+    site.settle();
+    let expected = [("*.example.com", Method::Dns01), ("shop.example.org", Method::Http01)];
+    assert_eq!(site.wanted(), expected.map(|(name, method)| (name.to_owned(), method)));
+    assert_eq!(site.skipped, ["shop.internal"], "a skipped host is reported once");
+}
+
+#[test]
+fn acme_client_contacts_the_ca_only_after_the_workers_have_its_challenges() {
+    let mut site = Site::new(&["example.com"]);
+    for seconds in 0..60 {
+        site.rig.pass(std::time::Duration::from_secs(1));
+        site.client.handle(site.rig.now, Input::Wall(Wall::from_unix(1_800_000_001 + seconds)));
+        site.poll();
+        site.deliver(|message| !matches!(message, ToAcme::Snapshot(_)));
+    }
+    assert_eq!(site.requests, 0);
+    site.settle();
+    assert_eq!(site.requests, 1);
+}
