@@ -136,7 +136,7 @@ impl<'a> Choices<'a> {
 /// Returns `len` pseudorandom bytes that depend only on `key` and their offset, starting at `from`,
 /// so that a receiver can verify every byte.
 pub fn keyed(key: u64, from: u64, len: usize) -> Vec<u8> {
-    let skip = usize::try_from(from % 8).expect("below eight");
+    let skip = usize::try_from(from % 8).expect("the value is below 8");
     let words = (from / 8..).map(|word| (key ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mixed = words.map(|word| (word ^ (word >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9));
     let mut bytes = Vec::with_capacity(len + 16);

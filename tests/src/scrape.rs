@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_is_read_by_family_and_by_sample() {
+    fn scrape_is_parsed_into_families_and_samples() {
         let text = "# HELP a_total What it is.\n# TYPE a_total counter\na_total{x=\"1\"} 2\n\
             a_total{x=\"2\",y=\"\"} 3\n# HELP b Other.\n# TYPE b gauge\nb 0.5\n";
         let families = families(text);

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_gone_and_is_back_without_having_risen_is_a_ghost() {
+    fn dead_member_that_returns_without_a_newer_incarnation_is_a_violation() {
         for state in [State::Dead, State::Left] {
             let mut graves = Graves::default();
             let mut see = |member| graves.see(SeatId(1), &member, Some((1, 2)));
@@ -123,14 +123,14 @@ mod tests {
     }
 
     #[test]
-    fn whom_another_holds_dead_is_no_ghost_here() {
+    fn member_marked_dead_by_one_node_may_be_alive_at_another() {
         let mut graves = Graves::default();
         assert_eq!(graves.see(SeatId(1), &member(State::Dead, 1), None), Ok(()));
         assert_eq!(graves.see(SeatId(2), &member(State::Alive, 1), None), Ok(()));
     }
 
     #[test]
-    fn an_incarnation_that_its_owner_has_not_reached_is_found() {
+    fn incarnation_newer_than_the_members_own_is_a_violation() {
         let mut graves = Graves::default();
         assert!(graves.see(SeatId(1), &member(State::Alive, 3), Some((1, 2))).is_err());
         assert!(graves.see(SeatId(1), &member(State::Dead, 0), Some((0, 9))).is_err());

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_known_and_was_never_started_is_a_stranger() {
+    fn member_that_was_never_started_is_a_violation() {
         let shape = Shape { nodes: 3, gossip_only: true, ..Shape::default() };
         let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
         run.warm_up();

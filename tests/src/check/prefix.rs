@@ -206,7 +206,7 @@ mod tests {
     const OPS: [(&str, u8); 4] = [("a", 1), ("b", 2), ("a", 3), ("b", 0)];
 
     #[test]
-    fn every_prefix_of_a_log_is_one() {
+    fn every_prefix_of_a_log_is_a_valid_replica() {
         let log = log(&OPS);
         for count in 0..=OPS.len() {
             assert_eq!(log.compare(&replica(&OPS[..count])), Ok(()), "{count}");
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_in_between_other_than_written_or_ahead_is_found() {
+    fn replica_with_missing_altered_or_extra_entries_is_a_violation() {
         let log = log(&OPS);
         let wrong: [&[(&str, u8)]; 4] = [
             &[("b", 2)],
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_goes_back_is_found() {
+    fn log_that_moves_backward_is_a_violation() {
         let mut log = log(&OPS);
         assert!(log.follow(&replica(&OPS[..3])).is_err());
     }

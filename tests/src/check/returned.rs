@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_gets_more_than_twice_its_share_is_crowded() {
+    fn node_with_more_than_twice_its_share_of_agents_is_a_violation() {
         let (run, seat) = four();
         let wave = |came| {
             let came = BTreeMap::from([(seat, came)]);

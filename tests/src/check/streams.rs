@@ -34,11 +34,13 @@ impl Judge for Checker {
                 let what = match outcome {
                     TcpOutcome::Wrong(what) => what,
                     _ if is_service && member.at % run.case.shape.endpoints != plan.endpoint => {
-                        "it reached a service of another endpoint"
+                        "reached a service of another endpoint"
                     }
-                    _ if is_service && !arrived.insert(*id) => "it reached two services",
-                    TcpOutcome::Refused if !may_fail => "it was refused without a fault",
-                    TcpOutcome::Broken if !may_fail => "it broke without a fault",
+                    _ if is_service && !arrived.insert(*id) => "reached two services",
+                    TcpOutcome::Refused if !may_fail => {
+                        "was refused although no fault was injected"
+                    }
+                    TcpOutcome::Broken if !may_fail => "was reset although no fault was injected",
                     TcpOutcome::Complete | TcpOutcome::Refused | TcpOutcome::Broken => continue,
                 };
                 let detail = format!("TCP connection {id} at {}: {what}", member.name());

@@ -210,7 +210,7 @@ mod tests {
     use core::time::Duration;
 
     #[test]
-    fn what_is_promised_is_what_is_measured_unless_something_else_is_asked_for() {
+    fn default_benchmark_measures_the_speed_targets() {
         #[derive(clap::Parser)]
         struct Cli {
             #[command(flatten)]

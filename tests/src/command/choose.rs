@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_of_a_choice_are_words_of_a_shell() {
+    fn case_options_are_quoted_for_the_shell() {
         let options = CaseOptions {
             scenario: Some("my case.yaml".into()),
             lasts: Some(Span::secs(90)),

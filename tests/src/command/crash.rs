@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_goes_on_where_a_panic_ends_what_is_played() {
+    fn panic_in_a_run_is_passed_to_the_callback() {
         install_hook(false);
         let (sender, receiver) = mpsc::channel();
         thread::spawn(move || {
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_told_of_a_panic_in_an_object() {
+    fn panic_is_reported_as_a_json_object() {
         let (message, location) = ("no".into(), "core/src/x.rs:1".into());
         let panic = Panic { message, location };
         let object = panic.json(&failure());

@@ -360,7 +360,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_is_said_as_one() {
+    fn nouns_are_pluralized_unless_the_count_is_one() {
         assert_eq!(pluralize(1_u64, "process"), "1 process");
         assert_eq!(pluralize(2_u64, "process"), "2 processes");
         assert_eq!(pluralize(0_usize, "seed"), "0 seeds");

@@ -57,7 +57,8 @@ impl Browser {
         let stream = TcpStream::connect(url.split('/').nth(2).expect("the URL has a host"));
         let stream = stream.expect("the browser accepts connections");
         stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
-        let (socket, _) = tungstenite::client(url, stream).expect("the browser speaks WebSocket");
+        let (socket, _) =
+            tungstenite::client(url, stream).expect("the browser accepts the WebSocket handshake");
         let problems = Vec::new();
         let mut browser =
             Self { socket, session: None, commands: 0, loads: 0, problems, process, profile };

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_is_read_and_a_title_is_not() {
+    fn status_row_is_parsed_and_the_header_row_is_not() {
         let line = "  node-2    exited with 0  -          -        127.0.0.1:1       127.0.0.1:2  \
                     127.0.0.1:3       127.0.0.1:4";
         let found = row(line, 2).unwrap();

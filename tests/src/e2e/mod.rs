@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_port_is_read_from_text_and_from_json() {
+    fn listening_address_is_parsed_from_both_log_formats() {
         let address = "127.0.0.1:40123".parse().ok();
         assert_eq!(listening("proxy     listening on 127.0.0.1:40123", "proxy"), address);
         assert_eq!(listening("INFO proxy listening addr=127.0.0.1:40123", "proxy"), address);

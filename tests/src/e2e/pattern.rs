@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_byte_is_found() {
+    fn missing_byte_fails_the_pattern_check() {
         let mut bytes = Vec::new();
         Pattern::new(200_000).read_to_end(&mut bytes).unwrap();
         bytes.remove(70_000);

@@ -146,7 +146,7 @@ mod tests {
     use super::describe_gossip;
 
     #[test]
-    fn only_what_nodes_say_to_each_other_is_told() {
+    fn only_gossip_entries_of_a_trace_are_described() {
         let describe = |text| describe_gossip(text).unwrap_or_default();
         let heard = "Datagram { from: 10.1.0.2:8004, gossip: Boot(7) says ping, ack }";
         assert_eq!(describe(heard), "receives: Boot(7) says ping, ack");

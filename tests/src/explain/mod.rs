@@ -211,7 +211,7 @@ mod tests {
     use crate::kernel::Trace;
 
     #[test]
-    fn a_request_that_is_missed_and_was_never_made_has_a_story_too() {
+    fn violation_for_an_unsent_request_is_explained_by_the_previous_request() {
         let run = Run::play(Case::default(), Trace::recorded());
         let last = run.case.load.ids(true).last().unwrap();
         let broken = Broken {

@@ -75,7 +75,10 @@ fn over_tcp(stream: &[u8], size: usize) -> Vec<u8> {
     let output = responder.outbox(conn).expect("the connection is open").pieces().flatten();
     let output = output.copied().collect();
     responder.tick(responder.deadline().expect("a connection has a timeout"));
-    assert!(responder.outbox(conn).is_none() && responder.deadline().is_none(), "it is closed");
+    assert!(
+        responder.outbox(conn).is_none() && responder.deadline().is_none(),
+        "the connection is closed after its timeout"
+    );
     output
 }
 

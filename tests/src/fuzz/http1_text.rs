@@ -115,7 +115,7 @@ fn head(choices: &mut Choices, server: bool) -> Vec<u8> {
 
 fn status(choices: &mut Choices) -> StatusCode {
     let code = *choices.pick(&[200, 204, 304, 100, 103, 101, 404, 426, 500, 999]);
-    StatusCode::from_u16(code).expect("from 100 to 999")
+    StatusCode::from_u16(code).expect("the status is between 100 and 999")
 }
 
 /// Generates headers for the test harness to send through the HTTP/1 state machine.

@@ -116,7 +116,7 @@ fn head(choices: &mut Choices, starts: &[&[u8]]) -> Vec<u8> {
         let (name, value) = *choices.pick(&FIELDS);
         match choices.below(8) {
             // An index into the dynamic table, which may be out of range.
-            0 => block.push(0xbe + u8::try_from(choices.below(8)).expect("below eight")),
+            0 => block.push(0xbe + u8::try_from(choices.below(8)).expect("the value is below 8")),
             1 => block.extend_from_slice(choices.bytes(10)),
             // A dynamic table size update, which is valid only at the start of a block.
             2 => block.extend_from_slice(&[0x20]),

@@ -102,7 +102,7 @@ pub(super) fn request(choices: &mut Choices) -> RequestHead {
 /// Generates a response head for the test harness to send through the RPC state machine.
 pub(super) fn response(choices: &mut Choices) -> ResponseHead {
     let code = *choices.pick(&[200, 100, 101, 404, 999]);
-    let status = StatusCode::from_u16(code).expect("from 100 to 999");
+    let status = StatusCode::from_u16(code).expect("the status is between 100 and 999");
     ResponseHead::new(status, b"", head_fields(choices))
 }
 

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_fetched_is_what_was_there_and_takes_memory_of_its_own() {
+    fn fetched_directory_equals_its_source_and_shares_no_memory() {
         for names in [Names::Numbered, Names::Drawn] {
             let there = source(0, 5_000, names);
             let here = fetch(&there);

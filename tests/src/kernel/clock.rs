@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timer_set_by_a_clock_that_drifts_is_never_early_nor_a_nanosecond_late() {
+    fn timer_on_a_drifting_clock_is_exact_to_the_nanosecond() {
         for ppm in [-200_000, -101, -1, 0, 1, 99, 5_000, 1_000_000] {
             let clock = Clock::new(12_345, ppm);
             for world in [0, 1, 999_999, 1_000_003, 3_600_000_000_017] {

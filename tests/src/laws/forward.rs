@@ -184,7 +184,10 @@ impl Subject for Forward {
                 self.remove(conn);
             }
             Action::Finish(conn) => {
-                assert!(self.node_ended || !self.clients.contains(&conn), "a FIN was invented");
+                assert!(
+                    self.node_ended || !self.clients.contains(&conn),
+                    "the forwarder sent a FIN that it did not receive"
+                );
             }
             Action::Done => assert!(self.wires().is_empty() && self.dials.is_empty()),
             Action::Write(_) | Action::Read(_) | Action::Unlisten(_) => {}

@@ -142,7 +142,10 @@ impl Subject for Records {
         seen.event("actions", &action);
         match action {
             Action::Pull(request) => {
-                assert!(self.pulls.iter().all(|other| other.to != request.to), "asked twice");
+                assert!(
+                    self.pulls.iter().all(|other| other.to != request.to),
+                    "a request was sent twice"
+                );
                 self.pulls.push(request);
             }
             Action::Store(batch) => {

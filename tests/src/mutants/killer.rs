@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_the_tests_that_failed_are_told() {
+    fn failed_and_passed_test_names_are_parsed() {
         let stdout = "running 3 tests\ntest a ... ok\ntest b::c ... FAILED\ntest d ... FAILED\n";
         assert_eq!(failed(stdout), ["b::c", "d"]);
         assert_eq!(passed(stdout), ["a"]);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_fails_is_no_run_that_hangs() {
+    fn failed_run_is_distinguished_from_a_timeout() {
         let shell = |script: &str, limit| {
             let mut command = Command::new("sh");
             command.args(["-c", script]);

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_replaces_what_occurs_once() {
+    fn mutant_applies_only_if_its_text_occurs_once() {
         assert_eq!(
             mutant("b", "c").apply("abba"),
             Err("`find` occurs 2 times in core/src/lib.rs, expected once".into())
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flaw_of_a_list_is_told() {
+    fn validation_reports_every_error_in_the_mutant_list() {
         let good = mutant("#![no_std]", "");
         assert_eq!(flaws(std::slice::from_ref(&good), &root()), [""; 0]);
         let bad = Mutant {

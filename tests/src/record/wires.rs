@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_of_other_sizes_read_the_same_and_other_bytes_do_not() {
+    fn unchunking_ignores_chunk_boundaries_but_not_content() {
         let head = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
         let text = |body: &str| unchunked(format!("{head}{body}{head}1\r\nz\r\n").as_bytes());
         let whole = text("4\r\nabcd\r\n0\r\nx: y\r\n\r\n");

@@ -120,7 +120,7 @@ impl ServerCertVerifier for Verifier {
 
 impl KeyProvider for NoFiles {
     fn load_private_key(&self, _: PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, Error> {
-        Err(Error::General("there are no keys to be loaded".into()))
+        Err(Error::General("the simulated provider cannot load private keys".into()))
     }
 }
 

@@ -130,7 +130,7 @@ fn a_certificate_is_replaced_in_the_window_that_the_ca_suggests() {
 }
 
 #[test]
-fn a_window_after_the_expiry_is_not_waited_for() {
+fn renewal_window_after_the_expiry_is_ignored() {
     let mut cluster = with_certificate(Policy::default());
     cluster.ca.issued[0].window = (cluster.wall() + 100 * DAY, cluster.wall() + 101 * DAY);
     cluster.run(80 * DAY);

@@ -66,7 +66,7 @@ fn judge_rough(number: u64, play: &Play) {
 }
 
 #[test]
-fn in_calm_every_request_ends_as_planned_whatever_its_kind() {
+fn all_request_kinds_end_as_planned_without_faults() {
     let (mut seen, mut unlucky) = (BTreeSet::new(), 0);
     for number in 0..100 {
         let play = Scene::new(load(), Calm).play(number);
@@ -78,11 +78,11 @@ fn in_calm_every_request_ends_as_planned_whatever_its_kind() {
         }
     }
     assert_eq!(seen.len(), Kind::ALL.len(), "{seen:?}");
-    assert!(unlucky > 100, "{unlucky} requests were sent behind another");
+    assert!(unlucky > 100, "{unlucky} requests were pipelined");
 }
 
 #[test]
-fn each_kind_alone_ends_as_planned() {
+fn each_request_kind_ends_as_planned_in_isolation() {
     for (number, kind) in (0..).zip(Kind::ALL) {
         let load = Load { requests: 300, ..only(&[kind]) };
         let play = Scene::new(load, Calm).play(number);
@@ -93,14 +93,15 @@ fn each_kind_alone_ends_as_planned() {
 }
 
 #[test]
-fn requests_that_begin_at_their_time_do_so_whether_or_not_answers_come() {
+fn open_loop_requests_start_on_schedule() {
     for number in 0..30 {
         let every = Duration::from_millis(20);
         let load = Load { every: Span(every), ..load() };
         let play = Scene::new(load, Calm).play(number);
         judge_calm(number, &play);
         for record in play.records() {
-            let due = pico_core::Instant::ZERO + every * u32::try_from(record.id).expect("few");
+            let due = pico_core::Instant::ZERO
+                + every * u32::try_from(record.id).expect("the request ID fits in a u32");
             let late = record.began.since(due);
             assert!(due <= record.due && late < Duration::from_millis(1), "{record:#?}");
         }
@@ -108,7 +109,7 @@ fn requests_that_begin_at_their_time_do_so_whether_or_not_answers_come() {
 }
 
 #[test]
-fn in_a_storm_every_request_ends_and_no_byte_is_wrong() {
+fn requests_finish_without_corruption_under_faults() {
     let (mut hits, mut outcomes) = (0, BTreeSet::new());
     for number in 0..200 {
         let named = number % 2 == 0;
@@ -124,7 +125,7 @@ fn in_a_storm_every_request_ends_and_no_byte_is_wrong() {
 }
 
 #[test]
-fn with_a_balancer_between_them_all_ends_as_planned_too() {
+fn requests_end_as_planned_through_a_load_balancer() {
     for number in 0..100 {
         let scene = Scene { balanced: true, ..Scene::new(load(), Calm) };
         let play = scene.play(number);
@@ -132,12 +133,12 @@ fn with_a_balancer_between_them_all_ends_as_planned_too() {
         let passages = play.balancer().passages();
         assert!(passages.iter().all(|passage| passage.made && passage.dials.len() == 1));
         let nodes: BTreeSet<usize> = passages.iter().map(|p| p.dials[0].0).collect();
-        assert_eq!(nodes.len(), 2, "seed {number}: connections are dealt in turn");
+        assert_eq!(nodes.len(), 2, "seed {number}: connections are assigned round-robin");
     }
 }
 
 #[test]
-fn in_a_storm_a_balancer_changes_nothing() {
+fn requests_through_a_load_balancer_finish_without_corruption_under_faults() {
     for number in 0..200 {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(10)) }.play(number);
         judge_rough(number, &play);
@@ -145,7 +146,7 @@ fn in_a_storm_a_balancer_changes_nothing() {
 }
 
 #[test]
-fn a_balancer_retires_a_node_late_and_takes_it_back() {
+fn load_balancer_removes_an_unready_node_after_a_delay_and_restores_it() {
     let scene = Scene { balanced: true, ..Scene::new(Load { requests: 0, ..load() }, Calm) };
     let mut play = scene.set(1);
     let after = |play: &mut Play, millis| {
@@ -155,14 +156,18 @@ fn a_balancer_retires_a_node_late_and_takes_it_back() {
     assert_eq!(after(&mut play, 0), [true, true]);
     let door = play.doors[1];
     play.world.tell(door, true);
-    assert_eq!(after(&mut play, 2_500), [true, true], "it is late");
+    assert_eq!(
+        after(&mut play, 2_500),
+        [true, true],
+        "the load balancer removes a node only after a delay"
+    );
     assert_eq!(after(&mut play, 3_000), [true, false]);
     play.world.tell(door, false);
     assert_eq!(after(&mut play, 1_500), [true, true]);
 }
 
 #[test]
-fn a_balancer_tries_another_node_when_one_cannot_be_dialled() {
+fn load_balancer_tries_another_node_after_a_failed_connect() {
     let mut again = 0;
     for number in 0..60 {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(40)) }.play(number);
@@ -186,7 +191,7 @@ fn found(defect: Defect, load: &Load) -> (usize, usize) {
 }
 
 #[test]
-fn a_client_finds_what_a_service_does_wrong() {
+fn client_detects_each_service_defect() {
     let load = only(&[Kind::Pipelined, Kind::Events, Kind::Upgrade]);
     assert_eq!(found(Defect::None, &load), (0, 0));
     for defect in [Defect::FlipsBit, Defect::PretendsComplete, Defect::Reorders] {
@@ -198,7 +203,7 @@ fn a_client_finds_what_a_service_does_wrong() {
 }
 
 #[test]
-fn a_kind_that_is_switched_off_leaves_all_other_requests_as_they_were() {
+fn disabling_a_request_kind_does_not_change_other_plans() {
     let seed = Seed::from_u64(5);
     let of =
         |load: &Load| -> Vec<Plan> { (0..400).map(|id| Plan::of(&seed, id, load, 3)).collect() };
@@ -215,7 +220,7 @@ fn a_kind_that_is_switched_off_leaves_all_other_requests_as_they_were() {
 }
 
 #[test]
-fn a_request_that_is_dropped_leaves_all_others_where_they_were() {
+fn dropping_a_request_does_not_reassign_other_requests() {
     let ids = |load: &Load, share| {
         let work = Workload::new(Seed::from_u64(1), vec!["one".into()], load.clone());
         Orders::new(work, false, (share, 3), 2, Target::Addresses(Vec::new())).ids

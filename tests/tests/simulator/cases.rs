@@ -3,7 +3,7 @@
 use pico_sim::case::{Case, Fault, Member, Shape, Span, Swarm};
 
 #[test]
-fn a_case_is_read_as_it_was_written() {
+fn case_round_trips_through_yaml() {
     for seed in 0..300 {
         let case = Case::swarm(seed, &Swarm::rough());
         let text = case.text();
@@ -14,14 +14,14 @@ fn a_case_is_read_as_it_was_written() {
 }
 
 #[test]
-fn the_same_seed_draws_the_same_case_and_another_one_another() {
+fn generated_case_is_determined_by_its_seed() {
     let draw = |seed| Case::swarm(seed, &Swarm::rough());
     assert_eq!(draw(7), draw(7));
     assert_ne!(Case { seed: 0, ..draw(7) }, Case { seed: 0, ..draw(8) });
 }
 
 #[test]
-fn a_swarm_draws_every_kind_of_fault() {
+fn swarm_generates_every_kind_of_fault() {
     let mut drawn = std::collections::BTreeSet::new();
     for seed in 0..500 {
         for fault in Case::swarm(seed, &Swarm::rough()).faults {
@@ -32,7 +32,7 @@ fn a_swarm_draws_every_kind_of_fault() {
 }
 
 #[test]
-fn a_value_is_set_by_its_dotted_name() {
+fn value_is_set_by_its_dotted_key() {
     let mut case = Case::default();
     for assignment in ["link.loss=0.25", "shape.agents=9", "heal=2m", "load.kinds=[\"upgrade\"]"] {
         case.set(assignment).expect(assignment);
@@ -43,7 +43,7 @@ fn a_value_is_set_by_its_dotted_name() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_what_is_wrong() {
+fn invalid_case_is_rejected_with_the_reason() {
     for (assignment, why) in [
         ("link.los=1", "unknown key"),
         ("link.loss=2", "between 0 and 1"),
@@ -72,7 +72,7 @@ fn what_makes_no_sense_is_refused_with_what_is_wrong() {
 }
 
 #[test]
-fn hosts_are_named_one_by_one_and_in_groups() {
+fn selectors_match_single_hosts_and_groups() {
     let shape = Shape { zones: 2, balancer: true, ..Shape::default() };
     let of = |who: &str| {
         let hosts = shape.hosts().into_iter().filter(|host| shape.means(who, *host));
@@ -86,7 +86,7 @@ fn hosts_are_named_one_by_one_and_in_groups() {
 }
 
 #[test]
-fn half_of_what_a_swarm_draws_begins_when_clients_have_begun() {
+fn most_generated_faults_start_after_the_warm_up() {
     let (mut before, mut behind) = (0, 0);
     for seed in 0..500 {
         let case = Case::swarm(seed, &Swarm::rough());

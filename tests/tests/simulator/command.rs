@@ -12,11 +12,11 @@ fn sim(arguments: &[&str]) -> Output {
 }
 
 fn code(output: &Output) -> i32 {
-    output.status.code().expect("it ended by itself")
+    output.status.code().expect("the process was not killed by a signal")
 }
 
 fn text(bytes: &[u8]) -> String {
-    String::from_utf8(bytes.to_vec()).expect("it prints text")
+    String::from_utf8(bytes.to_vec()).expect("the output is UTF-8")
 }
 
 /// Parses each line of standard output as JSON.
@@ -32,7 +32,7 @@ fn place(name: &str) -> PathBuf {
 }
 
 fn as_text(path: &Path) -> &str {
-    path.to_str().expect("the build's folders have plain names")
+    path.to_str().expect("the path is UTF-8")
 }
 
 /// Writes a case that always violates an invariant, because its network is too slow to deliver
@@ -45,12 +45,12 @@ fn hopeless(name: &str) -> PathBuf {
                 faults:\n\
                 - { fault: pause, who: agent-1, at: 1s, lasts: 500ms }\n\
                 - { fault: drift, who: agent-0, ppm: 100 }\n";
-    std::fs::write(&path, case).expect("the folder for such files is there");
+    std::fs::write(&path, case).expect("the temporary directory is writable");
     path
 }
 
 #[test]
-fn a_run_in_which_everything_holds_ends_with_0_and_sums_up() {
+fn run_without_violations_prints_a_summary_and_exits_with_0() {
     let output = sim(&["run", "--scenario", "calm", "--for", "3s"]);
     assert_eq!(code(&output), 0, "{output:?}");
     let said = text(&output.stdout);
@@ -58,7 +58,7 @@ fn a_run_in_which_everything_holds_ends_with_0_and_sums_up() {
 }
 
 #[test]
-fn a_seed_draws_a_case_that_fits_into_the_time_that_is_given() {
+fn generated_case_fits_the_requested_duration() {
     for seed in ["1", "2", "3", "4", "5", "6"] {
         let output = sim(&["run", "--seed", seed, "--for", "2s"]);
         assert_eq!(code(&output), 0, "{output:?}");
@@ -66,7 +66,7 @@ fn a_seed_draws_a_case_that_fits_into_the_time_that_is_given() {
 }
 
 #[test]
-fn programs_are_told_in_one_object() {
+fn run_with_json_prints_one_object() {
     let output = sim(&["run", "--seed", "3", "--faults", "off", "--json"]);
     let objects = json(&output);
     assert_eq!(objects.len(), 1);
@@ -89,7 +89,7 @@ fn a_saved_case_replays_to_the_same_hash() {
 }
 
 #[test]
-fn a_broken_invariant_ends_with_1_and_says_what_replays_it() {
+fn violation_exits_with_1_and_prints_the_replay_command() {
     let file = hopeless("broken.yaml");
     let output = sim(&["replay", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
@@ -101,7 +101,7 @@ fn a_broken_invariant_ends_with_1_and_says_what_replays_it() {
 }
 
 #[test]
-fn shrinking_leaves_a_file_that_breaks_the_same_invariant() {
+fn shrunk_case_violates_the_same_invariant() {
     let (file, small) = (hopeless("large.yaml"), place("small.yaml"));
     let output =
         sim(&["shrink", as_text(&file), "-o", as_text(&small), "--budget", "90", "--json"]);
@@ -116,7 +116,7 @@ fn shrinking_leaves_a_file_that_breaks_the_same_invariant() {
 }
 
 #[test]
-fn a_swarm_finds_the_same_whatever_the_number_of_threads() {
+fn swarm_results_do_not_depend_on_the_thread_count() {
     let swarm = |jobs| {
         let seeds = ["swarm", "--seeds", "0..12", "--json", "--all", "--traces", "--jobs", jobs];
         json(&sim(&seeds))
@@ -125,13 +125,13 @@ fn a_swarm_finds_the_same_whatever_the_number_of_threads() {
     assert_eq!(one, three);
     let traced = one.iter().filter(|line| line["trace"].is_string()).count();
     assert_eq!(traced, 12);
-    let last = one.last().expect("it sums up");
+    let last = one.last().expect("the last line is the summary");
     assert_eq!(last["played"], 12);
     assert!(last["coverage"]["connection-reused"].as_u64() > Some(0), "{last}");
 }
 
 #[test]
-fn a_swarm_stops_at_its_first_broken_seed_and_names_it() {
+fn swarm_stops_at_the_first_violation_and_prints_its_seed() {
     let arguments = ["swarm", "--seeds", "7..9999", "--set", "link.rate=20", "--jobs", "2"];
     let output = sim(&[&arguments[..], &["--faults", "off"]].concat());
     assert_eq!(code(&output), 1, "{output:?}");
@@ -142,7 +142,7 @@ fn a_swarm_stops_at_its_first_broken_seed_and_names_it() {
 }
 
 #[test]
-fn what_happened_to_a_request_is_told_in_a_screenful() {
+fn explain_traces_a_request_concisely() {
     let story = ["explain", "--scenario", "calm", "--for", "3s", "--request", "2"];
     let output = sim(&story);
     assert_eq!(code(&output), 0, "{output:?}");
@@ -159,7 +159,7 @@ fn what_happened_to_a_request_is_told_in_a_screenful() {
 }
 
 #[test]
-fn how_a_failure_came_about_is_told_about_its_request() {
+fn explain_traces_the_request_of_a_violation() {
     let file = hopeless("told.yaml");
     let output = sim(&["explain", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
@@ -168,16 +168,17 @@ fn how_a_failure_came_about_is_told_about_its_request() {
 }
 
 #[test]
-fn a_report_is_one_page_that_needs_nothing_else() {
+fn report_is_a_self_contained_html_page() {
     let page = place("report.html");
     let output = sim(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);
     assert_eq!(json(&output)[0]["seed"], 6);
-    let html = std::fs::read_to_string(&page).expect("it was written");
+    let html = std::fs::read_to_string(&page).expect("the report was written");
     for outside in ["http://", "https://", " src=", "@import", "url("] {
         assert!(!html.contains(outside), "the page asks for {outside}");
     }
     let data = html.split("id=\"data\">").nth(1).and_then(|rest| rest.split("</script>").next());
-    let data: Value = serde_json::from_str(data.expect("it holds data")).expect("as JSON");
+    let data: Value =
+        serde_json::from_str(data.expect("the page embeds its data")).expect("the data is JSON");
     assert!(data["requests"].as_array().is_some_and(|all| !all.is_empty()));
     assert!(data["messages"].as_array().is_some_and(|all| !all.is_empty()));
     let lanes = data["lanes"].as_array().map(Vec::len);
@@ -185,7 +186,7 @@ fn a_report_is_one_page_that_needs_nothing_else() {
 }
 
 #[test]
-fn a_benchmark_says_how_fast_it_was() {
+fn speed_benchmark_reports_the_event_rate() {
     let load = ["--scenario", "load", "--agents", "2", "--rate", "5"];
     let gossip = ["--scenario", "gossip", "--nodes", "3"];
     let swarm = ["--scenario", "swarm", "--seeds", "1"];
@@ -200,7 +201,7 @@ fn a_benchmark_says_how_fast_it_was() {
 }
 
 #[test]
-fn a_benchmark_of_gossip_says_how_long_things_took_beside_what_is_promised() {
+fn gossip_benchmark_reports_durations_with_their_targets() {
     let small = ["--nodes", "4", "--runs", "2", "--endpoints", "30", "--changes", "50"];
     for scenario in ["convergence", "suspicion", "detection", "heal", "join", "churn"] {
         let output = sim(&[&["bench", "--json", "--scenario", scenario], &small[..]].concat());
@@ -236,7 +237,7 @@ fn a_benchmark_of_gossip_says_how_long_things_took_beside_what_is_promised() {
 }
 
 #[test]
-fn a_benchmark_of_gossip_counts_what_should_not_be_and_what_it_costs() {
+fn gossip_benchmark_reports_false_deaths_and_idle_bandwidth() {
     let small = ["--nodes", "10", "--runs", "1", "--watch", "60s"];
     for (scenario, what) in [
         ("false-deaths", "held dead in 0 node-hours"),
@@ -254,7 +255,7 @@ fn a_benchmark_of_gossip_counts_what_should_not_be_and_what_it_costs() {
 }
 
 #[test]
-fn a_benchmark_of_memory_says_what_an_endpoint_takes_beside_what_is_promised() {
+fn memory_benchmark_reports_bytes_per_endpoint_with_the_target() {
     let small = ["--nodes", "2", "--endpoints", "20000", "--names", "drawn"];
     let output = sim(&[&["bench", "--json", "--scenario", "memory"], &small[..]].concat());
     assert_eq!(code(&output), 0, "{output:?}");
@@ -266,16 +267,17 @@ fn a_benchmark_of_memory_says_what_an_endpoint_takes_beside_what_is_promised() {
 }
 
 #[test]
-fn every_scenario_is_listed_with_its_sentence() {
+fn scenarios_command_lists_the_built_in_scenarios() {
     let output = sim(&["scenarios", "--json"]);
     let names: Vec<Value> = json(&output).iter().map(|it| it["name"].clone()).collect();
     assert!(names.contains(&"zone-loss".into()) && names.len() >= 7, "{names:?}");
 }
 
 #[test]
-fn what_cannot_be_done_is_one_line_and_2() {
+fn usage_error_prints_one_line_and_exits_with_2() {
     let bad = place("bad.yaml");
-    std::fs::write(&bad, "seed: 1\nfaults:\n  - fault: flood\n").expect("it can be written");
+    std::fs::write(&bad, "seed: 1\nfaults:\n  - fault: flood\n")
+        .expect("the case file can be written");
     let bad = as_text(&bad);
     for (arguments, why) in [
         (&["replay", "no/such/file.yaml"][..], "no/such/file.yaml"),
@@ -322,7 +324,7 @@ fn both(arguments: &[&str]) -> (String, Value) {
 }
 
 #[test]
-fn a_run_tells_plain_requests_before_while_and_after_a_zone_is_gone() {
+fn summary_reports_requests_before_during_and_after_a_zone_loss() {
     let (said, object) = both(&["run", "--scenario", "zone-loss"]);
     for part in ["before the faults", "during the faults", "after the faults", "over 1 s"] {
         assert!(said.contains(part), "{part:?} is missing in: {said}");
@@ -341,7 +343,7 @@ fn a_run_tells_plain_requests_before_while_and_after_a_zone_is_gone() {
 }
 
 #[test]
-fn a_run_tells_how_soon_agents_are_back_and_how_evenly_before_all_are_told_to_stop() {
+fn summary_reports_reconnection_time_and_tunnel_distribution() {
     let (said, object) = both(&["run", "--scenario", "node-loss"]);
     assert!(said.contains("node-1 died at 40.0 s with "), "{said}");
     assert!(
@@ -359,7 +361,7 @@ fn a_run_tells_how_soon_agents_are_back_and_how_evenly_before_all_are_told_to_st
 }
 
 #[test]
-fn all_nodes_are_restarted_however_many_there_are() {
+fn rolling_restart_covers_all_nodes_of_a_resized_cluster() {
     let rolling = ["run", "--scenario", "rolling-nodes", "--nodes", "3", "--for", "4m"];
     let (_, object) = both(&rolling);
     let told: Vec<_> = object["returns"].as_array().expect("a list").iter().collect();
@@ -369,14 +371,14 @@ fn all_nodes_are_restarted_however_many_there_are() {
 }
 
 #[test]
-fn where_nobody_asks_for_anything_nothing_is_said_of_answers() {
+fn summary_omits_latencies_if_there_are_no_requests() {
     let (said, object) = both(&["run", "--scenario", "bad-link", "--gossip"]);
     assert!(said.starts_with("0 requests ") && !said.contains(" ms"), "{said}");
     assert_eq!(object["took_s"]["median"], Value::Null);
 }
 
 #[test]
-fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_follows_from() {
+fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     let explain = ["explain", "--scenario", "zone-loss", "--request"];
     // Find a request that was sent just after the zone failed and was retried.
     let again = (330..400).map(|number: u32| number.to_string()).find(|number| {
@@ -384,14 +386,17 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
         let said = String::from_utf8_lossy(&said);
         said.matches(" forwarded it to ").count() == 2 && said.contains("response from service-0/0")
     });
-    let (said, object) = both(&[&explain[..], &[&again.expect("there is one")]].concat());
+    let (said, object) = both(&[&explain[..], &[&again.expect("the value exists")]].concat());
     assert!(said.contains("zone-1 loses power") && said.contains("closed the tunnel"), "{said}");
     let lines = object["lines"].as_array().expect("a list");
-    let last = lines.iter().rfind(|line| line["who"] == "client-0").expect("it has an answer");
+    let last = lines
+        .iter()
+        .rfind(|line| line["who"] == "client-0")
+        .expect("the client received a response");
     // Follow the chain of causes from the client's response back to its request.
     let mut way = vec![last];
     while let Some(because) = way[way.len() - 1]["because"].as_u64() {
-        let because = usize::try_from(because).expect("a line's number");
+        let because = usize::try_from(because).expect("the line index fits in a usize");
         way.push(&lines[because - 1]);
     }
     let whos: Vec<&str> = way.iter().filter_map(|line| line["who"].as_str()).collect();
@@ -404,7 +409,7 @@ fn a_story_tells_who_got_the_request_which_faults_strike_it_and_what_each_line_f
 }
 
 #[test]
-fn what_is_broken_is_said_in_words_and_shown_as_the_code_shows_it_with_the_trace_only() {
+fn violation_includes_debug_output_only_with_trace() {
     let file = hopeless("words.yaml");
     let (said, object) = both(&["replay", as_text(&file)]);
     let detail = object["broken"]["detail"].as_str().expect("text");
@@ -413,18 +418,18 @@ fn what_is_broken_is_said_in_words_and_shown_as_the_code_shows_it_with_the_trace
         assert!(!text.contains(" { ") && !text.contains("Plan"), "{text}");
     }
     let traced = text(&sim(&["replay", as_text(&file), "--trace"]).stdout);
-    assert!(traced.contains("debug data: Record {"), "the dump is with the trace");
+    assert!(traced.contains("debug data: Record {"), "--trace must print the debug data");
 }
 
 #[test]
-fn lists_are_set_as_they_are_written_in_a_file() {
+fn set_option_accepts_yaml_lists() {
     let show = ["run", "--seed", "1", "--show", "--json"];
     let object = json(&sim(&[&show[..], &["--set", "load.kinds=[upgrade, events]"]].concat()));
     assert_eq!(object[0]["load"]["kinds"], serde_json::json!(["upgrade", "events"]));
 }
 
 #[test]
-fn what_does_not_fit_in_a_file_is_named_by_its_key_and_in_no_words_of_code() {
+fn case_file_error_names_the_key_and_no_rust_types() {
     let bad = place("key.yaml");
     for (case, key) in [
         ("load: { requests: many }\n", "load.requests: "),
@@ -435,7 +440,7 @@ fn what_does_not_fit_in_a_file_is_named_by_its_key_and_in_no_words_of_code() {
         ),
         ("heal: 5s\nfaults:\n- { fault: crash, who: node-0, at: 9s }\n", "node-0 crashes, at 9"),
     ] {
-        std::fs::write(&bad, case).expect("it can be written");
+        std::fs::write(&bad, case).expect("the case file can be written");
         let output = sim(&["replay", as_text(&bad)]);
         let said = text(&output.stderr);
         assert_eq!((code(&output), said.lines().count()), (2, 1), "{said}");

@@ -9,28 +9,34 @@ use std::path::Path;
 use std::sync::Mutex;
 
 #[test]
-fn a_swarm_comes_to_every_coverage_point_and_breaks_nothing() {
+fn swarm_reaches_every_coverage_point_without_violations() {
     // Random seeds only occasionally drain a node while it forwards an upgraded connection to
     // another node. The `rolling-nodes` scenario always does, so run it first.
-    let rolling = scenario::find(Path::new("rolling-nodes")).expect("there is such a scenario");
+    let rolling = scenario::find(Path::new("rolling-nodes")).expect("the scenario exists");
     let (run, all) = sometimes::play(rolling, Trace::default());
     assert!(run.broken().is_none() && all.has(Point::DrainForwarded), "{all:?}");
     let all = Mutex::new(all);
     let missed = || {
-        let all = all.lock().expect("nobody has failed");
+        let all = all.lock().expect("no other thread has panicked");
         Point::ALL.iter().filter(|point| !all.has(**point)).collect::<Vec<_>>()
     };
     let seeds = RARE.into_iter().chain(SEEDS.filter(|seed| !RARE.contains(seed)));
     effort::on_all_cores(seeds.take_while(|_| effort::is_full() || !missed().is_empty()), |seed| {
         let (run, reached) = sometimes::play(Case::swarm(seed, &Swarm::rough()), Trace::default());
-        assert!(run.broken().is_none(), "seed {seed}: {}", run.broken().expect("it broke"));
-        reached.points().for_each(|point| all.lock().expect("nobody has failed").add(point));
+        assert!(
+            run.broken().is_none(),
+            "seed {seed}: {}",
+            run.broken().expect("an invariant was violated")
+        );
+        reached
+            .points()
+            .for_each(|point| all.lock().expect("no other thread has panicked").add(point));
     });
-    assert!(missed().is_empty(), "no run came to {:?}", missed());
+    assert!(missed().is_empty(), "no run reached {:?}", missed());
 }
 
 #[test]
-fn a_point_is_reached_by_the_run_that_comes_to_it_and_by_no_other() {
+fn coverage_points_do_not_leak_between_runs() {
     sometimes::note(Point::NotStarted);
     let calm = || Case::swarm(0, &Swarm::calm());
     let (_, one) = sometimes::play(calm(), Trace::default());

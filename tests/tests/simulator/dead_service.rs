@@ -7,7 +7,7 @@ use pico_sim::run::Run;
 use std::collections::BTreeSet;
 
 #[test]
-fn of_two_agents_at_two_nodes_each_one_whose_service_is_gone_costs_next_to_nothing() {
+fn few_requests_fail_while_one_of_two_services_is_down() {
     let mut failed = 0;
     for (seed, nodes) in (1..=4).flat_map(|seed| [2, 3].map(|nodes| (seed, nodes))) {
         let shape = Shape { nodes, agents: 2, endpoints: 1, clients: 4, ..Shape::default() };
@@ -29,9 +29,10 @@ fn of_two_agents_at_two_nodes_each_one_whose_service_is_gone_costs_next_to_nothi
 }
 
 #[test]
-fn retry_for_saves_the_requests_that_arrive_while_the_only_service_restarts() {
+fn retry_for_holds_requests_while_the_only_service_restarts() {
     let unreachable = |retry_for| {
-        let mut case = pico_sim::scenario::find("restarting-service".as_ref()).expect("it exists");
+        let mut case =
+            pico_sim::scenario::find("restarting-service".as_ref()).expect("the scenario exists");
         case.shape.retry_for = retry_for;
         let run = crate::kit::play(case);
         let records = crate::kit::records(&run).into_iter();

@@ -8,14 +8,19 @@ use std::fs;
 use std::path::PathBuf;
 
 #[test]
-fn every_case_in_which_something_was_found_holds() {
+fn invariants_hold_in_every_regression_case() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../found");
-    let files: Vec<_> = fs::read_dir(folder).expect("there are cases").collect();
+    let files: Vec<_> =
+        fs::read_dir(folder).expect("the directory of regression cases exists").collect();
     assert!(files.len() >= 2, "{files:?}");
     effort::on_all_cores(files.into_iter(), |file| {
-        let path = file.expect("it can be listed").path();
+        let path = file.expect("the directory can be listed").path();
         let case = Case::load(&path).unwrap_or_else(|error| panic!("{error}"));
         let run = Run::play(case, Trace::default());
-        assert!(run.broken().is_none(), "{path:?}: {}", run.broken().expect("it broke"));
+        assert!(
+            run.broken().is_none(),
+            "{path:?}: {}",
+            run.broken().expect("an invariant was violated")
+        );
     });
 }

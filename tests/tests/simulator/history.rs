@@ -11,7 +11,7 @@ use std::path::Path;
 
 fn play(case: Case) -> Run {
     let run = Run::play(case, Trace::default());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
     run
 }
 
@@ -22,8 +22,8 @@ fn scenario(name: &str) -> Case {
 #[test]
 fn outages_are_explained_and_reported_although_every_node_dies_in_turn() {
     let run = play(scenario("webhook"));
-    let life = run.cast.of(Role::Node).last().expect("there are nodes");
-    let history = run.node(life).and_then(|node| node.history()).expect("it keeps a history");
+    let life = run.cast.of(Role::Node).last().expect("the run has nodes");
+    let history = run.node(life).and_then(|node| node.history()).expect("the node keeps a history");
     let reasons = ["agent_killed", "network_lost", "shutdown", "agent_killed"];
     for (index, reason) in reasons.into_iter().enumerate() {
         let id = format!("endpoint-{index}").parse().expect("the name is valid");

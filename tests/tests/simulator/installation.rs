@@ -17,18 +17,18 @@ fn all_hold(swarm: &Swarm, seeds: core::ops::Range<u64>) {
 }
 
 #[test]
-fn all_invariants_hold_while_nothing_goes_wrong() {
+fn all_invariants_hold_without_faults() {
     all_hold(&Swarm::calm(), 0..200);
 }
 
 #[test]
-fn all_invariants_hold_at_one_node_while_everything_goes_wrong() {
+fn all_invariants_hold_on_a_single_node_with_faults() {
     all_hold(&Swarm::rough().of(1), 0..300);
 }
 
 /// The coverage test in `coverage.rs` checks the invariants for more seeds.
 #[test]
-fn all_invariants_hold_in_clusters_while_everything_goes_wrong() {
+fn all_invariants_hold_in_clusters_with_faults() {
     all_hold(&Swarm::rough(), 500..550);
 }
 

@@ -19,7 +19,7 @@ fn hushed_up(told: &Case, real: impl FnOnce(&mut Case)) -> Run {
 /// Finishes a run, asserts that it violates the invariant `number`, and returns the details.
 fn objection(mut run: Run, number: u8) -> String {
     run.live();
-    let broken = run.broken().expect("somebody objects");
+    let broken = run.broken().expect("a checker reports a violation");
     assert_eq!(broken.invariant.number, number, "{broken}");
     broken.detail.clone()
 }
@@ -46,7 +46,7 @@ fn door(at: usize) -> SocketAddr {
 }
 
 #[test]
-fn a_cluster_that_stays_in_two_after_heal_is_not_the_truth() {
+fn partition_that_outlasts_heal_violates_convergence() {
     let run = hushed_up(&lossy(), |case| {
         case.heal = Span::secs(3_600);
         case.faults.push(cut("node-0", "node-1,node-2", Span::secs(20), Span::secs(3_000)));
@@ -56,7 +56,7 @@ fn a_cluster_that_stays_in_two_after_heal_is_not_the_truth() {
 }
 
 #[test]
-fn a_log_that_never_arrives_is_not_the_truth() {
+fn unreplicated_log_violates_convergence() {
     let churn = Fault::Churn { who: "node-0".into(), at: Span::secs(20), endpoints: 20_000 };
     let run = hushed_up(&Case { faults: vec![churn], ..gossip() }, |case| {
         case.heal = Span::secs(3_600);
@@ -69,7 +69,7 @@ fn a_log_that_never_arrives_is_not_the_truth() {
 }
 
 #[test]
-fn nodes_that_know_each_other_have_to_when_those_that_could_be_joined_are_gone() {
+fn nodes_must_converge_even_after_all_seed_nodes_have_died() {
     let gone = |at: usize| Fault::Crash {
         who: format!("node-{at}"),
         at: Span::secs(20),
@@ -90,7 +90,7 @@ fn nodes_that_know_each_other_have_to_when_those_that_could_be_joined_are_gone()
 }
 
 #[test]
-fn packets_that_nobody_sent_and_nobody_understands_come_from_strangers() {
+fn malformed_packet_without_a_fault_violates_isolation() {
     let mut run = hushed_up(&gossip(), |_| {});
     run.warm_up();
     run.world.inject(door(98), door(0), b"nonsense");
@@ -99,7 +99,7 @@ fn packets_that_nobody_sent_and_nobody_understands_come_from_strangers() {
 }
 
 #[test]
-fn whoever_suspects_somebody_was_moved_to_it_if_there_are_strangers_alone() {
+fn suspicion_without_a_disruptive_fault_violates_isolation() {
     let run = hushed_up(&gossip(), |case| {
         let (at, lasts) = (Span::secs(10), Span::secs(2));
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
@@ -109,7 +109,7 @@ fn whoever_suspects_somebody_was_moved_to_it_if_there_are_strangers_alone() {
 }
 
 #[test]
-fn whoever_suspects_somebody_long_after_heal_is_not_quiet() {
+fn suspicion_long_after_heal_is_a_violation() {
     let told = Case { faults: vec![Fault::Drift { who: "node-0".into(), ppm: 1 }], ..gossip() };
     let run = hushed_up(&told, |case| {
         case.heal = Span::secs(3_600);
@@ -121,14 +121,14 @@ fn whoever_suspects_somebody_long_after_heal_is_not_quiet() {
 }
 
 #[test]
-fn a_datagram_that_no_way_carries_is_too_long() {
+fn datagram_above_the_mtu_is_a_violation() {
     let run = hushed_up(&gossip(), |case| case.link.mtu = 60);
     let detail = objection(run, 5);
     assert!(detail.contains("too long"), "{detail}");
 }
 
 #[test]
-fn agents_that_are_not_back_half_a_minute_after_their_node_died_are_missed() {
+fn agent_without_a_tunnel_30_seconds_after_a_node_crash_is_a_violation() {
     let shape =
         Shape { nodes: 2, agents: 6, tunnels: 1, endpoints: 1, clients: 1, ..Shape::default() };
     let crash =
@@ -151,7 +151,7 @@ fn asked() -> Case {
 }
 
 #[test]
-fn an_operator_who_waits_for_longer_than_any_time_out_is_told_too_late() {
+fn late_status_response_is_a_violation() {
     let run = hushed_up(&asked(), |case| {
         let (at, lasts) = (Span::secs(20), Span::secs(30));
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
@@ -161,7 +161,7 @@ fn an_operator_who_waits_for_longer_than_any_time_out_is_told_too_late() {
 }
 
 #[test]
-fn an_operator_whose_questions_never_end_is_not_told() {
+fn unfinished_status_query_is_a_violation() {
     let run = hushed_up(&asked(), |case| {
         case.heal = Span::secs(3_600);
         case.faults.push(cut("operator", "node-0", Span::secs(30), Span::secs(3_000)));

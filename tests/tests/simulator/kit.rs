@@ -8,7 +8,7 @@ use pico_sim::run::Run;
 /// Runs a case and asserts that no invariant is violated.
 pub(crate) fn play(case: Case) -> Run {
     let run = Run::play(case, Trace::recorded());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
     run
 }
 

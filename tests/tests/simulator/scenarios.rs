@@ -13,16 +13,21 @@ use std::path::PathBuf;
 fn every_invariant_holds_in_every_scenario() {
     effort::on_all_cores(scenario::ALL.iter(), |scenario| {
         let run = Run::play(scenario.case(), Trace::default());
-        assert!(run.broken().is_none(), "{}: {}", scenario.name, run.broken().expect("it broke"));
+        assert!(
+            run.broken().is_none(),
+            "{}: {}",
+            scenario.name,
+            run.broken().expect("an invariant was violated")
+        );
     });
 }
 
 #[test]
-fn every_file_of_a_scenario_is_in_the_table() {
+fn every_scenario_file_is_a_built_in_scenario() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
-    let files = fs::read_dir(folder).expect("there are scenarios");
+    let files = fs::read_dir(folder).expect("the directory of scenarios exists");
     let mut names: Vec<_> = files
-        .map(|file| file.expect("it can be listed").path())
+        .map(|file| file.expect("the directory can be listed").path())
         .map(|path| path.file_stem().expect("a file").to_string_lossy().into_owned())
         .collect();
     names.sort();
@@ -43,11 +48,12 @@ fn span(case: &Case, fault: &Fault) -> Option<(Duration, Duration)> {
 }
 
 #[test]
-fn load_is_offered_before_while_and_after_whatever_goes_wrong() {
+fn scenario_load_runs_before_during_and_after_the_faults() {
     let asked = scenario::ALL.iter().map(|scenario| (scenario.name, scenario.case()));
     for (name, case) in asked.filter(|(_, case)| !case.shape.gossip_only) {
         let each = case.load.requests / case.shape.clients as u64;
-        let every = u32::try_from(each).expect("not so many") * case.load.every.0;
+        let every =
+            u32::try_from(each).expect("the request count fits in a u32") * case.load.every.0;
         let (begins, ends) = (case.warm_up.0, case.warm_up.0 + every);
         assert!(ends <= case.heal.0 + Duration::from_secs(1), "{name}: {ends:?}");
         for (from, to) in case.faults.iter().filter_map(|fault| span(&case, fault)) {

@@ -4,7 +4,7 @@ use pico_sim::case::{Case, Fault, Kind, Span, Swarm};
 use pico_sim::shrink::shrink;
 
 #[test]
-fn only_what_a_failure_needs_is_left() {
+fn shrinking_keeps_only_what_the_failure_requires() {
     let mut case = Case::swarm(3, &Swarm::rough());
     case.shape.agents = 3;
     case.shape.clients = 2;
@@ -44,7 +44,7 @@ fn only_what_a_failure_needs_is_left() {
 }
 
 #[test]
-fn a_budget_is_kept() {
+fn shrinking_stops_at_its_budget() {
     let case = Case::swarm(3, &Swarm::rough());
     let mut calls = 0;
     let shrunk = shrink(case, 7, |_| {

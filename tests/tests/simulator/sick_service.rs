@@ -19,7 +19,7 @@ fn scenario(name: &str) -> Case {
 fn live(case: Case) -> Run {
     let mut run = Run::new(case, Trace::default());
     run.live();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("it broke"));
+    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
     run
 }
 

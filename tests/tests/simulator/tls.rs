@@ -22,7 +22,7 @@ fn stall(lasts: Option<Span>) -> Fault {
 }
 
 #[test]
-fn a_run_with_tls_replays() {
+fn run_with_tls_is_deterministic() {
     let [one, two] = [(); 2].map(|()| play(case(Vec::new())));
     assert_eq!(one.world.trace().sum(), two.world.trace().sum());
     assert!(one.world.trace().lines().iter().any(|line| line.contains("Negotiated")));
@@ -30,7 +30,7 @@ fn a_run_with_tls_replays() {
 }
 
 #[test]
-fn who_is_in_a_handshake_when_a_node_stops_is_answered() {
+fn client_in_a_handshake_is_served_during_shutdown() {
     let stop = Fault::Stop { who: "node-0".into(), at: Span::secs(3), back: None, apart: None };
     let mut case = case(vec![stall(Some(Span::secs(4))), stop]);
     case.shape.drain_delay = Span::default();
@@ -42,7 +42,7 @@ fn who_is_in_a_handshake_when_a_node_stops_is_answered() {
 }
 
 #[test]
-fn who_stalls_in_a_handshake_is_let_go_and_nobody_else() {
+fn stalled_handshake_times_out_without_affecting_other_clients() {
     let run = play(case(vec![stall(None)]));
     let records = records(&run);
     let lost = records.iter().filter(|record| !complete(record)).count();
@@ -52,7 +52,7 @@ fn who_stalls_in_a_handshake_is_let_go_and_nobody_else() {
 }
 
 #[test]
-fn more_handshakes_than_may_be_at_a_port_wait_their_turn() {
+fn handshakes_above_the_port_limit_are_queued() {
     let mut case = case(Vec::new());
     case.shape.workers = 1;
     // Open 64 connections at once, each of which stalls for two seconds during its handshake.
@@ -64,13 +64,13 @@ fn more_handshakes_than_may_be_at_a_port_wait_their_turn() {
     assert!(records(&play(case.clone())).into_iter().all(complete));
     case.heal = Span::secs(2);
     let mut run = Run::new(case, Trace::default());
-    let worker = run.cast.of(Role::Node).next().expect("there is one").workers()[0];
+    let worker = run.cast.of(Role::Node).next().expect("the value exists").workers()[0];
     run.disturb();
     assert_eq!(run.world.handshakes(worker, Port::Proxy), HANDSHAKES);
 }
 
 #[test]
-fn certificates_do_not_hold_where_the_date_is_wrong_and_are_taken_again_afterwards() {
+fn certificates_are_rejected_only_while_the_date_is_wrong() {
     for back in [false, true] {
         let (who, by) = ("agents".into(), Span::secs(400 * 86_400));
         let wrong = Fault::WrongDate { who, at: Span::default(), lasts: Span::secs(20), by, back };
@@ -80,6 +80,6 @@ fn certificates_do_not_hold_where_the_date_is_wrong_and_are_taken_again_afterwar
         };
         let mut notes = run.world.notes().iter();
         assert!(notes.any(|(_, _, note)| refused(note)), "{:?}", run.world.notes());
-        assert!(complete(records(&run).last().expect("the late one")));
+        assert!(complete(records(&run).last().expect("the late request was sent")));
     }
 }

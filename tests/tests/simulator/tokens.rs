@@ -18,7 +18,7 @@ fn case(lifetime: Span, faults: Vec<Fault>) -> Case {
 }
 
 #[test]
-fn tokens_that_end_are_replaced_under_load_and_tunnels_stay() {
+fn expiring_tokens_are_replaced_under_load_without_closing_tunnels() {
     let run = play(case(Span::secs(30), Vec::new()));
     assert!(records(&run).into_iter().all(complete));
     let went = |note: &Note| {
@@ -31,7 +31,7 @@ fn tokens_that_end_are_replaced_under_load_and_tunnels_stay() {
 }
 
 #[test]
-fn who_has_no_valid_token_is_refused_and_nobody_else() {
+fn only_requests_without_a_valid_token_are_rejected() {
     let mut case = case(Span::secs(86_400), Vec::new());
     case.load.kinds.insert(Kind::Unauthorized);
     let run = play(case);
@@ -59,5 +59,5 @@ fn a_revoked_agent_has_no_tunnel_until_it_has_another_token() {
         lost.iter().all(|began| (19..42).contains(&(began.as_nanos() / 1_000_000_000))),
         "{lost:?}"
     );
-    assert!(complete(all.last().expect("there are some")));
+    assert!(complete(all.last().expect("the run has requests")));
 }

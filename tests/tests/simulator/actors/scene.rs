@@ -117,7 +117,7 @@ impl Scene {
         let client = play.client;
         let over = |world: &World| world.host::<Client>(client).is_over();
         let end = play.world.now() + Duration::from_hours(4);
-        assert!(play.world.run(end, over), "seed {number}: requests without an end");
+        assert!(play.world.run(end, over), "seed {number}: some requests never finished");
         play.world.run(play.world.now() + Duration::from_mins(5), |_| false);
         play
     }
@@ -180,7 +180,7 @@ impl Play {
     }
 
     pub(crate) fn balancer(&self) -> &Balancer {
-        self.world.host(self.balancer.expect("there is one"))
+        self.world.host(self.balancer.expect("the value exists"))
     }
 }
 

@@ -27,7 +27,7 @@ fn lost(stage: &Stage, conn: ConnId, fault: Fault) -> bool {
 }
 
 #[test]
-fn a_silent_peer_that_is_gone_is_found_after_a_minute_and_nine_questions() {
+fn keepalive_detects_a_dead_peer_after_a_minute_and_nine_probes() {
     let mut stage = Stage::of_node(&with(vanishes(5)));
     let (near, far) = stage.connect();
     stage.pass_until(Duration::from_secs(10));
@@ -37,7 +37,7 @@ fn a_silent_peer_that_is_gone_is_found_after_a_minute_and_nine_questions() {
 }
 
 #[test]
-fn a_silent_peer_that_is_there_is_kept_for_hours() {
+fn idle_connection_to_a_live_peer_stays_open_for_hours() {
     let mut stage = Stage::of_node(&with(Vec::new()));
     let (near, far) = stage.connect();
     stage.pass(120 * MINUTE);
@@ -48,7 +48,7 @@ fn a_silent_peer_that_is_there_is_kept_for_hours() {
 }
 
 #[test]
-fn a_cut_that_is_over_before_the_last_question_loses_nobody() {
+fn connection_survives_a_partition_that_ends_before_the_last_probe() {
     for (from, to) in [("client-0", "node-0"), ("node-0", "client-0")] {
         for (lasts, kept) in [(138, true), (145, false)] {
             let faults = vec![cut(from, to, Span::secs(1), Span::secs(lasts))];
@@ -62,7 +62,7 @@ fn a_cut_that_is_over_before_the_last_question_loses_nobody() {
 }
 
 #[test]
-fn a_peer_without_power_is_found_and_one_that_was_started_again_says_so() {
+fn keepalive_times_out_after_power_loss_and_gets_a_reset_after_a_reboot() {
     for (back, fault, from) in [(None, Fault::TimedOut, 150), (Some(70), Fault::Reset, 70)] {
         let mut stage = Stage::of_node(&with(Vec::new()));
         let (_, far) = stage.connect();
@@ -78,7 +78,7 @@ fn a_peer_without_power_is_found_and_one_that_was_started_again_says_so() {
 }
 
 #[test]
-fn what_was_sent_and_not_acknowledged_is_waited_for_instead() {
+fn retransmission_timeout_replaces_keepalive_while_data_is_unacknowledged() {
     let mut stage = Stage::of_node(&with(vanishes(5)));
     let (near, far) = stage.connect();
     stage.left().say(near, b"hello, and no more");
@@ -89,7 +89,7 @@ fn what_was_sent_and_not_acknowledged_is_waited_for_instead() {
 }
 
 #[test]
-fn only_who_accepts_as_pico_does_asks() {
+fn simulated_services_do_not_use_keepalive() {
     let mut stage = Stage::new(&with(vanishes(5)));
     let (near, _) = stage.connect();
     stage.left().say(near, b"hello, and no more");

@@ -29,7 +29,7 @@ fn percent(percent: u32) -> Chance {
 }
 
 #[test]
-fn a_datagram_takes_its_latency_and_arrives_whole() {
+fn datagram_arrives_intact_after_the_link_latency() {
     let mut stage = Stage::new(&calm());
     stage.left().cast(door(RIGHT), &bytes(DATAGRAM_MAX));
     let at = stage.when(|stage| !stage.see(stage.right).saw.is_empty());
@@ -50,7 +50,7 @@ fn a_datagram_above_the_mtu_is_lost() {
 }
 
 #[test]
-fn a_driver_sends_no_datagram_that_is_longer_than_all_ways_carry() {
+fn driver_does_not_send_an_oversized_datagram() {
     let mut stage = Stage::new(&Case { link: Link { mtu: 9_000, ..calm().link }, ..calm() });
     stage.left().cast(door(RIGHT), &bytes(DATAGRAM_MAX + 1));
     stage.pass(MS * 10);
@@ -58,13 +58,13 @@ fn a_driver_sends_no_datagram_that_is_longer_than_all_ways_carry() {
 }
 
 #[test]
-fn jitter_alone_lets_no_datagram_overtake_another() {
+fn jitter_does_not_reorder_datagrams() {
     let (came, _) = arrive(500, Link { jitter: Span::millis(20), ..calm().link });
     assert_eq!(came, (0..500).collect::<Vec<_>>());
 }
 
 #[test]
-fn as_many_datagrams_are_lost_in_rows_as_one_by_one() {
+fn burst_length_does_not_change_the_loss_rate() {
     let rows = |burst| {
         let (came, stage) = arrive(20_000, Link { loss: percent(10), burst, ..calm().link });
         let lost = 20_000 - came.len();
@@ -74,13 +74,13 @@ fn as_many_datagrams_are_lost_in_rows_as_one_by_one() {
         10 * lost / gaps
     };
     let (single, burst) = (rows(1), rows(10));
-    assert!((10..13).contains(&single), "{single} tenths in a row");
-    assert!((80..120).contains(&burst), "{burst} tenths in a row");
+    assert!((10..13).contains(&single), "average burst length is {single} tenths");
+    assert!((80..120).contains(&burst), "average burst length is {burst} tenths");
     assert!(arrive(100, Link { loss: percent(100), burst: 5, ..calm().link }).0.is_empty());
 }
 
 #[test]
-fn datagrams_are_doubled_and_overtaken_as_often_as_the_link_says() {
+fn datagrams_are_duplicated_and_reordered_at_the_configured_rates() {
     let (came, _) = arrive(5_000, Link { duplicate: percent(10), ..calm().link });
     assert!((5_400..5_600).contains(&came.len()), "{}", came.len());
     let (came, _) = arrive(5_000, Link { reorder: percent(10), ..calm().link });
@@ -111,7 +111,7 @@ fn a_corrupt_datagram_differs_in_one_byte() {
 }
 
 #[test]
-fn datagrams_wait_for_their_turn_and_what_finds_no_place_is_lost() {
+fn rate_limited_link_queues_datagrams_and_drops_the_overflow() {
     let link = Link { rate: 100_000, queue: 10_000, ..calm().link };
     let mut stage = Stage::new(&Case { link, ..calm() });
     for _ in 0..100 {
@@ -125,7 +125,7 @@ fn datagrams_wait_for_their_turn_and_what_finds_no_place_is_lost() {
 }
 
 #[test]
-fn each_direction_of_a_way_has_its_own_weather() {
+fn link_degradation_can_affect_one_direction() {
     let link = Link { loss: percent(100), ..calm().link };
     let (from, to, both) = ("clients".into(), "services".into(), false);
     let (at, lasts) = (Span::secs(0), Span::secs(60));
@@ -139,7 +139,7 @@ fn each_direction_of_a_way_has_its_own_weather() {
 }
 
 #[test]
-fn datagrams_may_be_blocked_while_streams_pass_and_the_other_way_round() {
+fn partition_can_block_only_datagrams_or_only_streams() {
     for only in [Traffic::Datagrams, Traffic::Streams, Traffic::All] {
         let (from, to, both) = ("all".into(), "all".into(), true);
         let (at, lasts) = (Span::secs(0), Span::secs(60));
@@ -162,7 +162,7 @@ fn datagrams_may_be_blocked_while_streams_pass_and_the_other_way_round() {
 }
 
 #[test]
-fn datagrams_to_a_paused_host_fill_its_socket_and_those_to_a_dead_one_are_lost() {
+fn datagrams_are_buffered_for_a_paused_host_and_lost_for_a_dead_host() {
     let (at, lasts) = (Span::secs(0), Span::secs(1));
     let pause = Trouble::Pause { who: RIGHT.name(), at, lasts };
     let mut stage = Stage::new(&Case { faults: vec![pause], ..calm() });

@@ -37,7 +37,7 @@ fn a_timer_fires_late_and_never_early() {
 }
 
 #[test]
-fn drift_makes_a_timer_fire_earlier_by_exactly_its_millionths() {
+fn clock_drift_shifts_a_timer_by_its_ppm() {
     let slack = Duration::from_micros(100);
     for ppm in [-5_000, -100, 100, 5_000] {
         let drift = Trouble::Drift { who: "clients".into(), ppm };
@@ -49,7 +49,7 @@ fn drift_makes_a_timer_fire_earlier_by_exactly_its_millionths() {
 }
 
 #[test]
-fn clocks_of_hosts_have_nothing_in_common_and_those_of_one_host_everything() {
+fn state_machines_share_a_clock_only_within_a_host() {
     let mut stage = Stage::new(&calm());
     let neighbour = seat_at(&mut stage.world, LEFT, worker(1), "neighbour");
     let (left, right) = (stage.see(stage.left).now, stage.see(stage.right).now);
@@ -73,7 +73,7 @@ fn a_paused_host_answers_after_its_pause() {
     stage.left().say(near, &bytes(1_000_000));
     stage.pass_until(4_900 * MS);
     let sent = stage.see(stage.left).sent;
-    assert!(sent > 0 && sent < 250_000, "its socket goes on receiving: {sent}");
+    assert!(sent > 0 && sent < 250_000, "the socket must keep receiving: {sent}");
     let saw = stage.see(stage.right);
     assert!(saw.heard.is_empty() && saw.count(|saw| matches!(saw, Saw::Alarm(_))) == 0);
     stage.pass_until(10_000 * MS);
@@ -83,7 +83,7 @@ fn a_paused_host_answers_after_its_pause() {
 }
 
 #[test]
-fn what_lasts_ends_when_the_case_heals() {
+fn faults_end_at_the_heal_time() {
     let lasts = Span::secs(1_000);
     let pause = Trouble::Pause { who: "all".into(), at: Span::secs(1), lasts };
     let mut stage = Stage::new(&Case { heal: Span::secs(3), ..with(vec![pause]) });
@@ -94,7 +94,7 @@ fn what_lasts_ends_when_the_case_heals() {
 }
 
 #[test]
-fn turns_take_time_and_a_slow_host_takes_more() {
+fn turns_take_more_cpu_time_on_a_slow_host() {
     let took = |times| {
         let slow =
             Trouble::Slow { who: RIGHT.name(), at: Span::secs(0), lasts: Span::secs(600), times };
@@ -110,7 +110,7 @@ fn turns_take_time_and_a_slow_host_takes_more() {
 }
 
 #[test]
-fn letters_of_one_machine_stay_in_order_and_those_of_two_need_not() {
+fn messages_are_ordered_only_per_sender() {
     let mut orders = BTreeSet::new();
     for seed in 0..20 {
         let mut stage = Stage::new(&Case { seed, ..calm() });
@@ -137,7 +137,7 @@ fn letters_of_one_machine_stay_in_order_and_those_of_two_need_not() {
 }
 
 #[test]
-fn peers_of_a_process_that_crashes_see_resets_and_the_others_nothing() {
+fn crash_resets_only_the_connections_of_the_crashed_process() {
     let mut stage = Stage::new(&calm());
     let (near, far) = stage.connect();
     let waiting = stage.left().dial(door(RIGHT));
@@ -151,14 +151,17 @@ fn peers_of_a_process_that_crashes_see_resets_and_the_others_nothing() {
     assert!(stage.world.net().was_hit(stage.left, near));
     assert!(stage.world.is_done(stage.right) && !stage.world.is_running(right));
     assert_eq!((stage.world.connections(stage.right), stage.world.net().open()), (0, 0));
-    assert!(!stage.see(stage.right).has(&Saw::Lost(far, Fault::Reset)), "it is dead");
+    assert!(
+        !stage.see(stage.right).has(&Saw::Lost(far, Fault::Reset)),
+        "a crashed process receives no input"
+    );
     let refused = stage.left().dial(door(RIGHT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.left).has(&Saw::Unreachable(refused, Fault::Refused)));
 }
 
 #[test]
-fn a_reset_that_a_cut_swallows_is_made_up_for_when_the_peer_writes() {
+fn reset_lost_in_a_partition_is_resent_when_the_peer_writes() {
     let (from, to) = (RIGHT.name(), LEFT.name());
     let (at, lasts) = (Span::secs(1), Span::secs(2));
     let (both, only, flaps) = (true, pico_sim::case::Traffic::All, None);
@@ -169,14 +172,14 @@ fn a_reset_that_a_cut_swallows_is_made_up_for_when_the_peer_writes() {
     let right = stage.process(RIGHT);
     stage.world.crash(right);
     stage.pass_until(60_000 * MS);
-    assert_eq!(stage.see(stage.left).conns(), [near], "nobody told it");
+    assert_eq!(stage.see(stage.left).conns(), [near], "the reset was lost in the partition");
     stage.left().say(near, b"?");
     stage.pass(MS * 10);
     assert!(stage.see(stage.left).has(&Saw::Lost(near, Fault::Reset)));
 }
 
 #[test]
-fn nobody_hears_of_a_machine_that_lost_its_power_until_it_is_back() {
+fn peers_do_not_notice_a_power_loss_until_the_host_reboots() {
     let mut stage = Stage::new(&calm());
     let (quiet, _) = stage.connect();
     let (near, _) = stage.connect();
@@ -189,7 +192,7 @@ fn nobody_hears_of_a_machine_that_lost_its_power_until_it_is_back() {
     assert_eq!(left.conns().len(), 3, "{:?}", left.saw);
     let before = stage.world.local(right);
     stage.world.revive(right);
-    assert_ne!(stage.world.local(right), before, "its clock began anew");
+    assert_ne!(stage.world.local(right), before, "a reboot restarts the clock");
     stage.right = seat(&mut stage.world, RIGHT);
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Lost(near, Fault::Reset)));
     // The data is retransmitted after 0.2, 0.6, … 12.6 and 25.4 seconds.
@@ -201,7 +204,7 @@ fn nobody_hears_of_a_machine_that_lost_its_power_until_it_is_back() {
 }
 
 #[test]
-fn a_peer_of_a_machine_that_stays_off_gives_up_after_a_quarter_of_an_hour() {
+fn connection_to_a_powered_off_host_times_out_after_15_minutes() {
     let mut stage = Stage::new(&calm());
     let (near, _) = stage.connect();
     let right = stage.process(RIGHT);
@@ -212,7 +215,7 @@ fn a_peer_of_a_machine_that_stays_off_gives_up_after_a_quarter_of_an_hour() {
 }
 
 #[test]
-fn a_revived_process_is_reached_at_the_same_address_by_new_machines() {
+fn restarted_process_keeps_its_address_and_gets_new_state_machines() {
     let mut stage = Stage::new(&calm());
     let (_, _) = stage.connect();
     let (left, old) = (stage.process(LEFT), stage.left);
@@ -220,7 +223,7 @@ fn a_revived_process_is_reached_at_the_same_address_by_new_machines() {
     stage.world.tell(old, 7_u64);
     stage.left().post(Address::Node, 8);
     stage.world.revive(left);
-    assert_eq!(stage.world.local(left), clock, "its machine went on");
+    assert_eq!(stage.world.local(left), clock, "a process restart keeps the host's clock");
     stage.left = seat(&mut stage.world, LEFT);
     assert_ne!(stage.left, old);
     let conn = stage.right().dial(door(LEFT));
@@ -232,7 +235,7 @@ fn a_revived_process_is_reached_at_the_same_address_by_new_machines() {
 }
 
 #[test]
-fn dials_are_counted_on_when_a_process_is_revived() {
+fn dial_index_continues_across_a_restart() {
     let refuse = Trouble::Refuse { who: LEFT.name(), dial: 1 };
     let mut stage = Stage::new(&with(vec![refuse]));
     stage.connect();
@@ -246,7 +249,7 @@ fn dials_are_counted_on_when_a_process_is_revived() {
 }
 
 #[test]
-fn names_are_answered_and_otherwise_while_the_case_says_so() {
+fn dns_answers_change_only_during_a_dns_fault() {
     let ips = vec![RIGHT.ip(), LEFT.ip()];
     let asked = |answer: Option<Answer>, host: &str| {
         let names = answer.map(|answer| {

@@ -270,7 +270,7 @@ impl Stage {
     pub(crate) fn when(&mut self, what: impl Fn(&Self) -> bool) -> Duration {
         let until = self.world.now() + Duration::from_hours(2);
         while !what(self) {
-            assert!(self.world.now() < until, "it never came");
+            assert!(self.world.now() < until, "timed out waiting for the condition");
             let next = self.world.now() + Duration::from_secs(10);
             self.world.run(next, |_| true);
         }
@@ -287,7 +287,7 @@ impl Stage {
             accepted && stage.see(stage.left).has(&Saw::Connected(near))
         });
         let far = self.see(self.right).conns().into_iter().find(|conn| !before.contains(conn));
-        (near, far.expect("it was just accepted"))
+        (near, far.expect("the connection was just accepted"))
     }
 
     pub(crate) fn process(&mut self, member: Member) -> ProcessId {
@@ -319,6 +319,6 @@ pub(crate) const fn worker(at: u16) -> Address {
 
 /// Returns `count` bytes of test data in which nearby bytes differ.
 pub(crate) fn bytes(count: usize) -> Vec<u8> {
-    let byte = |number: usize| u8::try_from(number).expect("it fits a byte");
+    let byte = |number: usize| u8::try_from(number).expect("the value fits in a u8");
     (0..count).map(|at| byte(at % 251) ^ byte(at / 251 % 256)).collect()
 }

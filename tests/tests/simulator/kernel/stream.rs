@@ -19,7 +19,7 @@ fn with(faults: Vec<Trouble>) -> Case {
 }
 
 #[test]
-fn a_dial_takes_a_round_trip_and_bytes_take_half_of_one() {
+fn connect_takes_a_round_trip_and_data_takes_half() {
     let mut stage = Stage::new(&calm());
     let near = stage.left().dial(door(RIGHT));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(near)));
@@ -30,7 +30,7 @@ fn a_dial_takes_a_round_trip_and_bytes_take_half_of_one() {
 }
 
 #[test]
-fn a_dial_where_nobody_listens_is_refused() {
+fn dial_to_a_closed_port_is_refused() {
     let mut stage = Stage::new(&calm());
     let conn = stage.left().dial(SocketAddr::new(RIGHT.ip(), 81));
     let at = stage.when(|stage| stage.see(stage.left).conns().is_empty());
@@ -39,7 +39,7 @@ fn a_dial_where_nobody_listens_is_refused() {
 }
 
 #[test]
-fn a_dial_to_an_address_that_nobody_has_is_given_up_after_two_minutes() {
+fn dial_to_an_unused_address_times_out_after_two_minutes() {
     let mut stage = Stage::new(&calm());
     let conn = stage.left().dial(SocketAddr::from(([10, 9, 9, 9], 80)));
     let at = stage.when(|stage| stage.see(stage.left).conns().is_empty());
@@ -48,7 +48,7 @@ fn a_dial_to_an_address_that_nobody_has_is_given_up_after_two_minutes() {
 }
 
 #[test]
-fn a_dial_that_is_closed_meanwhile_is_never_accepted() {
+fn canceled_dial_is_never_accepted() {
     let mut stage = Stage::new(&calm());
     let conn = stage.left().dial(door(RIGHT));
     stage.pass(MS + MS / 2);
@@ -59,7 +59,7 @@ fn a_dial_that_is_closed_meanwhile_is_never_accepted() {
 }
 
 #[test]
-fn a_syn_that_is_lost_in_a_cut_is_sent_again_after_one_second_and_three() {
+fn lost_syn_is_retransmitted_after_one_and_three_seconds() {
     for (from, to) in [("client-0", "service-0"), ("service-0", "client-0")] {
         let mut stage = Stage::new(&with(vec![cut(from, to, Span::secs(0), Span::millis(1500))]));
         let conn = stage.left().dial(door(RIGHT));
@@ -70,7 +70,7 @@ fn a_syn_that_is_lost_in_a_cut_is_sent_again_after_one_second_and_three() {
 }
 
 #[test]
-fn a_dial_is_refused_or_never_answered_as_the_case_says_and_the_next_one_is_not() {
+fn refuse_and_blackhole_faults_affect_only_the_selected_dial() {
     let who = || "client-0".to_owned();
     let faults = vec![
         Trouble::Refuse { who: who(), dial: 0 },
@@ -116,7 +116,7 @@ fn loss_delays_a_stream_but_loses_none_of_its_bytes() {
 }
 
 #[test]
-fn what_is_sent_during_a_cut_arrives_after_it_heals_with_the_next_retransmission() {
+fn data_sent_during_a_partition_arrives_with_the_next_retransmission() {
     let faults = vec![cut("client-0", "service-0", Span::secs(1), Span::secs(4))];
     let mut stage = Stage::new(&with(faults));
     let (near, _) = stage.connect();
@@ -132,7 +132,7 @@ fn what_is_sent_during_a_cut_arrives_after_it_heals_with_the_next_retransmission
 }
 
 #[test]
-fn a_cut_that_flaps_lets_pass_in_between() {
+fn flapping_partition_passes_traffic_between_outages() {
     let flaps = Some(Span::secs(2));
     let (from, to, at, lasts) = ("clients".into(), "services".into(), Span::secs(0), Span::secs(9));
     let both = true;
@@ -145,11 +145,11 @@ fn a_cut_that_flaps_lets_pass_in_between() {
     let mut stage = Stage::new(&with(faults));
     let conn = stage.left().dial(door(LEFT));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(conn)));
-    assert!(at < MS, "no cut is within a host: {at:?}");
+    assert!(at < MS, "a partition must not affect loopback traffic: {at:?}");
 }
 
 #[test]
-fn a_one_way_cut_stops_the_sender_at_its_window() {
+fn one_way_partition_blocks_the_sender_at_its_window() {
     let faults = vec![cut("service-0", "client-0", Span::secs(1), Span::secs(10))];
     let mut stage = Stage::new(&with(faults));
     let (near, _) = stage.connect();
@@ -163,7 +163,7 @@ fn a_one_way_cut_stops_the_sender_at_its_window() {
 }
 
 #[test]
-fn a_reader_that_reads_nothing_stops_the_writer_and_lets_it_go_on() {
+fn paused_reader_blocks_the_writer_until_reading_resumes() {
     let mut stage = Stage::new(&calm());
     let (near, _) = stage.connect();
     stage.right().listen(false);
@@ -178,7 +178,7 @@ fn a_reader_that_reads_nothing_stops_the_writer_and_lets_it_go_on() {
 }
 
 #[test]
-fn a_stream_keeps_to_the_rate_of_its_way_and_shares_it() {
+fn streams_share_the_link_bandwidth() {
     let link = Link { rate: 10_000, ..calm().link };
     let mut stage = Stage::new(&Case { link, ..calm() });
     let (one, _) = stage.connect();
@@ -192,7 +192,7 @@ fn a_stream_keeps_to_the_rate_of_its_way_and_shares_it() {
 }
 
 #[test]
-fn what_waits_in_a_slow_line_goes_faster_once_the_weather_is_over() {
+fn queued_data_speeds_up_when_link_degradation_ends() {
     let (from, to) = ("clients".into(), "services".into());
     let link = Link { rate: 10_000, ..calm().link };
     let (both, at, lasts) = (false, Span::secs(0), Span::secs(2));
@@ -206,7 +206,7 @@ fn what_waits_in_a_slow_line_goes_faster_once_the_weather_is_over() {
 }
 
 #[test]
-fn zones_are_further_apart_than_hosts_of_one_zone() {
+fn latency_is_higher_between_zones() {
     let mut case = calm();
     case.shape.zones = 2;
     case.link.zone_latency = Span::millis(50);
@@ -221,7 +221,7 @@ fn zones_are_further_apart_than_hosts_of_one_zone() {
 }
 
 #[test]
-fn a_half_closed_stream_still_carries_the_other_half() {
+fn half_closed_stream_still_carries_the_other_direction() {
     let mut stage = Stage::new(&calm());
     let (near, far) = stage.connect();
     stage.left().say(near, b"ask");
@@ -240,7 +240,7 @@ fn a_half_closed_stream_still_carries_the_other_half() {
 }
 
 #[test]
-fn closing_resets_unless_the_fin_was_sent_before() {
+fn close_sends_a_reset_unless_a_fin_was_sent() {
     for finish in [false, true] {
         let mut stage = Stage::new(&calm());
         let (near, far) = stage.connect();
@@ -265,7 +265,7 @@ fn closing_resets_unless_the_fin_was_sent_before() {
 }
 
 #[test]
-fn closing_what_holds_unread_bytes_resets_even_behind_a_fin() {
+fn close_with_unread_data_sends_a_reset_even_after_a_fin() {
     let mut stage = Stage::new(&calm());
     let (near, far) = stage.connect();
     stage.left().listen(false);
@@ -278,21 +278,25 @@ fn closing_what_holds_unread_bytes_resets_even_behind_a_fin() {
 }
 
 #[test]
-fn a_machine_that_is_done_lets_go_of_its_streams_with_a_fin() {
+fn finished_state_machine_closes_its_streams_with_a_fin() {
     let mut stage = Stage::new(&calm());
     let (_, far) = stage.connect();
     stage.left().done();
     stage.pass(MS * 10);
     assert!(stage.see(stage.right).has(&Saw::Eof(far)));
     assert!(stage.world.is_done(stage.left));
-    assert_eq!(stage.world.connections(stage.left), 1, "it held one when it was done");
+    assert_eq!(
+        stage.world.connections(stage.left),
+        1,
+        "one connection was open when the state machine finished"
+    );
     let conn = stage.right().dial(door(LEFT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.right).has(&Saw::Unreachable(conn, Fault::Refused)));
 }
 
 #[test]
-fn a_reset_at_a_byte_ends_both_ends_there() {
+fn reset_fault_breaks_both_ends_at_its_byte_offset() {
     for (byte, way) in [(0, Way::Up), (1, Way::Up), (70_000, Way::Up), (70_000, Way::Down)] {
         let who = "client-0".into();
         let mut stage = Stage::new(&with(vec![Trouble::Reset { who, dial: 1, way, byte }]));
@@ -318,7 +322,7 @@ fn a_reset_at_a_byte_ends_both_ends_there() {
 }
 
 #[test]
-fn a_stall_holds_bytes_back_and_silence_holds_them_for_ever() {
+fn stall_fault_delays_data_for_its_duration_or_forever() {
     for lasts in [Some(Span::secs(3)), None] {
         let fault = Trouble::Stall { who: LEFT.name(), dial: 0, way: Way::Up, byte: 5, lasts };
         let mut stage = Stage::new(&with(vec![fault]));
@@ -340,7 +344,7 @@ fn a_stall_holds_bytes_back_and_silence_holds_them_for_ever() {
 }
 
 #[test]
-fn faults_that_wait_at_a_byte_do_not_happen_after_the_case_has_healed() {
+fn connection_faults_do_not_trigger_after_heal() {
     let who = || LEFT.name();
     let faults = vec![
         Trouble::Reset { who: who(), dial: 0, way: Way::Up, byte: 5 },
@@ -362,7 +366,7 @@ fn faults_that_wait_at_a_byte_do_not_happen_after_the_case_has_healed() {
 }
 
 #[test]
-fn a_sender_that_nobody_acknowledges_gives_up_after_a_quarter_of_an_hour() {
+fn unacknowledged_sender_times_out_after_15_minutes() {
     // A partition in one direction drops the data, and in the other direction the ACKs.
     for (from, to) in [("client-0", "service-0"), ("service-0", "client-0")] {
         let faults = vec![cut(from, to, Span::secs(1), Span::secs(3_600))];
@@ -376,7 +380,7 @@ fn a_sender_that_nobody_acknowledges_gives_up_after_a_quarter_of_an_hour() {
 }
 
 #[test]
-fn a_door_holds_so_many_who_wait_and_the_others_try_again() {
+fn connections_beyond_the_listen_backlog_are_retried() {
     let pause = Trouble::Pause { who: RIGHT.name(), at: Span::millis(1), lasts: Span::millis(500) };
     let mut stage = Stage::new(&with(vec![pause]));
     stage.pass(10 * MS);
@@ -386,14 +390,14 @@ fn a_door_holds_so_many_who_wait_and_the_others_try_again() {
     stage.pass(400 * MS);
     let connected =
         |stage: &Stage| stage.see(stage.left).count(|saw| matches!(saw, Saw::Connected(_)));
-    assert_eq!(connected(&stage), 128, "the system of a paused process answers for it");
+    assert_eq!(connected(&stage), 128, "the kernel completes handshakes for a paused process");
     assert!(stage.see(stage.right).saw.is_empty());
     stage.pass(Duration::from_secs(2));
     assert_eq!((connected(&stage), stage.see(stage.right).conns().len()), (200, 200));
 }
 
 #[test]
-fn whoever_waits_when_a_port_is_closed_is_accepted_and_nobody_after() {
+fn closing_a_port_accepts_its_backlog_and_no_later_connections() {
     let pause = Trouble::Pause { who: RIGHT.name(), at: Span::millis(1), lasts: Span::millis(20) };
     let mut stage = Stage::new(&with(vec![pause]));
     stage.pass(2 * MS);

@@ -41,7 +41,7 @@ fn sum(case: &Case) -> u64 {
 }
 
 #[test]
-fn the_same_case_gives_the_same_run_and_another_seed_another() {
+fn trace_hash_is_determined_by_the_case_and_seed() {
     for seed in 0..10 {
         assert_eq!(sum(&rough(seed)), sum(&rough(seed)), "seed {seed}");
         assert_ne!(sum(&rough(seed)), sum(&rough(seed + 1)), "seed {seed}");
@@ -55,7 +55,7 @@ fn the_hash_of_a_run_is_the_same_on_every_machine_and_in_every_build() {
 }
 
 #[test]
-fn a_fault_that_never_happens_changes_nothing() {
+fn untriggered_fault_does_not_change_the_trace() {
     let who = || "client-1".to_owned();
     let (at, lasts) = (Span::millis(5), Span::secs(5));
     let (from, to, both) = ("clients".to_owned(), "nodes".to_owned(), true);
@@ -81,7 +81,7 @@ fn a_fault_that_never_happens_changes_nothing() {
 }
 
 #[test]
-fn what_befalls_one_host_shifts_nothing_of_another() {
+fn fault_on_one_host_does_not_affect_unrelated_hosts() {
     let who = || "client-0".to_owned();
     let (at, lasts) = (Span::millis(5), Span::secs(5));
     let (from, to, both) = ("client-0".to_owned(), "service-0".to_owned(), true);
@@ -123,7 +123,7 @@ fn what_befalls_one_host_shifts_nothing_of_another() {
 }
 
 #[test]
-fn keeping_the_steps_changes_no_run() {
+fn recording_steps_does_not_change_the_trace_hash() {
     let case = rough(5);
     let (stage, _) = talk(&case, Trace::recorded());
     assert_eq!(stage.world.trace().sum(), sum(&case));
@@ -162,7 +162,7 @@ fn each_input_names_the_step_that_caused_it() {
 }
 
 #[test]
-fn a_letter_from_outside_has_no_cause() {
+fn external_message_has_no_cause() {
     let mut stage = Stage::traced(&calm(), Trace::recorded());
     stage.world.tell(stage.left, 7_u64);
     stage.pass(MS);
