@@ -3,7 +3,7 @@
 # whitespace is not part of it.
 
 # The tunnel RPC
-- name: credit-that-came-is-not-passed-on
+- name: received-credit-is-not-forwarded
   file: core/src/rpc/receive.rs
   find: self.release_credit(id);
   replace: let _ = id;
@@ -13,7 +13,7 @@
   find: self.left += owed;
   replace: self.left += owed / 2;
   killed-by: { tests: [rpc::calls, rpc::laws] }
-- name: a-large-window-is-granted-by-halves
+- name: large-window-delays-credit-until-half-is-used
   file: core/src/rpc/stream.rs
   find: owed < GRANT.min(self.size / 2)
   replace: owed < self.size / 2
@@ -33,29 +33,29 @@
   find: waited.max(span / times)
   replace: waited.min(span / times)
   killed-by: { tests: [rpc::window_growth] }
-- name: a-window-takes-one-byte-too-many
+- name: window-accepts-one-byte-too-many
   file: core/src/rpc/stream.rs
   find: count <= self.left
   replace: count <= self.left + 1
   killed-by: { tests: [rpc::vectors, rpc::tables, rpc::laws] }
-- name: a-window-takes-one-byte-too-few
+- name: window-accepts-one-byte-too-few
   file: core/src/rpc/stream.rs
   find: count <= self.left
   replace: count < self.left
   killed-by: { tests: [rpc::laws] }
-- name: a-reset-is-not-passed-on
+- name: reset-is-not-forwarded
   file: core/src/rpc/receive.rs
   find: self.deliver_reset(id, reset);
   replace: let _ = reset;
   killed-by: { tests: [rpc::tables] }
-- name: frames-after-a-reset-are-taken
+- name: frames-after-a-reset-are-accepted
   file: core/src/rpc/receive.rs
   find: |-
     self.deliver_reset(id, reset);
                 self.remove(id);
   replace: self.deliver_reset(id, reset);
   killed-by: { tests: [rpc::tables] }
-- name: the-end-of-a-data-frame-is-forgotten
+- name: end-flag-of-a-data-frame-is-ignored
   file: core/src/rpc/receive.rs
   find: |-
     if end {
@@ -64,7 +64,7 @@
     if end && !end {
                     stream.inbound = Stage::Ended;
   killed-by: { tests: [rpc::tables] }
-- name: data-after-the-end-is-taken
+- name: data-after-the-end-is-accepted
   file: core/src/rpc/receive.rs
   find: |-
     else { return Ok(false) };
@@ -73,17 +73,17 @@
     else { return Ok(false) };
             if !matches!(stream.inbound, Stage::Body | Stage::Raw | Stage::Ended) {
   killed-by: { tests: [rpc::tables] }
-- name: a-call-that-was-never-opened-is-taken-for-one-that-is-over
+- name: unopened-call-is-treated-as-finished
   file: core/src/rpc/receive.rs
   find: if id.0 >= calls.next {
   replace: if id.0 > calls.next {
   killed-by: { tests: [rpc::tables] }
-- name: one-stream-too-many-is-taken
+- name: one-stream-too-many-is-accepted
   file: core/src/rpc/receive.rs
   find: if self.remote.open >= self.limits.streams {
   replace: if self.remote.open > self.limits.streams {
   killed-by: { tests: [rpc::calls, rpc::vectors, rpc::laws] }
-- name: a-peer-that-drains-is-called
+- name: call-is-opened-to-a-draining-peer
   file: core/src/rpc/machine.rs
   find: |-
     let refusal = if self.peer_drains {
@@ -92,19 +92,19 @@
   replace: |-
     let refusal = if !may_open && !self.peer_drains {
   killed-by: { tests: [rpc::life] }
-- name: a-drain-is-over-before-its-calls-are
+- name: drain-finishes-before-its-calls
   file: core/src/rpc/machine.rs
   find: self.our_drain == Drain::Acknowledged && self.remote.open == 0
   replace: self.our_drain == Drain::Acknowledged
   killed-by: { tests: [rpc::life] }
-- name: a-heartbeat-is-not-set-again
+- name: heartbeat-is-not-rescheduled
   file: core/src/rpc/heartbeat.rs
   find: |-
     self.heartbeat.next_ping =
                 self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
   replace: ""
   killed-by: { tests: [rpc::calls] }
-- name: a-pong-is-no-sign-of-life
+- name: pong-does-not-reset-the-heartbeat-timeout
   file: core/src/rpc/receive.rs
   find: |-
     if !bytes.is_empty() {
@@ -113,22 +113,22 @@
     if bytes.len() > 16 {
                 self.reset_heartbeat_timeout();
   killed-by: { tests: [rpc::life] }
-- name: a-sleeper-is-excused-for-ever
+- name: heartbeat-timeout-is-extended-forever
   file: core/src/rpc/machine.rs
   find: self.heartbeat.extended = true;
   replace: ""
   killed-by: { tests: [rpc::calls] }
-- name: a-pong-to-an-older-ping-is-taken
+- name: pong-for-an-older-ping-is-accepted
   file: core/src/rpc/receive.rs
   find: if payload == self.heartbeat.pings.to_be_bytes()
   replace: if payload.len() == self.heartbeat.pings.to_be_bytes().len()
   killed-by: { tests: [rpc::tables, rpc::calls, rpc::vectors] }
-- name: what-waits-to-be-sent-counts-as-sent
+- name: queued-message-counts-as-sent
   file: core/src/rpc/send.rs
   find: message < self.taken
   replace: message <= self.taken
   killed-by: { tests: [rpc::calls] }
-- name: an-end-overtakes-the-data-in-front-of-it
+- name: end-of-stream-overtakes-queued-data
   file: core/src/rpc/send.rs
   find: |-
     stream.tail = tail;
@@ -137,7 +137,7 @@
     stream.tail = tail;
             if !stream.has_queued_data() || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls, rpc::laws] }
-- name: a-stream-that-waits-takes-two-turns
+- name: blocked-stream-is-scheduled-twice
   file: core/src/rpc/send.rs
   find: |-
     if !stream.has_queued_data() {
@@ -146,12 +146,12 @@
     if !stream.has_queued_data() || self.room == 0 {
                 while self.room > 0
   killed-by: { tests: [rpc::life] }
-- name: a-ping-that-was-answered-still-waits
+- name: answered-ping-stays-pending
   file: core/src/rpc/receive.rs
   find: let Some(sent) = self.heartbeat.ping_sent_at.take()
   replace: let Some(sent) = self.heartbeat.ping_sent_at
   killed-by: { tests: [rpc::life] }
-- name: a-window-that-grew-is-never-given-back
+- name: window-growth-is-never-released
   file: core/src/rpc/machine.rs
   find: self.grown -= stream.window.size() - self.ours.window;
   replace: ""
@@ -168,22 +168,22 @@
   find: limits.chunk_line_bytes.saturating_sub(self.partial.len())
   replace: (limits.chunk_line_bytes + 1).saturating_sub(self.partial.len())
   killed-by: { tests: [http1::framing] }
-- name: an-early-error-does-not-say-close
+- name: early-error-omits-connection-close
   file: core/src/http1/server/writing.rs
   find: unread || fails && (self.exchange.expects || !rules::is_challenge(head))
   replace: unread && fails
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: a-connection-that-shall-close-is-kept
+- name: connection-close-is-ignored
   file: core/src/http1/framing.rs
   find: keeps && !closes
   replace: keeps || !closes
   killed-by: { tests: [http1::server, http1::client] }
-- name: a-trailer-may-be-any-field
+- name: any-header-is-allowed-as-a-trailer
   file: core/src/http1/rules.rs
   find: "!early && !is_hop_by_hop(name)"
   replace: "(early || !early) && !is_hop_by_hop(name)"
   killed-by: { tests: [http1::rules] }
-- name: a-pipelined-request-is-swallowed
+- name: pipelined-request-is-discarded
   file: core/src/http1/server/reading.rs
   find: self.conn.reading = Reading::Head(HeadProgress::default());
   replace: |-
@@ -195,22 +195,22 @@
   find: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
   replace: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) => {
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: lingering-has-no-end
+- name: lingering-close-has-no-timeout
   file: core/src/http1/server/ending.rs
   find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
   replace: let _ = last.min(now + limits.linger_timeout.max(pause));
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: a-body-time-out-is-not-set-again
+- name: body-timeout-is-not-restarted
   file: core/src/http1/server/ending.rs
   find: conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
   replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: an-idle-connection-is-kept-for-ever
+- name: idle-connection-never-times-out
   file: core/src/http1/server/reading.rs
   find: self.set_head_timer(self.conn.limits.idle_timeout);
   replace: ""
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: the-time-for-a-head-goes-on-behind-it
+- name: header-timeout-keeps-running-after-the-headers
   file: core/src/http1/server/reading.rs
   find: |-
     self.conn.credit = 0;
@@ -222,7 +222,7 @@
   find: 10 => is(name, b"connection") || normalizes_to(name, b"keep-alive"),
   replace: 10 => is(name, b"connection"),
   killed-by: { tests: [http1::rules] }
-- name: a-field-that-connection-names-is-forwarded
+- name: header-listed-in-connection-is-forwarded
   file: core/src/http1/rules.rs
   find: if !named.0.is_empty() {
   replace: if named.0.len() > 1_000 {
@@ -236,12 +236,12 @@
     if self.input.is_empty() && self.eof && self.lost > 0 {
                 self.reading = Reading::RawDone;
   killed-by: { tests: [http1::server_end] }
-- name: bytes-count-as-taken-before-the-socket-took-them
+- name: bytes-count-as-written-before-the-socket-accepts-them
   file: core/src/http1/connection.rs
   find: let left = self.unreported.min(self.outbox.len().saturating_add(held));
   replace: let left = self.unreported.min(held);
   killed-by: { tests: [http1::server, http1::server_end] }
-- name: a-body-without-its-end-looks-complete
+- name: truncated-body-looks-complete
   file: core/src/http1/connection.rs
   find: if !decoder.ends_at_close() => return Err(BodyError::Short)
   replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Short)
@@ -251,27 +251,27 @@
   find: self.exchange.sent && !self.reused
   replace: self.exchange.sent
   killed-by: { tests: [http1::client] }
-- name: a-request-that-was-sealed-counts-as-unsent
+- name: encrypted-request-counts-as-unsent
   file: core/src/http1/client/mod.rs
   find: self.conn.outbox.committed() > 0
   replace: self.conn.outbox.committed() > self.conn.outbox.len()
   killed-by: { tests: [laws::fuzz_corpus] }
-- name: a-stream-that-was-sealed-counts-as-unsent
+- name: encrypted-stream-counts-as-unsent
   file: core/src/http2/ending.rs
   find: "|| sealed.contains(id)"
   replace: "|| sealed.contains(&0)"
   killed-by: { tests: [laws::fuzz_corpus] }
-- name: a-connection-is-used-again-although-its-server-said-close
+- name: connection-is-reused-after-connection-close
   file: core/src/http1/client/reading.rs
   find: self.exchange.persist &= persistent &&
   replace: self.exchange.persist &= (persistent || !persistent) &&
   killed-by: { tests: [http1::client] }
-- name: a-switch-to-anything-is-taken
+- name: upgrade-to-an-unoffered-protocol-is-accepted
   file: core/src/http1/client/reading.rs
   find: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered)"
   replace: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered) | true"
   killed-by: { tests: [http1::client::upgrade_to_a_protocol_that_was_not_offered_fails] }
-- name: a-host-may-be-anything
+- name: invalid-host-is-accepted
   file: core/src/http1/framing.rs
   find: host.is_empty() || valid_authority(host)
   replace: host.is_empty() || !host.is_empty()
@@ -281,37 +281,37 @@
   find: "if formed && !target.contains(&b'#')"
   replace: if formed
   killed-by: { tests: [http1::framing::malformed_request_lines_and_headers_are_rejected] }
-- name: a-client-that-pauses-in-its-body-makes-the-service-late
+- name: slow-upload-triggers-the-response-timeout
   file: core/src/call/mod.rs
   find: "&& !(owes && self.upload.awaits_sender())"
   replace: "&& !(owes && !self.upload.awaits_sender())"
   killed-by: { tests: [http1::duties::requests::response_timeout_starts_only_after_the_request_body] }
-- name: who-waits-to-be-asked-for-a-body-makes-nobody-late
+- name: waiting-for-100-continue-suspends-the-response-timeout
   file: core/src/http1/server/mod.rs
   find: self.conn.wants_body() && !self.exchange.expects
   replace: self.conn.wants_body()
   killed-by: { tests: [http1::duties::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
-- name: a-request-that-begins-no-call-has-the-id-of-the-next
+- name: request-without-a-call-shares-the-next-request-id
   file: core/src/server/client/mod.rs
   find: self.salt.wrapping_add(self.requests)
   replace: self.salt
   killed-by: { tests: [http1::duties::requests::every_request_on_a_connection_gets_a_distinct_id] }
-- name: what-a-drain-cuts-has-no-line
+- name: request-aborted-by-a-drain-is-not-logged
   file: core/src/server/worker/count.rs
   find: connection::Action::Note(note) => self.note(*note),
   replace: connection::Action::Note(_) => {}
   killed-by: { tests: [server::drain] }
-- name: strangers-write-the-log
+- name: log-throttling-is-disabled
   file: core/src/throttle.rs
   find: self.quiet_until.is_some_and(|until| now < until)
   replace: self.quiet_until.is_some_and(|until| until < now)
   killed-by: { tests: [server::status::refusal_logs_are_rate_limited] }
-- name: who-waits-to-be-asked-for-a-body-is-late
+- name: waiting-for-100-continue-triggers-the-body-timeout
   file: core/src/http1/server/ending.rs
   find: if self.exchange.expects { response_timeout
   replace: if self.exchange.expects && self.eof { response_timeout
   killed-by: { tests: [http1::server::body_timeout_is_paused, http1::server::wait_for_100_continue] }
-- name: who-waits-to-be-asked-for-a-body-waits-for-ever
+- name: waiting-for-100-continue-uses-the-longer-timeout
   file: core/src/http1/server/ending.rs
   find: response_timeout.min(idle_timeout)
   replace: response_timeout.max(idle_timeout)
@@ -323,32 +323,32 @@
                 self.conn.close_by_fin(Reason::ConnectionLost);
   replace: self.conn.close(Reason::ConnectionLost);
   killed-by: { tests: [http1::server_end::fin_during] }
-- name: who-stops-sending-at-a-response-is-cut
+- name: client-that-stops-uploading-after-a-response-is-disconnected
   file: core/src/http1/server/reading.rs
   find: if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
   replace: if self.conn.eof {
   killed-by: { tests: [http1::server_end::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
-- name: trailers-that-connection-names-pass
+- name: trailer-listed-in-connection-is-forwarded
   file: core/src/http1/rules.rs
   find: if !self.0.is_empty() {
   replace: if self.0.len() > 1_000 {
   killed-by: { tests: [http1::server::trailers_named_in_connection_are_removed] }
-- name: somebody-elses-word-on-trailers-is-passed-on
+- name: te-trailers-is-forwarded-without-a-connection-token
   file: core/src/http1/rules.rs
   find: fields.has_token("te", "trailers") && fields.has_token("connection", "te")
   replace: fields.has_token("te", "trailers")
   killed-by: { tests: [http1::rules::te_trailers_counts_only_when_connection_lists_te] }
-- name: a-426-does-not-say-what-it-wants
+- name: status-426-loses-its-upgrade-header
   file: core/src/http1/rules.rs
   find: "[StatusCode::SWITCHING_PROTOCOLS, StatusCode::UPGRADE_REQUIRED].contains(&status)"
   replace: "[StatusCode::SWITCHING_PROTOCOLS].contains(&status)"
   killed-by: { tests: [http1::rules::only_101_and_426_responses_keep_the_upgrade_header] }
-- name: a-service-that-is-done-with-is-reset
+- name: finished-service-connection-is-reset
   file: core/src/agent/io.rs
   find: idle.then_some(Action::Finish(conn))
   replace: "(idle && cut).then_some(Action::Finish(conn))"
   killed-by: { tests: [agent::forward::finished_service_connection_is_closed_with_fin] }
-- name: a-date-is-written-beside-another
+- name: date-header-is-duplicated
   file: core/src/http1/server/writing.rs
   find: self.wall.filter(|_| !dated)
   replace: self.wall.filter(|_| dated || !dated)
@@ -360,12 +360,12 @@
   find: key = key.map(|key| codec::mask(&mut segment, key));
   replace: let _ = (&mut segment, &mut key);
   killed-by: { tests: [ws::machine, ws::oracle] }
-- name: a-mask-is-used-again
+- name: masking-key-is-reused
   file: core/src/ws/masking_keys.rs
   find: "self.generated += 1;\n        rng.word()"
   replace: rng.clone().word()
   killed-by: { tests: [ws::machine] }
-- name: a-mask-starts-over-with-each-piece
+- name: mask-offset-restarts-with-each-segment
   file: core/src/ws/codec.rs
   find: mask_bytes(rest, &mut key);
   replace: mask_bytes(rest, &mut key.clone());
@@ -382,14 +382,14 @@
                     self.send_pong();
   replace: self.pending_ping = Some(Box::new(payload));
   killed-by: { tests: [ws::spec, ws::oracle] }
-- name: fragments-do-not-know-of-each-other
+- name: fragmented-message-state-is-lost
   file: core/src/ws/reader.rs
   find: self.message = Some(kind);
   replace: ""
   killed-by: { tests: [ws::spec] }
 
 # Routing
-- name: the-choice-ignores-the-load
+- name: load-balancing-ignores-the-load
   file: core/src/routing/choose.rs
   find: Some(if is_less_loaded(other, first, loads) { *other } else { *first })
   replace: Some(if is_less_loaded(other, first, &Loads::new()) { *other } else { *first })
@@ -399,12 +399,12 @@
   find: upstream.place.is_remote() && self.failure == Failure::Unreached
   replace: upstream.place.is_remote() && self.failure == Failure::Stale
   killed-by: { tests: [server::links_dialled] }
-- name: what-may-have-run-goes-to-the-same-node-again
+- name: started-request-is-retried-on-the-same-node
   file: core/src/call/retry.rs
   find: "} else if self.is_lost() && !started {"
   replace: "} else if self.is_lost() {"
   killed-by: { tests: [server::links_lost] }
-- name: a-call-that-ended-still-weighs
+- name: finished-call-still-counts-as-load
   file: core/src/routing/choose.rs
   find: "*calls = calls.saturating_sub(1);"
   replace: ""
@@ -421,22 +421,22 @@
   killed-by: { tests: [project::spec_routing] }
 
 # The server
-- name: a-post-that-was-delivered-is-tried-again
+- name: delivered-post-is-retried
   file: core/src/call/retry.rs
   find: live && harmless && left
   replace: live && (harmless || left) && left
   killed-by: { tests: [server::calls] }
-- name: what-never-started-is-not-tried-again
+- name: unstarted-request-is-not-retried
   file: core/src/call/retry.rs
   find: let harmless = !self.started || idempotent;
   replace: let harmless = idempotent;
   killed-by: { tests: [server::calls] }
-- name: a-second-try-goes-where-the-first-went
+- name: retry-uses-the-same-upstream
   file: core/src/call/retry.rs
   find: "endpoint, tried: Some(tried), head"
   replace: "endpoint, tried: None, head"
   killed-by: { tests: [server::calls] }
-- name: a-call-is-left-behind-when-its-client-vanishes
+- name: call-leaks-when-its-client-disconnects
   file: core/src/server/client/exchange.rs
   find: call.abandon(&mut client.call_actions);
   replace: let _ = Call::abandon;
@@ -448,12 +448,12 @@
             self.stage
   replace: self.stage
   killed-by: { tests: [server::calls] }
-- name: a-letter-to-another-worker-is-lost
+- name: message-to-another-worker-is-lost
   file: core/src/server/worker/calls.rs
   find: "self.actions.push_back(message.send(worker));"
   replace: let _ = (worker, message);
   killed-by: { tests: [server::calls] }
-- name: an-answer-from-another-worker-is-lost
+- name: response-from-another-worker-is-lost
   file: core/src/server/worker/mod.rs
   find: "ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),"
   replace: "ToWorker::CalleeEvent { .. } => {}"
@@ -463,27 +463,27 @@
   find: self.send_to_caller(call, Word::Reset(reset));
   replace: let _ = reset;
   killed-by: { tests: [server::calls] }
-- name: a-client-is-shown-what-is-between-pico-and-its-agent
+- name: internal-headers-reach-the-client
   file: core/src/server/client/forward.rs
   find: "rules::upgrades(head.status), rules::is_pico"
   replace: "rules::upgrades(head.status), |_| false"
   killed-by: { tests: [server::calls] }
-- name: credit-is-kept-from-the-callee
+- name: credit-is-not-forwarded-to-the-callee
   file: core/src/call/mod.rs
   find: out.push_back(Action::ToCallee(place, Word::Credit(count)));
   replace: let _ = (place, count);
   killed-by: { tests: [server::calls] }
-- name: a-drain-forgets-its-delay
+- name: drain-ignores-its-delay
   file: core/src/server/worker/drain.rs
   find: Lifecycle::Lingering(now + delay, last)
   replace: Lifecycle::Lingering(now, last)
   killed-by: { tests: [server::drain] }
-- name: a-drain-does-not-tell-agents
+- name: drain-does-not-notify-agents
   file: core/src/server/tunnel/agent.rs
   find: if self.admission.drain() {
   replace: if self.admission.drain() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
-- name: a-drain-cuts-calls-when-its-delay-is-over
+- name: drain-aborts-calls-after-its-delay
   file: core/src/server/node/mod.rs
   find: self.clock.now() + self.settings.grace_period
   replace: self.clock.now() + self.settings.drain_delay
@@ -498,17 +498,17 @@
   find: self.send_to_node(ToNode::Idle(self.id));
   replace: ""
   killed-by: { tests: [server::drain] }
-- name: a-drain-has-no-patience-to-end
+- name: drain-ignores-the-grace-period
   file: core/src/server/node/mod.rs
   find: "&& drain.until <= now"
   replace: "&& drain.until <= now && drain.busy.is_empty()"
   killed-by: { tests: [server::drain] }
-- name: a-node-that-leaves-is-consulted-no-more
+- name: draining-node-stops-answering-sync-requests
   file: core/src/server/worker/drain.rs
   find: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
   replace: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
   killed-by: { tests: [server::consult] }
-- name: a-drain-forgets-who-is-waiting-to-be-accepted
+- name: drain-ignores-the-accept-backlog
   file: core/src/server/worker/drain.rs
   find: self.remainders.is_empty() && !self.listening;
   replace: self.remainders.is_empty();
@@ -525,7 +525,7 @@
     }
             if served != Served::ByOther {
   killed-by: { tests: [agent::register] }
-- name: a-back-off-is-reset-before-a-tunnel-has-held
+- name: backoff-is-reset-before-the-tunnel-is-stable
   file: core/src/agent/tunnels/registration.rs
   find: io.now().since(since) >= enough
   replace: io.now().since(since) >= enough.min(Duration::ZERO)
@@ -535,17 +535,17 @@
   find: self.failures = self.failures.saturating_add(1);
   replace: ""
   killed-by: { tests: [agent::register] }
-- name: an-outage-of-before-keeps-who-moves-waiting
+- name: earlier-failures-delay-moving-off-a-draining-node
   file: core/src/agent/tunnels/backoff.rs
   find: Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
   replace: Served::ByDraining => (limits.backoff_min, limits.backoff_max),
   killed-by: { tests: [agent::flapping] }
-- name: a-wait-that-was-asked-for-is-forgotten-at-the-next-address
+- name: retry-after-is-lost-at-the-next-address
   file: core/src/agent/tunnels/attempts.rs
   find: let retry_after = retry_after.max(failure.retry_after);
   replace: let _ = retry_after; let retry_after = failure.retry_after;
   killed-by: { tests: [agent::register] }
-- name: a-tunnel-that-ended-is-not-dialled-again
+- name: closed-tunnel-is-not-reconnected
   file: core/src/agent/tunnels/mod.rs
   find: if registration.conn() == Some(conn) {
   replace: if registration.conn() == Some(conn) && registration.failures > 0 {
@@ -570,7 +570,7 @@
   find: idle.listener == listener
   replace: idle.listener == listener || true
   killed-by: { tests: [agent::pool_laws] }
-- name: a-stale-connection-is-not-tried-again
+- name: request-on-a-stale-connection-is-not-retried
   file: core/src/agent/calls/request.rs
   find: let again = wanted
   replace: let again = !wanted
@@ -580,47 +580,47 @@
   find: "(!sent || self.is_idempotent())"
   replace: "(!sent || !self.is_upgrade())"
   killed-by: { tests: [agent::retry] }
-- name: a-connection-whose-call-was-given-up-is-kept
+- name: connection-of-an-aborted-call-is-kept
   file: core/src/agent/services/mod.rs
   find: "self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));"
   replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
-- name: what-is-for-pico-alone-reaches-the-service
+- name: internal-headers-reach-the-service
   file: core/src/agent/calls/heads.rs
   find: "upgrade, rules::is_pico"
   replace: "upgrade, |_| false"
   killed-by: { tests: [agent::forward] }
-- name: the-time-for-a-handshake-goes-on-behind-it
+- name: handshake-timeout-keeps-running-after-the-handshake
   file: core/src/agent/tunnels/mod.rs
   find: "since: io.now() });\n        self.uplinks.set_due(conn, None);"
   replace: "since: io.now() });"
   killed-by: { tests: [agent::register] }
-- name: a-node-that-drains-is-not-left
+- name: agent-stays-on-a-draining-node
   file: core/src/agent/tunnels/mod.rs
   find: "UplinkEvent::Replace => self.replace(io, at, conn),"
   replace: UplinkEvent::Replace => {}
   killed-by: { tests: [agent::register] }
-- name: a-continue-is-left-out-of-a-link-that-is-full
+- name: 100-continue-is-dropped-on-a-full-link
   file: core/src/call/mod.rs
   find: needed || !full
   replace: "!full && (needed || !full)"
   killed-by: { tests: [simulator::found] }
-- name: an-interim-response-is-taken-for-an-answer
+- name: interim-response-is-treated-as-final
   file: core/src/agent/calls/callers.rs
   find: call.response < Response::Begun {
   replace: call.response == Response::None {
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
-- name: a-second-holds-twice-as-many-requests-as-a-quota-allows
+- name: rate-limit-allows-twice-its-burst
   file: core/src/quotas/rates.rs
   find: if full > now + SECOND {
   replace: if full > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
-- name: who-is-gone-is-counted-for-ever
+- name: closed-connection-keeps-its-quota
   file: core/src/server/worker/mod.rs
   find: self.release(conn, entry.quota_state);
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
-- name: workers-count-each-for-themselves
+- name: workers-do-not-share-quota-usage
   file: core/src/server/worker/quotas.rs
   find: self.send_to_node(ToNode::Usage(Usage::Spent(updates)));
   replace: drop(updates);
@@ -647,12 +647,12 @@
             }
             self.clear(key);
   killed-by: { tests: [laws::vocabulary] }
-- name: a-child-that-wants-to-wake-earlier-is-not-heard
+- name: earlier-deadline-of-a-child-is-ignored
   file: core/src/timers.rs
   find: is_none_or(|old| at < *old)
   replace: is_none()
   killed-by: { tests: [laws::vocabulary] }
-- name: an-outbox-keeps-a-piece-that-has-gone
+- name: outbox-keeps-a-sent-segment
   file: core/src/outbox.rs
   find: if left < front.len() {
   replace: if left <= front.len() {
@@ -664,17 +664,17 @@
   killed-by: { tests: [rpc::laws, laws::tunnel] }
 
 # Links between nodes
-- name: what-was-forwarded-is-forwarded-again
+- name: forwarded-request-is-forwarded-again
   file: core/src/server/worker/calls.rs
   find: if forwarded { None }
   replace: if false { None }
   killed-by: { tests: [server::links] }
-- name: another-node-at-an-address-is-taken-for-the-one
+- name: link-accepts-the-wrong-instance-id
   file: core/src/server/tunnel/outbound.rs
   find: if node::read_boot(&head.fields) != Some(self.boot) {
   replace: if node::read_boot(&head.fields).is_none() {
   killed-by: { tests: [server::link_handshake, server::links_lost] }
-- name: calls-wait-for-a-link-without-end
+- name: calls-wait-forever-for-a-link
   file: core/src/server/tunnel/outbound.rs
   find: if self.due.is_some_and(|due| due <= now) {
   replace: if self.due.is_some_and(|due| due > now) {
@@ -684,7 +684,7 @@
   find: waiting.tail = Some(word);
   replace: drop(word);
   killed-by: { tests: [server::links_lost] }
-- name: the-node-does-not-hear-that-a-link-was-lost
+- name: lost-link-is-not-reported-to-the-node
   file: core/src/server/worker/links.rs
   find: self.send_to_node(ToNode::LinkLost(boot));
   replace: ""
@@ -694,12 +694,12 @@
   find: is_some_and(|link| !link.is_full())
   replace: is_some_and(|link| !link.is_full() || link.is_up())
   killed-by: { tests: [server::fairness] }
-- name: endpoints-do-not-take-turns-on-a-link
+- name: link-is-not-shared-fairly-between-endpoints
   file: core/src/server/tunnel/inbound.rs
   find: endpoint.as_str().as_bytes().into()
   replace: endpoint.as_str().as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
-- name: made-up-endpoints-get-a-share-of-the-verifier-each
+- name: each-unknown-endpoint-gets-a-share-of-the-verifier
   file: core/src/server/worker/tokens.rs
   find: owner.filter(|_| !unknown)
   replace: owner.filter(|_| !unknown || port == Port::Proxy)
@@ -709,61 +709,61 @@
   find: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
   replace: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now > avoided.until);
   killed-by: { tests: [server::links_lost] }
-- name: a-node-is-avoided-no-longer-the-more-often-it-fails
+- name: avoidance-period-does-not-grow
   file: core/src/server/worker/links.rs
   find: avoided.span.saturating_mul(2)
   replace: avoided.span
   killed-by: { tests: [server::links_lost] }
-- name: a-link-that-opens-forgives-nothing
+- name: open-link-does-not-end-avoidance
   file: core/src/server/worker/links.rs
   find: (avoided.until, avoided.up) = (now, Some(now));
   replace: avoided.up = Some(now);
   killed-by: { tests: [server::links_lost] }
-- name: what-the-relay-took-is-not-granted-again
+- name: relayed-bytes-are-not-credited
   file: core/src/call/mod.rs
   find: credit.on_forwarded(length(&word));
   replace: credit.on_forwarded(length(&word).min(0));
   killed-by: { tests: [server::links] }
-- name: the-rest-of-an-answer-is-dropped-when-its-service-has-had-enough
+- name: response-is-truncated-when-the-service-stops-reading
   file: core/src/call/retry.rs
   find: if whole && !self.download.is_over()
   replace: if !whole && !self.download.is_over()
   killed-by: { tests: [server::links] }
-- name: an-agent-sees-what-is-between-nodes
+- name: node-to-node-headers-reach-the-agent
   file: core/src/server/tunnel/inbound.rs
   find: "!rules::is_pico(name) || rules::is_for_agent(name)"
   replace: "rules::is_pico(name) || !rules::is_pico(name) || rules::is_for_agent(name)"
   killed-by: { tests: [server::links] }
-- name: a-drain-does-not-tell-other-nodes
+- name: drain-does-not-notify-other-nodes
   file: core/src/server/tunnel/inbound.rs
   find: (Step::Finish, Stage::Open(_)) => self.stage.rpc(now, rpc::Input::Drain),
   replace: (Step::Finish, Stage::Open(_)) => {}
   killed-by: { tests: [server::links_lost] }
 
 # Gossip
-- name: an-accusation-is-answered-without-a-higher-incarnation
+- name: refutation-does-not-raise-the-incarnation
   file: core/src/gossip/states.rs
   find: |-
     self.raise_incarnation(incarnation);
                 self.broadcast_self();
   replace: self.broadcast_self();
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
-- name: whoever-is-held-dead-answers-nobody-whom-it-holds-dead
+- name: nodes-that-consider-each-other-dead-do-not-refute
   file: core/src/gossip/states.rs
   find: self.append(reply, &Message::Member(self.me.clone()));
   replace: drop(reply.room());
   killed-by: { tests: [gossip::said, simulator::found] }
-- name: a-snapshot-takes-no-ops-behind-it
+- name: snapshot-omits-later-operations
   file: core/src/gossip/snapshots.rs
   find: if !progressed || fetching.fetch.next() == Ok(Step::Done) {
   replace: if !progressed {
   killed-by: { tests: [gossip::snapshots] }
-- name: hearsay-counts-as-an-accusation
+- name: relayed-suspicion-counts-as-a-confirmation
   file: core/src/gossip/states.rs
   find: return self.accuse(member.boot, member.incarnation, member.boot);
   replace: return self.accuse(member.boot, member.incarnation, from.boot);
   killed-by: { tests: [gossip::said] }
-- name: who-has-ended-goes-on-sending
+- name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
   find: |-
     if matches!(self.lifecycle, Lifecycle::Over) {
@@ -772,12 +772,12 @@
     if matches!(self.lifecycle, Lifecycle::Over) && self.cluster.is_none() {
                 return None;
   killed-by: { tests: [simulator::found] }
-- name: whoever-suspects-the-dead-is-not-told-so
+- name: suspicion-of-a-dead-member-is-not-corrected
   file: core/src/gossip/states.rs
   find: if !state.is_live() && stored >= incarnation {
   replace: if !state.is_live() && stored > incarnation {
   killed-by: { tests: [gossip::said, simulator::found] }
-- name: a-death-that-one-node-holds-is-believed
+- name: death-reported-by-one-node-is-accepted
   file: core/src/gossip/states.rs
   find: |-
     State::Dead if self.members.is_live(claim.boot) => {
@@ -786,7 +786,7 @@
     State::Dead if self.members.is_live(claim.boot) => {
                     self.put(claim.boot, claim.incarnation, claim.state);
   killed-by: { tests: [gossip::said] }
-- name: a-death-that-another-holds-brings-one-back-to-life
+- name: reported-death-revives-a-member
   file: core/src/gossip/states.rs
   find: State::Dead if self.members.is_live(claim.boot) => {
   replace: State::Dead if self.members.is_live(claim.boot) || true => {
@@ -796,17 +796,17 @@
   find: if state != State::Suspect {
   replace: if state == State::Suspect {
   killed-by: { tests: [gossip::said] }
-- name: a-state-is-believed-at-an-older-incarnation
+- name: state-with-an-older-incarnation-is-accepted
   file: core/src/gossip/members.rs
   find: if (incarnation, state) <= (member.incarnation, before) {
   replace: if state <= before {
   killed-by: { tests: [gossip::hostile, laws::exhaustive_gossip, gossip::cluster] }
-- name: a-floor-is-not-kept
+- name: removed-member-leaves-no-tombstone
   file: core/src/gossip/members.rs
   find: self.add_tombstone(known.member);
   replace: drop(known);
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
-- name: a-stranger-that-is-gone-leaves-no-floor
+- name: unknown-dead-member-leaves-no-tombstone
   file: core/src/gossip/members.rs
   find: self.add_tombstone(member.clone());
   replace: ""
@@ -821,12 +821,12 @@
   find: if seq > head {
   replace: if seq >= head {
   killed-by: { tests: [gossip::directory] }
-- name: a-suspicion-comes-to-nothing
+- name: suspect-is-never-declared-dead
   file: core/src/gossip/states.rs
   find: self.put(boot, known.member.incarnation, State::Dead);
   replace: let _ = known;
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
-- name: what-the-dead-served-is-served-on
+- name: routes-of-a-dead-node-remain
   file: core/src/gossip/states.rs
   find: |-
     self.act(Action::Serves { boot, changes });
@@ -836,7 +836,7 @@
     let _ = changes;
             }
   killed-by: { tests: [gossip::said] }
-- name: only-the-prober-can-reach-a-member
+- name: indirect-probes-are-not-sent
   file: core/src/gossip/probe.rs
   find: |-
     if start_indirect {
@@ -845,99 +845,99 @@
     if start_indirect && pings && !pings {
                 self.probe_indirectly(boot);
   killed-by: { tests: [gossip::cluster, gossip::hostile] }
-- name: who-has-slept-blames-others
+- name: stalled-node-suspects-other-nodes
   file: core/src/gossip/machine.rs
   find: late.filter(|late| *late >= STALL_THRESHOLD)
   replace: late.filter(|late| *late >= STALL_THRESHOLD * 10_000)
   killed-by: { tests: [gossip::said] }
-- name: the-dead-are-never-asked-again
+- name: dead-members-are-never-contacted-again
   file: core/src/gossip/join.rs
   find: |-
     self.ping(boot, addr, PingPurpose::Contact);
                 self.ping_over_tcp(boot, addr);
   replace: let _ = (addr, boot);
   killed-by: { tests: [gossip::said] }
-- name: a-namesake-that-lives-is-not-told
+- name: duplicate-node-id-is-not-reported
   file: core/src/gossip/join.rs
   find: return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
   replace: drop(duplicate);
   killed-by: { tests: [gossip::cluster, gossip::join] }
-- name: a-last-word-is-not-waited-for
+- name: leave-does-not-wait-for-acknowledgment
   file: core/src/gossip/join.rs
   find: if leaving.to.is_empty() || leaving.until <= now {
   replace: if leaving.attempts > 0 || leaving.until <= now {
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
-- name: a-node-does-not-say-that-it-drains
+- name: node-does-not-announce-its-drain
   file: core/src/gossip/join.rs
   find: self.me.state = State::Leaving;
   replace: ""
   killed-by: { tests: [gossip::said] }
-- name: nodes-never-compare-what-they-know
+- name: nodes-never-compare-state-hashes
   file: core/src/gossip/compare.rs
   find: self.send_messages(boot, addr, &[Message::Root(hash)]);
   replace: let _ = (hash, addr);
   killed-by: { tests: [gossip::cluster] }
-- name: a-comparison-does-not-see-how-far-logs-are
+- name: state-hash-ignores-log-positions
   file: core/src/gossip/compare.rs
   find: mix(head.boot.0 ^ mix(head.incarnation ^ mix(head.head)))
   replace: mix(head.boot.0 ^ mix(head.incarnation))
   killed-by: { tests: [gossip::cluster] }
-- name: who-only-says-where-it-is-gets-many-datagrams
+- name: unverified-address-gets-many-datagrams
   file: core/src/gossip/dispatch.rs
   find: reply.left = 0;
   replace: ""
   killed-by: { tests: [gossip::hostile] }
-- name: another-cluster-is-listened-to
+- name: packets-from-another-cluster-are-accepted
   file: core/src/gossip/dispatch.rs
   find: if envelope.cluster != self.settings.cluster =>
   replace: if envelope.cluster.is_empty() =>
   killed-by: { tests: [gossip::said] }
-- name: others-may-say-that-a-member-has-left
+- name: leave-claimed-by-another-member-is-accepted
   file: core/src/gossip/states.rs
   find: State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
   replace: State::Alive | State::Leaving | State::Left if claim.by == claim.boot || claim.state == State::Left => {
   killed-by: { tests: [gossip::said] }
-- name: a-change-of-ones-own-never-becomes-an-op
+- name: single-local-change-is-never-logged
   file: core/src/gossip/replicas.rs
   find: if self.own.pending() > 0 {
   replace: if self.own.pending() > 1 {
   killed-by: { tests: [gossip::cluster] }
-- name: what-an-answer-had-no-room-for-is-not-wanted-of-who-gave-it
+- name: truncated-sync-response-is-not-continued
   file: core/src/gossip/catch_up.rs
   find: if progressed && !self.is_ready() {
   replace: if !progressed && !self.is_ready() {
   killed-by: { tests: [gossip::join] }
-- name: ops-that-got-lost-are-not-asked-for-again
+- name: lost-operations-are-not-requested-again
   file: core/src/gossip/replicas.rs
   find: self.replicas.behind.insert(boot);
   replace: ""
   killed-by: { tests: [gossip::said] }
-- name: what-was-asked-for-in-vain-is-not-missing
+- name: failed-fetch-is-not-marked-as-exhausted
   file: core/src/gossip/replicas.rs
   find: self.replicas.exhausted.insert(boot);
   replace: ""
   killed-by: { tests: [gossip::said] }
-- name: anybody-says-how-far-a-log-has-come
+- name: log-position-is-accepted-from-any-node
   file: core/src/gossip/compare.rs
   find: if head.boot == from.boot && head.head <= mine {
   replace: if head.head <= mine {
   killed-by: { tests: [gossip::said] }
-- name: a-generation-that-no-clock-says-is-believed
+- name: implausible-generation-is-accepted
   file: core/src/gossip/dispatch.rs
   find: Message::Member(member) if member.generation > self.max_generation() => {
   replace: Message::Member(member) if member.generation == u64::MAX => {
   killed-by: { tests: [gossip::hostile] }
-- name: a-name-is-taken-for-ever
+- name: generation-limit-does-not-advance
   file: core/src/gossip/dispatch.rs
   find: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
   replace: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up.min(1));
   killed-by: { tests: [gossip::hostile] }
-- name: a-node-compares-as-often-as-anybody-wants
+- name: full-scans-are-not-rate-limited
   file: core/src/gossip/compare.rs
   find: let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
   replace: let few = !reply.is_datagram() || self.full_scans < u32::MAX;
   killed-by: { tests: [gossip::hostile] }
-- name: what-is-not-answered-counts-as-answered
+- name: refused-scan-counts-toward-the-limit
   file: core/src/gossip/compare.rs
   find: if !few || reply.scans_left == 0 {
   replace: if !few || reply.scans_left == 0 { self.full_scans += u32::from(reply.is_datagram());
@@ -945,39 +945,39 @@
 
 # Calls between nodes
 
-- name: a-node-that-is-far-away-has-no-more-time-than-a-near-one
+- name: link-timeout-ignores-the-round-trip-time
   file: core/src/server/tunnel/outbound.rs
   find: self.due = Some(since + trips.max(self.settings.limits.link_timeout));
   replace: self.due = Some(since + self.settings.limits.link_timeout.min(trips.max(self.settings.limits.link_timeout)));
   killed-by: { tests: [server::link_handshake, server::links_dialled] }
-- name: a-call-that-another-node-does-not-serve-is-not-tried-elsewhere
+- name: call-refused-by-another-node-is-not-retried
   file: core/src/call/mod.rs
   find: "first.unwrap_or(Reset { reason: route_error, started: false })"
   replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
   killed-by: { tests: [server::links, server::links_lost] }
-- name: a-node-that-leaves-is-called
+- name: calls-are-routed-to-a-leaving-node
   file: core/src/server/worker/links.rs
   find: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Leaving,
   replace: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Alive,
   killed-by: { tests: [server::links_lost] }
-- name: a-link-to-a-node-that-is-no-more-stays
+- name: link-to-a-removed-node-stays-open
   file: core/src/server/worker/links.rs
   find: self.with_link(conn, |link| link.close(now, Reason::Closed));
   replace: let _ = (conn, now);
   killed-by: { tests: [server::links, server::links_lost] }
-- name: what-fails-while-it-is-avoided-is-news
+- name: failure-during-avoidance-counts-again
   file: core/src/server/worker/links.rs
   find: Some(avoided) if now < avoided.until => return false,
   replace: Some(avoided) if now > avoided.until => return false,
   killed-by: { tests: [server::links_lost] }
-- name: an-answer-to-a-snapshot-that-was-dropped-is-taken
+- name: response-for-a-canceled-snapshot-is-accepted
   file: core/src/gossip/snapshots.rs
   find: fetching.ask != Some(ask)
   replace: fetching.ask.is_none()
   killed-by: { tests: [gossip::snapshots] }
 
 # What only the simulator can be expected to find
-- name: a-second-try-spends-the-credit-of-the-first
+- name: retry-reuses-the-credit-of-the-first-attempt
   file: core/src/call/body.rs
   find: |-
     self.allowed = 0;
@@ -989,17 +989,17 @@
   find: if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
   replace: if matches!(self.our_drain, Drain::Asked | Drain::Acknowledged) && self.remote.open == 0 {
   killed-by: { tests: [rpc::life, rpc::tables, rpc::drain] }
-- name: credit-that-comes-while-data-waits-is-lost
+- name: credit-is-lost-while-data-is-queued
   file: core/src/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {
   replace: if stream.outbound == Stage::Ended || stream.has_queued_data() {
   killed-by: { seeds: { count: 1000, calm: false } }
-- name: a-close-does-not-wait-for-what-lies-before-it
+- name: close-timeout-ignores-write-progress
   file: core/src/ws/machine.rs
   find: Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
   replace: Stage::Closing { .. } if count > usize::MAX - 1 => {}
   killed-by: { tests: [ws::machine] }
-- name: a-100-is-left-out
+- name: 100-continue-is-dropped
   file: core/src/call/mod.rs
   find: "!core::mem::replace(continued, true)"
   replace: core::mem::replace(continued, true)
@@ -1009,29 +1009,29 @@
   find: taken && !self.get(at).extra
   replace: taken && self.get(at).extra
   killed-by: { tests: [agent::redundancy] }
-- name: a-tunnel-without-a-node-is-dialled-for-ever
+- name: surplus-tunnel-is-dialed-forever
   file: core/src/agent/tunnels/redundancy.rs
   find: self.active_count() > self.nodes()
   replace: self.active_count() > self.nodes() + 100
   killed-by: { tests: [agent::redundancy] }
-- name: agents-do-not-hear-of-a-new-node
+- name: agents-are-not-notified-of-a-new-node
   file: core/src/server/worker/links.rs
   find: if self.links.nodes() != before {
   replace: if self.links.nodes() < before {
   killed-by: { seeds: { count: 100, calm: true } }
-- name: a-service-that-is-gone-is-asked-again-and-again
+- name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
   find: self.avoided.push_back((now + AVOIDED_FOR, place));
   replace: let _ = now;
   killed-by: { tests: [laws::vocabulary] }
 
 # Shortcuts
-- name: calls-on-a-shortcut-do-not-weigh-on-its-holder
+- name: shortcut-calls-do-not-count-as-load-of-the-holder
   file: core/src/server/worker/calls.rs
   find: self.loads.begin_for(place, holder);
   replace: self.loads.begin(place);
   killed-by: { tests: [server::shortcuts] }
-- name: an-agent-without-a-shortcut-gets-nothing
+- name: agent-without-a-shortcut-gets-no-calls
   file: core/src/routing/shortcuts.rs
   find: all.clone().count() < tunnels
   replace: all.clone().count() == 0
@@ -1041,7 +1041,7 @@
   find: is_doubted(*place) || !self.is_healthy(*place)
   replace: "!self.is_healthy(*place)"
   killed-by: { tests: [server::shortcuts] }
-- name: a-call-that-a-shortcut-refused-shuns-the-link
+- name: call-refused-by-a-shortcut-avoids-the-link
   file: core/src/call/retry.rs
   find: self.is_refusal() && !shared
   replace: self.is_lost() && !shared
@@ -1056,12 +1056,12 @@
   find: any(|boot| !peers.contains_key(boot))
   replace: all(|boot| peers.contains_key(boot))
   killed-by: { tests: [server::shortcuts] }
-- name: what-a-shortcut-has-lost-does-not-wait-for-news
+- name: call-lost-on-a-shortcut-is-retried-without-waiting
   file: core/src/server/worker/shortcuts.rs
   find: waited || better
   replace: "true"
   killed-by: { tests: [server::shortcuts] }
-- name: what-a-shortcut-has-lost-goes-to-its-dead-holder
+- name: call-lost-on-a-shortcut-is-retried-on-the-dead-holder
   file: core/src/server/worker/shortcuts.rs
   find: (better || !self.is_healthy(place))
   replace: better
