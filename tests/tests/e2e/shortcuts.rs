@@ -52,8 +52,8 @@ fn busy_endpoint_gets_a_shortcut_tunnel_that_closes_with_its_agent(on: Pair) {
     until("the shortcut to close", || {
         counts(&first, "pico_shortcuts 0") && counts(&holder, "pico_splices 0")
     });
-    // A released binary, which `PICO_BIN` selects, logs other messages.
-    if std::env::var_os("PICO_BIN").is_some() {
+    // Releases 0.1.0 and 0.1.1 log other messages. Both report version 0.1.0.
+    if on.agent.run(&["--version"]).wait().stdout[0].contains(" 0.1.0") {
         return;
     }
     for message in ["shortcut opened", "shortcut closed"] {
