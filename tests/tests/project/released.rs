@@ -1,5 +1,5 @@
-//! Checks that every flag, configuration key, metric, admin path, response field and error code of
-//! the last release still exists.
+//! Checks that every command, flag, configuration key, metric, admin path, response field and error
+//! code of the last release still exists.
 //!
 //! `released.txt` lists them, one per line. To add a new release's items, run `PICO_RELEASE=1 cargo
 //! test --workspace --test project released`. Removing a line is a breaking change.
@@ -16,8 +16,10 @@ pico_sim::once!(released_flags_keys_metrics_paths_and_error_codes_still_exist);
 
 fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Runtime) {
     let mut now = BTreeSet::new();
-    now.extend(COMMANDS.iter().flat_map(|command| flags(on, command)));
-    now.extend(["server", "agent"].iter().flat_map(|process| keys(on, process)));
+    now.extend(commands_and_flags(on, &[]));
+    now.extend(
+        ["server", "agent", "forward", "cluster"].iter().flat_map(|process| keys(on, process)),
+    );
     now.extend(told_by_a_node(on));
     now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.told().code)));
     let released = fs::read_to_string(LIST).expect("released.txt is readable");
@@ -39,16 +41,25 @@ fn output(on: &Runtime, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Returns the flags that a command lists in its help.
-fn flags(on: &Runtime, command: &str) -> Vec<String> {
-    let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();
-    let help = output(on, &arguments);
+/// Returns the flags and subcommands that a command lists in its help, recursively.
+fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
+    let (help, name) = (output(on, &[command, &["--help"]].concat()), command.join(" "));
+    let name = if command.is_empty() { "pico" } else { &name };
     let lines = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
     let flags = lines.filter_map(|line| line.split([' ', '=', '[']).find(|w| w.starts_with("--")));
-    flags.map(|flag| format!("flag {command} {flag}")).collect()
+    let mut found: Vec<String> = flags.map(|flag| format!("flag {name} {flag}")).collect();
+    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let listed = section.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
+    // The continuation of a long description has an empty first word.
+    for subcommand in listed.filter(|word| !["", "help"].contains(word)) {
+        let command = [command, &[subcommand]].concat();
+        found.push(format!("command {}", command.join(" ")));
+        found.extend(commands_and_flags(on, &command));
+    }
+    found
 }
 
-/// Returns the configuration keys of `process`, which is `server` or `agent`.
+/// Returns the configuration keys of the command `process`, such as `server`.
 fn keys(on: &Runtime, process: &str) -> Vec<String> {
     let shown = output(on, &["config", "show", process, "--json"]);
     let all: Vec<Value> = serde_json::from_str(&shown).expect("a list");
@@ -77,24 +88,6 @@ fn told_by_a_node(on: &Runtime) -> Vec<String> {
 }
 
 const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released.txt");
-
-const COMMANDS: [&str; 15] = [
-    "server",
-    "agent http",
-    "agent start",
-    "status nodes",
-    "status endpoints",
-    "status tunnels",
-    "status gossip",
-    "bench http",
-    "config check",
-    "config show",
-    "config reference",
-    "completions",
-    "keygen",
-    "demo",
-    "cluster",
-];
 
 /// The admin paths that `openapi.json` does not list.
 const PATHS: [&str; 5] = ["/", "/health", "/ready", "/metrics", "/openapi.json"];
