@@ -168,7 +168,7 @@ pub(crate) fn bare_agent(server: &Server, endpoint: &str) -> Client {
 }
 
 /// Returns a WebSocket handshake request that opens a tunnel.
-fn handshake(path: &str, protocol: &str) -> String {
+pub(crate) fn handshake(path: &str, protocol: &str) -> String {
     format!(
         "GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\n\
          upgrade: websocket\r\nsec-websocket-version: 13\r\n\

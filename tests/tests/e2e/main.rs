@@ -53,6 +53,7 @@ mod shortcuts;
 mod signals;
 mod silent_tunnels;
 mod stale_routes;
+mod stored;
 mod stream;
 mod tcp;
 mod tcp_options;

@@ -11,7 +11,7 @@ pico_sim::once!(tokens_are_verified_again_after_a_wall_clock_jump);
 
 /// Builds an `LD_PRELOAD` library that shifts a process's wall clock. Returns `None` if compiling
 /// it fails, for example because there is no C compiler.
-fn library(folder: &Path) -> Option<PathBuf> {
+pub(crate) fn library(folder: &Path) -> Option<PathBuf> {
     let from = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/time_of_day.c");
     let to = folder.join("time_of_day.so");
     let compiler = env::var_os("CC").unwrap_or_else(|| "cc".into());
