@@ -67,14 +67,18 @@ impl Sample {
 /// The error for an invalid measurement, such as a run that an invariant violation ended early.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Void(String);
+pub struct InvalidMeasurement(String);
 
 /// Repeats a benchmark `runs` times and returns one sample per run. `lasts` is the simulated
 /// duration of each run, except for [`Subject::Swarm`], which runs each case to completion.
 ///
 /// # Errors
 /// Fails if an invariant is violated, because a violation ends the run early.
-pub fn measure(subject: Subject, lasts: Duration, runs: usize) -> Result<Vec<Sample>, Void> {
+pub fn measure(
+    subject: Subject,
+    lasts: Duration,
+    runs: usize,
+) -> Result<Vec<Sample>, InvalidMeasurement> {
     match subject {
         Subject::Gossip { nodes } => Ok(gossip(nodes, lasts, runs)),
         Subject::Load { nodes, agents, rate } => {
@@ -104,22 +108,22 @@ fn gossip(nodes: usize, lasts: Duration, runs: usize) -> Vec<Sample> {
     (0..runs).map(once).collect()
 }
 
-fn load(case: Case) -> Result<Sample, Void> {
+fn load(case: Case) -> Result<Sample, InvalidMeasurement> {
     let mut run = Run::new(case, Trace::default());
     run.warm_up();
     let meter = Meter::start(&run.world);
-    run.disturb();
+    run.run_fault_phase();
     let sample = meter.stop(&run.world);
     ensure_no_violation(&run)?;
     Ok(Sample { answered: answered(&run), ..sample })
 }
 
-fn swarm(seeds: u64) -> Result<Sample, Void> {
+fn swarm(seeds: u64) -> Result<Sample, InvalidMeasurement> {
     let nothing = Duration::ZERO;
     let mut all = Sample { cpu: nothing, simulated: nothing, events: 0, answered: 0 };
     for seed in 0..seeds {
         let begun = cpu();
-        let run = Run::play(Case::swarm(seed, &Swarm::rough()), Trace::default());
+        let run = Run::play(Case::swarm(seed, &Swarm::with_faults()), Trace::default());
         all.cpu += cpu().saturating_sub(begun);
         all.simulated += run.world.now().since(Instant::ZERO);
         all.events += run.world.events();
@@ -130,15 +134,16 @@ fn swarm(seeds: u64) -> Result<Sample, Void> {
 
 /// Returns the number of requests that received a complete response.
 fn answered(run: &Run) -> u64 {
-    let seats = run.cast.of(Role::Client).flat_map(|life| &life.seats);
-    let records = seats.flat_map(|seat| run.world.host::<Client>(*seat).records());
+    let machines = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+    let records = machines.flat_map(|machine| run.world.host::<Client>(*machine).records());
     records.filter(|record| matches!(record.outcome, Outcome::Complete { .. })).count() as u64
 }
 
 /// Rejects a run that an invariant violation ended early.
-fn ensure_no_violation(run: &Run) -> Result<(), Void> {
-    let broken = run.broken().map(|broken| format!("the benchmark was aborted: {broken}"));
-    broken.map_or(Ok(()), |why| Err(Void(why)))
+fn ensure_no_violation(run: &Run) -> Result<(), InvalidMeasurement> {
+    let violation =
+        run.violation().map(|violation| format!("the benchmark was aborted: {violation}"));
+    violation.map_or(Ok(()), |why| Err(InvalidMeasurement(why)))
 }
 
 /// The CPU time, simulated time and event count at the start of a measurement.

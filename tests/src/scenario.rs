@@ -9,7 +9,7 @@ pub struct Scenario {
     /// The name of the scenario, which is also the stem of its file name.
     pub name: &'static str,
     /// A one-line description of the scenario.
-    pub sentence: &'static str,
+    pub description: &'static str,
     /// The case in YAML.
     pub text: &'static str,
 }
@@ -42,11 +42,11 @@ pub fn find(name: &Path) -> Result<Case, CaseError> {
 }
 
 macro_rules! scenarios {
-    ($($name:literal: $sentence:literal,)*) => {
+    ($($name:literal: $description:literal,)*) => {
         /// All built-in scenarios.
         pub const ALL: &[Scenario] = &[$(Scenario {
             name: $name,
-            sentence: $sentence,
+            description: $description,
             text: include_str!(concat!("../scenarios/", $name, ".yaml")),
         }),*];
     };

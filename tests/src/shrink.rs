@@ -45,7 +45,9 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
     /// Adopts `smaller` as the current case if it also fails. Returns whether it was adopted.
     fn try_candidate(&mut self, mut smaller: Case) -> bool {
         let shape = smaller.shape.clone();
-        smaller.faults.retain(|fault| fault.names().iter().all(|name| shape.knows(name)));
+        smaller
+            .faults
+            .retain(|fault| fault.names().iter().all(|name| shape.is_valid_selector(name)));
         // Do not leave an endpoint without an agent: that would cause a different failure.
         let served = shape.endpoints <= shape.agents || self.case.shape.endpoints > shape.agents;
         if smaller == self.case || !served || self.tried >= self.budget {

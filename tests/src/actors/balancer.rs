@@ -1,6 +1,6 @@
 //! The simulated load balancer in front of the nodes, with a log of its connections.
 
-use super::record::Watch;
+use super::record::ActorClock;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Action, Host, Input, Port, Wire};
@@ -14,10 +14,10 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct Balancer {
     inner: Inner,
-    watch: Watch,
+    actor_clock: ActorClock,
     backends: Vec<Backend>,
-    passages: Vec<Passage>,
-    /// For each accepted connection, the index of its record in the connection log (`passages`).
+    proxied_conns: Vec<ProxiedConn>,
+    /// For each accepted connection, the index of its record in the connection log (`proxied_conns`).
     fronts: BTreeMap<ConnId, usize>,
     /// The transport (plain TCP or TLS) for readiness checks against the nodes.
     wire: Wire,
@@ -26,7 +26,7 @@ pub struct Balancer {
 
 /// A record of one connection that the load balancer accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Passage {
+pub struct ProxiedConn {
     /// Address of the client or agent that connected.
     pub peer: SocketAddr,
     /// The port that accepted the connection.
@@ -44,22 +44,22 @@ pub struct Passage {
 
 impl Balancer {
     /// Creates a load balancer for `backends`, whose readiness is initially unknown.
-    pub fn new(watch: Watch, backends: Vec<Backend>, retires_late: Duration) -> Self {
-        let now = watch.local();
+    pub fn new(actor_clock: ActorClock, backends: Vec<Backend>, retires_late: Duration) -> Self {
+        let now = actor_clock.local();
         let inner = Inner::new(now, backends.clone(), retires_late);
-        let (passages, fronts) = (Vec::new(), BTreeMap::new());
-        Self { inner, watch, backends, passages, fronts, wire: Wire::Plain, now }
+        let (proxied_conns, fronts) = (Vec::new(), BTreeMap::new());
+        Self { inner, actor_clock, backends, proxied_conns, fronts, wire: Wire::Plain, now }
     }
 
     /// Sets the transport used for readiness checks.
     #[must_use]
-    pub fn asking(self, wire: Wire) -> Self {
+    pub fn with_transport(self, wire: Wire) -> Self {
         Self { wire, ..self }
     }
 
     /// Returns all accepted connections, oldest first.
-    pub fn passages(&self) -> &[Passage] {
-        &self.passages
+    pub fn proxied_conns(&self) -> &[ProxiedConn] {
+        &self.proxied_conns
     }
 
     /// Returns whether the load balancer routes new connections to this node.
@@ -67,13 +67,13 @@ impl Balancer {
         self.inner.uses(node)
     }
 
-    fn passage(&mut self, back: ConnId) -> Option<&mut Passage> {
+    fn proxied(&mut self, back: ConnId) -> Option<&mut ProxiedConn> {
         let front = self.inner.front(back)?;
-        self.passages.get_mut(*self.fronts.get(&front)?)
+        self.proxied_conns.get_mut(*self.fronts.get(&front)?)
     }
 
     fn dialled(&mut self, back: ConnId, to: SocketAddr) {
-        let port = self.passage(back).map(|passage| passage.port);
+        let port = self.proxied(back).map(|proxied| proxied.port);
         let is = |node: &Backend| match port {
             Some(Port::Proxy) => node.proxy == to,
             Some(Port::Upstream) => node.upstream == to,
@@ -81,8 +81,8 @@ impl Balancer {
             Some(Port::Gossip | Port::Redirect) | None => false,
         };
         let node = self.backends.iter().position(is);
-        if let (Some(node), Some(passage)) = (node, self.passage(back)) {
-            passage.dials.push((node, back));
+        if let (Some(node), Some(proxied)) = (node, self.proxied(back)) {
+            proxied.dials.push((node, back));
         }
     }
 }
@@ -96,14 +96,14 @@ impl Machine for Balancer {
         match &input {
             Input::Accepted { conn, port, peer } => {
                 let (front, peer, port) = (*conn, *peer, *port);
-                let at = self.watch.read(self.now);
-                self.fronts.insert(front, self.passages.len());
+                let at = self.actor_clock.read(self.now);
+                self.fronts.insert(front, self.proxied_conns.len());
                 let (dials, made) = (Vec::new(), false);
-                self.passages.push(Passage { peer, port, at, front, dials, made });
+                self.proxied_conns.push(ProxiedConn { peer, port, at, front, dials, made });
             }
             Input::Connected { conn, .. } => {
-                if let Some(passage) = self.passage(*conn) {
-                    passage.made = true;
+                if let Some(proxied) = self.proxied(*conn) {
+                    proxied.made = true;
                 }
             }
             Input::Unreachable { .. }

@@ -2,8 +2,8 @@
 
 use super::http1_client::Http1Client;
 use super::http2_client::Http2Client;
-use super::record::{Record, Stray, Watch};
-use super::workload::Orders;
+use super::record::{ActorClock, Record, Stray};
+use super::workload::ClientConfig;
 use core::time::Duration;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
@@ -19,12 +19,12 @@ pub enum Client {
 }
 
 impl Client {
-    /// Creates a client that makes the requests in `orders`.
-    pub fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
-        if orders.http2 {
-            Self::Http2(Box::new(Http2Client::new(watch, seed, orders)))
+    /// Creates a client that makes the requests in `config`.
+    pub fn new(actor_clock: ActorClock, seed: &Seed, config: ClientConfig) -> Self {
+        if config.http2 {
+            Self::Http2(Box::new(Http2Client::new(actor_clock, seed, config)))
         } else {
-            Self::Http1(Box::new(Http1Client::new(watch, seed, orders)))
+            Self::Http1(Box::new(Http1Client::new(actor_clock, seed, config)))
         }
     }
 

@@ -3,8 +3,8 @@
 use super::body::{BodyWriter, Step};
 use super::heads::{PROTOCOL, TRAILER, leaked};
 use super::pace::Flow;
-use super::plan::{Body, Parting, Plan};
-use super::record::{Outcome, Record, Served, list};
+use super::plan::{AfterResponse, Body, Plan};
+use super::record::{Outcome, Record, ServiceId, list};
 use super::wire::{Event, Head, Reader};
 use crate::case::Kind;
 use crate::run::Credentials;
@@ -251,7 +251,7 @@ impl Exchange {
         // without announcing it.
         let early = self.plan.is(Kind::Early) && self.plan.request.len > 0;
         let another = self.plan.is(Kind::Upgrade) || early;
-        self.is_written() && !closes && !another && self.plan.parting == Parting::Keep
+        self.is_written() && !closes && !another && self.plan.after_response == AfterResponse::Keep
     }
 
     fn served(&self) -> bool {
@@ -289,7 +289,7 @@ impl Exchange {
         if trailer != due.as_deref() {
             self.note_mismatch(format!("unexpected trailers {trailers:?}"));
         }
-        let service = served.parse::<Served>();
+        let service = served.parse::<ServiceId>();
         match (self.wrong.clone(), service) {
             (Some(wrong), _) => Outcome::Wrong(wrong),
             (None, Ok(service)) => Outcome::Complete { service },

@@ -1,7 +1,7 @@
 //! Builds the HTTP request and response heads that actors send.
 
-use super::plan::{Parting, Plan};
-use super::record::Served;
+use super::plan::{AfterResponse, Plan};
+use super::record::ServiceId;
 use crate::case::Kind;
 use crate::run::Credentials;
 use core::fmt::{Arguments, Write as _};
@@ -35,7 +35,7 @@ impl Plan {
         }
         head += if self.is(Kind::Upgrade) {
             "Connection: x-hop, Upgrade\r\nUpgrade: pico-sim-talk\r\n"
-        } else if self.parting == Parting::Announce {
+        } else if self.after_response == AfterResponse::Announce {
             "Connection: close, x-hop\r\n"
         } else {
             "Connection: keep-alive, x-hop\r\n"
@@ -49,17 +49,17 @@ impl Plan {
     }
 
     /// Returns the bearer token that the client presents, if any.
-    fn token<'a>(&self, Credentials { valid, vain }: &'a Credentials) -> Option<&'a String> {
+    fn token<'a>(&self, Credentials { valid, invalid }: &'a Credentials) -> Option<&'a String> {
         if !self.is(Kind::Unauthorized) {
             return valid.as_ref();
         }
         // Choose an invalid token by request ID. One extra index, past the end of the list, selects
         // no token at all.
-        usize::try_from(self.id).ok().and_then(|id| vain.get(id % (vain.len() + 1)))
+        usize::try_from(self.id).ok().and_then(|id| invalid.get(id % (invalid.len() + 1)))
     }
 
     /// Returns the interim and final response heads that the service sends.
-    pub fn response_head(&self, served: &Served) -> String {
+    pub fn response_head(&self, served: &ServiceId) -> String {
         let Self { id, status, .. } = self;
         let mut head = String::new();
         for at in 0..self.interim {

@@ -24,11 +24,11 @@ pub mod tcp;
 pub mod wire;
 mod workload;
 
-pub use balancer::{Backend, Balancer, Passage};
+pub use balancer::{Backend, Balancer, ProxiedConn};
 pub use client::{Client, GIVE_UP};
-pub use operator::{Answer, Operator, Question};
+pub use operator::{Answer, Operator, Query};
 pub use pace::Pace;
-pub use plan::{Abort, Body, Parting, Plan};
-pub use record::{Arrival, End, Outcome, Record, Served, Stray, Watch};
+pub use plan::{Abort, AfterResponse, Body, Plan};
+pub use record::{ActorClock, Arrival, End, Outcome, Record, ServiceId, Stray};
 pub use service::{Defect, HEALTH_PATH, SICK, Service};
-pub use workload::{Orders, Target, Workload};
+pub use workload::{ClientConfig, Target, Workload};

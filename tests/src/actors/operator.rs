@@ -1,6 +1,6 @@
 //! A simulated operator that queries each node's admin port, about that node or about other nodes.
 
-use super::record::Watch;
+use super::record::ActorClock;
 use super::wire::{Event, Reader};
 use crate::draw::Draw as _;
 use core::net::SocketAddr;
@@ -13,7 +13,7 @@ use serde_json::Value;
 /// An operator that sends admin API requests at a fixed interval, without waiting for responses.
 #[derive(Debug)]
 pub struct Operator {
-    watch: Watch,
+    actor_clock: ActorClock,
     dice: Dice,
     /// Admin address and name of each node.
     nodes: Vec<(SocketAddr, String)>,
@@ -24,13 +24,13 @@ pub struct Operator {
     every: Duration,
     /// When to stop sending requests, on the operator's clock.
     until: Instant,
-    questions: Vec<Question>,
+    queries: Vec<Query>,
     io: Io<Self>,
 }
 
 /// A record of one admin API request and its result. All times are simulation time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Question {
+pub struct Query {
     /// The connection that carried the request.
     pub conn: ConnId,
     /// Index of the node that received the request.
@@ -71,8 +71,8 @@ pub enum Answer {
 }
 
 #[derive(Debug)]
-pub struct Visit {
-    question: usize,
+pub struct Connection {
+    query: usize,
     reader: Reader,
     status: u16,
     body: Vec<u8>,
@@ -90,36 +90,36 @@ impl Operator {
     /// Creates an operator that sends one request to one of `nodes` per interval `every`, and stops
     /// at time `until`. `wire` is the transport to use.
     pub fn new(
-        watch: Watch,
+        actor_clock: ActorClock,
         seed: &Seed,
         (nodes, wire): (Vec<(SocketAddr, String)>, Wire),
         every: Duration,
         until: Instant,
     ) -> Self {
         let mut io = Io::default();
-        io.timers.set(Key::Ask, io.clock.advance(watch.local()));
+        io.timers.set(Key::Ask, io.clock.advance(actor_clock.local()));
         Self {
-            watch,
+            actor_clock,
             dice: seed.fork("operator").roll(),
             nodes,
             wire,
             token: None,
             every,
-            until: watch.local() + until.since(Instant::ZERO),
-            questions: Vec::new(),
+            until: actor_clock.local() + until.since(Instant::ZERO),
+            queries: Vec::new(),
             io,
         }
     }
 
     /// Sets the bearer token that the operator presents.
     #[must_use]
-    pub fn showing(self, token: Option<String>) -> Self {
+    pub fn with_token(self, token: Option<String>) -> Self {
         Self { token, ..self }
     }
 
     /// Returns all admin API requests, oldest first.
-    pub fn questions(&self) -> &[Question] {
-        &self.questions
+    pub fn queries(&self) -> &[Query] {
+        &self.queries
     }
 
     fn ask(&mut self) {
@@ -144,17 +144,17 @@ impl Operator {
             outbox.put(format!("Authorization: Bearer {token}\r\n").as_bytes());
         }
         outbox.put(b"\r\n");
-        let visit = Visit {
-            question: self.questions.len(),
+        let connection = Connection {
+            query: self.queries.len(),
             reader: Reader::responses(),
             status: 0,
             body: Vec::new(),
             leaving: false,
         };
-        let conn = self.io.reserve(Raw::new(outbox), visit);
+        let conn = self.io.reserve(Raw::new(outbox), connection);
         self.io.actions.push_back(Action::Dial { conn, to: self.nodes[to].0, wire: self.wire });
-        let began = self.watch.read(now);
-        self.questions.push(Question {
+        let began = self.actor_clock.read(now);
+        self.queries.push(Query {
             conn,
             to,
             about,
@@ -170,35 +170,35 @@ impl Operator {
 
     /// Records the result of a connection's request, unless it already has one.
     fn record_result(&mut self, conn: ConnId, answer: Answer) {
-        let at = self.watch.read(self.io.clock.now());
-        let question = self.io.conns.get(conn).map(|visit| visit.question);
-        let question = question.and_then(|at| self.questions.get_mut(at));
-        if let Some(question) = question.filter(|question| question.ended.is_none()) {
-            (question.ended, question.answer) = (Some(at), answer);
+        let at = self.actor_clock.read(self.io.clock.now());
+        let query = self.io.conns.get(conn).map(|connection| connection.query);
+        let query = query.and_then(|at| self.queries.get_mut(at));
+        if let Some(query) = query.filter(|query| query.ended.is_none()) {
+            (query.ended, query.answer) = (Some(at), answer);
         }
     }
 
     fn received(&mut self, conn: ConnId, bytes: &[u8]) {
-        let at = self.watch.read(self.io.clock.now());
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        visit.reader.push(bytes);
-        while let Some(event) = visit.reader.find() {
+        let at = self.actor_clock.read(self.io.clock.now());
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        connection.reader.push(bytes);
+        while let Some(event) = connection.reader.find() {
             let answer = match event {
                 Event::Head(head) => {
-                    visit.status = head.status;
-                    if let Some(question) = self.questions.get_mut(visit.question) {
-                        question.head = Some(at);
+                    connection.status = head.status;
+                    if let Some(query) = self.queries.get_mut(connection.query) {
+                        query.head = Some(at);
                     }
                     continue;
                 }
                 Event::Body(bytes) => {
-                    visit.body.extend(bytes);
+                    connection.body.extend(bytes);
                     continue;
                 }
-                Event::End(_) => parse_response(visit.status, &visit.body),
+                Event::End(_) => parse_response(connection.status, &connection.body),
                 Event::Bad(why) => Answer::Wrong(why),
             };
-            visit.leaving = true;
+            connection.leaving = true;
             self.record_result(conn, answer);
             self.finish(conn);
             self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + LINGER);
@@ -222,7 +222,7 @@ fn parse_response(status: u16, body: &[u8]) -> Answer {
 
 impl App for Operator {
     type Machine = Raw;
-    type Own = Visit;
+    type Own = Connection;
     type Key = Key;
     type Letter = ();
 
@@ -236,10 +236,10 @@ impl App for Operator {
 
     fn react(&mut self, input: Input<()>) {
         if let Input::Connected { conn, .. } = input
-            && let Some(visit) = self.io.conns.get(conn)
-            && let Some(question) = self.questions.get_mut(visit.question)
+            && let Some(connection) = self.io.conns.get(conn)
+            && let Some(query) = self.queries.get_mut(connection.query)
         {
-            question.connected = Some(self.watch.read(self.io.clock.now()));
+            query.connected = Some(self.actor_clock.read(self.io.clock.now()));
         } else if let Input::Unreachable { conn, .. } = input {
             self.end(conn, Answer::Unreachable);
             self.io.forget(conn);

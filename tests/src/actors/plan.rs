@@ -54,9 +54,9 @@ pub struct Plan {
     /// Number of response bytes after which the service aborts, if it does.
     pub cut: Option<usize>,
     /// Whether a planned abort, by the client or the service, uses a TCP reset instead of a FIN.
-    pub rude: bool,
+    pub aborts_with_reset: bool,
     /// What the client does with its connection after the response.
-    pub parting: Parting,
+    pub after_response: AfterResponse,
     /// Whether the service sends `Connection: close` and closes after the response.
     pub last: bool,
 }
@@ -85,7 +85,7 @@ pub struct Abort {
 
 /// What a client does with its connection after a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Parting {
+pub enum AfterResponse {
     /// The client reuses the connection for the next request.
     Keep,
     /// The client closes the connection without announcing it.
@@ -171,10 +171,10 @@ impl Plan {
             request = Body { len: 0, chunked: false, ..request };
         }
         let longest = *dice.pick(&[0, 0, 20, 400]);
-        let parting = match dice.below(16) {
-            0 => Parting::Leave,
-            1 => Parting::Announce,
-            _ => Parting::Keep,
+        let after_response = match dice.below(16) {
+            0 => AfterResponse::Leave,
+            1 => AfterResponse::Announce,
+            _ => AfterResponse::Keep,
         };
         Self {
             id,
@@ -194,8 +194,8 @@ impl Plan {
             eager: false,
             abort: None,
             cut: None,
-            rude: dice.chance(1, 2),
-            parting,
+            aborts_with_reset: dice.chance(1, 2),
+            after_response,
             last: dice.chance(1, 16),
         }
     }
@@ -212,9 +212,9 @@ impl Plan {
             Kind::SlowReader => self.reads = slow(dice, self.body_len()),
             Kind::Pipelined => {
                 self.follow = 1 + dice.index(4);
-                (self.parting, self.last) = (Parting::Keep, false);
+                (self.after_response, self.last) = (AfterResponse::Keep, false);
             }
-            Kind::HalfClose => self.parting = Parting::Leave,
+            Kind::HalfClose => self.after_response = AfterResponse::Leave,
             Kind::Expects => {
                 if self.request.len == 0 {
                     self.method = "POST";
@@ -258,7 +258,7 @@ impl Plan {
         self.status = 101;
         self.eager = dice.chance(1, 4);
         // After an upgrade, only a reset distinguishes an abort from a normal end.
-        self.rude = true;
+        self.aborts_with_reset = true;
         // Make some upgraded streams last for seconds, so that they are still open when a graceful
         // shutdown starts.
         if dice.chance(1, 4) {
@@ -306,7 +306,7 @@ impl Plan {
 
     /// Returns whether the request can be pipelined: nothing in its plan prevents reuse of the
     /// connection.
-    pub fn is_tame(&self) -> bool {
+    pub fn can_be_pipelined(&self) -> bool {
         let alone = |kind: &Kind| {
             kind.is_failure()
                 || matches!(
@@ -319,7 +319,7 @@ impl Plan {
                         | Kind::Unauthorized
                 )
         };
-        self.parting == Parting::Keep && !self.last && !self.kinds.iter().any(alone)
+        self.after_response == AfterResponse::Keep && !self.last && !self.kinds.iter().any(alone)
     }
 
     /// Returns the number of response body bytes that the client must receive.

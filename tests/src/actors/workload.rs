@@ -45,7 +45,7 @@ impl Workload {
 
 /// The requests that one client makes, and how it connects.
 #[derive(Clone, Debug)]
-pub struct Orders {
+pub struct ClientConfig {
     /// Provides the request plans. If the load sets an interval (`every`), requests start at a
     /// fixed rate (open loop). Otherwise each connection starts its next request after the previous
     /// response.
@@ -86,7 +86,7 @@ pub enum Target {
     },
 }
 
-impl Orders {
+impl ClientConfig {
     /// Selects the requests for one client. `share` is the client's index and `shares` is the
     /// number of clients. If `late` is set, selects the requests made after recovery instead of
     /// those made during the fault phase.

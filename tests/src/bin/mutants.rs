@@ -2,7 +2,7 @@
 //! tests fail.
 
 use clap::Parser;
-use pico_sim::mutants::{self, Judged, Judges, Killers, Limits, Mutant, Tree};
+use pico_sim::mutants::{self, Killers, Limits, Mutant, MutantResult, Runner, Tree};
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         return list(&chosen);
     }
     let tree = Tree::copy(&root, &cli.work)?;
-    let bench = Judges::new(tree, Limits { run: Duration::from_secs(cli.limit) });
+    let bench = Runner::new(tree, Limits { run: Duration::from_secs(cli.limit) });
     let mut err = io::stderr();
     if !cli.no_baseline {
         writeln!(err, "checking that the tests pass without mutants ...")?;
@@ -58,21 +58,21 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             return Err(wrong.join("\n").into());
         }
     }
-    let mut judged = Vec::new();
+    let mut results = Vec::new();
     for (at, mutant) in chosen.iter().enumerate() {
         write!(err, "{}/{} {} ... ", at + 1, chosen.len(), mutant.name)?;
         err.flush()?;
-        let one = bench.judge(mutant)?;
+        let one = bench.run(mutant)?;
         let seconds = one.took.as_secs();
         writeln!(err, "{} {} ({seconds} s)", one.verdict.word(), one.verdict.by())?;
-        judged.push(one);
+        results.push(one);
     }
     if cli.json {
-        print_json(&judged)?;
+        print_json(&results)?;
     } else {
-        print_table(&judged)?;
+        print_table(&results)?;
     }
-    let found = judged.iter().all(|one| one.verdict.is_found());
+    let found = results.iter().all(|one| one.verdict.is_killed());
     Ok(if found { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -104,18 +104,18 @@ fn list(mutants: &[Mutant]) -> Result<ExitCode, Box<dyn Error>> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_table(judged: &[Judged]) -> io::Result<()> {
+fn print_table(results: &[MutantResult]) -> io::Result<()> {
     let mut out = io::stdout().lock();
-    for one in judged {
+    for one in results {
         let (word, by) = (one.verdict.word(), one.verdict.by());
         writeln!(out, "{:<56} {word:<8} {:>4} s  {by}", one.name, one.took.as_secs())?;
     }
-    let found = judged.iter().filter(|one| one.verdict.is_found()).count();
-    writeln!(out, "{found} of {} mutants killed", judged.len())
+    let found = results.iter().filter(|one| one.verdict.is_killed()).count();
+    writeln!(out, "{found} of {} mutants killed", results.len())
 }
 
-fn print_json(judged: &[Judged]) -> io::Result<()> {
-    let all: Vec<_> = judged
+fn print_json(results: &[MutantResult]) -> io::Result<()> {
+    let all: Vec<_> = results
         .iter()
         .map(|one| {
             serde_json::json!({

@@ -1,7 +1,7 @@
 //! Loading, saving, editing and validating cases in YAML.
 
 use super::{Case, Fault, Span};
-use crate::explain::words;
+use crate::explain::describe;
 use serde_json::Value;
 use std::path::Path;
 use std::{fs, io};
@@ -141,12 +141,12 @@ impl Case {
         }
         let hosts = shape.hosts();
         for fault in &self.faults {
-            let meant = |who: &&str| hosts.iter().filter(|host| shape.means(who, **host)).count();
+            let meant = |who: &&str| hosts.iter().filter(|host| shape.selects(who, **host)).count();
             let meant = fault.names().iter().map(meant).max().unwrap_or_default();
             let Some(last) = fault.last_at(meant).filter(|last| *last >= self.heal) else {
                 continue;
             };
-            let (what, heal) = (words::fault(fault), self.heal);
+            let (what, heal) = (describe::fault(fault), self.heal);
             return Err(if fault.at() == Some(last) {
                 format!(
                     "a fault must start before heal ({heal}): {what}; move the fault or increase \
@@ -160,7 +160,7 @@ impl Case {
             });
         }
         let names = self.faults.iter().flat_map(Fault::names);
-        match names.into_iter().find(|name| !shape.knows(name)) {
+        match names.into_iter().find(|name| !shape.is_valid_selector(name)) {
             Some(name) => Err(format!(
                 "a fault refers to an unknown host or group {name:?}; check the name and the host \
                  counts in shape"

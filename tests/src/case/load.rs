@@ -87,7 +87,7 @@ impl Kind {
     ];
 
     /// Returns whether the behavior exists only in HTTP/1.
-    pub const fn is_of_http1(self) -> bool {
+    pub const fn is_http1_only(self) -> bool {
         matches!(self, Self::Pipelined | Self::HalfClose | Self::Upgrade)
     }
 }

@@ -217,7 +217,7 @@ impl Shape {
 
     /// Returns whether the selector `who` matches the given host. A selector is a host name, a
     /// group name, or a comma-separated list of both.
-    pub fn means(&self, who: &str, member: Member) -> bool {
+    pub fn selects(&self, who: &str, member: Member) -> bool {
         let means = |who: &str| {
             let group = |role: Role| who.strip_suffix('s') == Some(role.name());
             who == "all"
@@ -229,9 +229,9 @@ impl Shape {
     }
 
     /// Returns whether every part of the selector `who` matches at least one host.
-    pub fn knows(&self, who: &str) -> bool {
+    pub fn is_valid_selector(&self, who: &str) -> bool {
         let hosts = self.hosts();
-        who.split(',').all(|who| hosts.iter().any(|member| self.means(who, *member)))
+        who.split(',').all(|who| hosts.iter().any(|member| self.selects(who, *member)))
     }
 }
 

@@ -1,13 +1,13 @@
 //! A simulated proxy chain without faults: a scripted client, a node with one worker, a tunnel, an
 //! agent and a scripted service.
 
-mod talker;
+mod scripted_peer;
 
-pub use talker::{Answer, Ending, Say, Speech, Talker, Transcript};
+pub use scripted_peer::{Answer, Ending, Say, Script, ScriptedPeer, Transcript};
 
 use crate::actors::wire::Head;
 use crate::case::{Case, Member, Role};
-use crate::kernel::{Place, SeatId, Trace, World};
+use crate::kernel::{MachineId, Place, Trace, World};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent;
@@ -23,9 +23,9 @@ use std::sync::Arc;
 /// A simulated node, an agent that serves the endpoint `a`, and the agent's service.
 pub struct Chain {
     world: World,
-    worker: SeatId,
-    agent: SeatId,
-    service: SeatId,
+    worker: MachineId,
+    agent: MachineId,
+    service: MachineId,
 }
 
 /// The traffic that resulted from one client connection.
@@ -52,11 +52,11 @@ impl Chain {
         let id = WorkerId(0);
         let place = Place { process, address: Address::Worker(id) };
         let assembly = Assembly::bare(1, settings);
-        let worker = world.seat(place, "worker", |seed, now| assembly.worker(now, id, seed));
+        let worker = world.add_machine(place, "worker", |seed, now| assembly.worker(now, id, seed));
         world.listen(PROXY, Port::Proxy, vec![worker]);
         world.listen(UPSTREAM, Port::Upstream, vec![worker]);
         let place = Place { process, address: Address::Node };
-        world.seat(place, "node", |seed, now| assembly.control_plane(now, seed));
+        world.add_machine(place, "node", |seed, now| assembly.control_plane(now, seed));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
         let listener = ListenerOptions::new(endpoint, to);
@@ -65,43 +65,47 @@ impl Chain {
         let settings = Options::new(server, Identity::default(), vec![listener]);
         let process = world.process(Member { role: Role::Agent, at: 0 });
         let place = Place { process, address: Address::Worker(id) };
-        let agent = world.seat(place, "agent", |seed, now| {
+        let agent = world.add_machine(place, "agent", |seed, now| {
             Agent::new(now, settings, seed.clone(), limits).expect("the settings are valid")
         });
         let process = world.process(Member { role: Role::Service, at: 0 });
         let place = Place { process, address: Address::Node };
-        let service = world.seat(place, "service", |_, now| Talker::service(now, Vec::new()));
+        let service =
+            world.add_machine(place, "service", |_, now| ScriptedPeer::service(now, Vec::new()));
         world.listen(SERVICE, Port::Proxy, vec![service]);
         world.run(Instant::ZERO + Duration::from_secs(1), |_| false);
         Self { world, worker, agent, service }
     }
 
-    /// Runs one client connection that follows the script `speech`, while the service sends the
+    /// Runs one client connection that follows `script`, while the service sends the
     /// responses in `answers` in order.
     ///
-    /// The duration `life` is the time limit for the client to disconnect. The duration `rest` is
+    /// The duration `timeout` is the time limit for the client to disconnect. The duration `rest` is
     /// the further time limit for all calls and all connections to the service to end.
     pub fn play(
         &mut self,
-        speech: Speech,
+        script: Script,
         answers: Vec<Answer>,
-        life: Duration,
+        timeout: Duration,
         rest: Duration,
     ) -> Played {
         let world = &mut self.world;
-        world.host_mut::<Talker>(self.service).restart(answers);
+        world.host_mut::<ScriptedPeer>(self.service).restart(answers);
         let process = world.process(Member { role: Role::Client, at: 0 });
         let place = Place { process, address: Address::Node };
-        let client = world.seat(place, "client", |_, now| Talker::client(now, PROXY, speech));
-        world.run(world.now() + life, |world| world.host::<Talker>(client).over);
-        assert!(world.host::<Talker>(client).over, "the client did not disconnect in time");
+        let client =
+            world.add_machine(place, "client", |_, now| ScriptedPeer::client(now, PROXY, script));
+        world.run(world.now() + timeout, |world| world.host::<ScriptedPeer>(client).over);
+        assert!(world.host::<ScriptedPeer>(client).over, "the client did not disconnect in time");
         let (worker, agent, service) = (self.worker, self.agent, self.service);
         let calls = |world: &World| {
             (world.host::<Worker>(worker).calls(), world.host::<Agent>(agent).calls())
         };
         world.run(world.now() + rest, |world| {
             let tunnel_only = world.host::<Worker>(worker).connections() == 1;
-            tunnel_only && world.host::<Talker>(service).is_alone() && calls(world) == (0, 0)
+            tunnel_only
+                && world.host::<ScriptedPeer>(service).has_no_connections()
+                && calls(world) == (0, 0)
         });
         assert_eq!(calls(world), (0, 0), "calls leaked after the client disconnected");
         assert_eq!(
@@ -109,8 +113,8 @@ impl Chain {
             1,
             "only the tunnel should remain open"
         );
-        let client = world.host::<Talker>(client);
-        let service = world.host::<Talker>(self.service);
+        let client = world.host::<ScriptedPeer>(client);
+        let service = world.host::<ScriptedPeer>(self.service);
         let requests = service.requests.iter().cloned().zip(service.served_on.iter().copied());
         Played {
             client: client.transcripts.first().cloned().unwrap_or_default(),

@@ -1,10 +1,10 @@
 //! Invariant 6: every request gets a response or a clean error.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Plan, Record};
 use crate::case::{Chance, Kind, Role};
-use crate::explain::words;
-use crate::run::{Life, Moment, Run};
+use crate::explain::describe;
+use crate::run::{Instance, Phase, Run};
 use pico_core::Reason;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,26 +18,26 @@ pub(super) struct Checker {
     excused: BTreeSet<u64>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 6,
             name: "answered",
-            sentence: "each request gets exactly one complete response or one clean error before \
+            description: "each request gets exactly one complete response or one clean error before \
                        its deadline, and a complete response once all faults have healed",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
                 *self.ended.entry(record.id).or_default() += 1;
                 let before = record.behind.is_some_and(|id| self.excused.contains(&id));
                 if before || fails(&run.work.plan(record.id)) {
                     self.excused.insert(record.id);
                 }
-                self.check_outcome(run, life, record)?;
+                self.check_outcome(run, instance, record)?;
                 // This request's failure may have closed the connection, so requests pipelined
                 // after it are also allowed to fail.
                 if !matches!(record.outcome, Outcome::Complete { .. }) {
@@ -46,7 +46,7 @@ impl Judge for Checker {
             }
         }
         // A gossip-only run has no requests.
-        if !matches!(run.moment, Moment::Rest | Moment::Over) || run.case.shape.gossip_only {
+        if !matches!(run.phase, Phase::Idle | Phase::Over) || run.case.shape.gossip_only {
             return Ok(());
         }
         let load = &run.work.load;
@@ -54,7 +54,7 @@ impl Judge for Checker {
             Some(id) => {
                 let times = self.ended.get(&id).copied().unwrap_or_default();
                 Err(self
-                    .broken(run, format!("finished {times} times instead of once"))
+                    .violation(run, format!("finished {times} times instead of once"))
                     .of_request(id))
             }
             None => Ok(()),
@@ -64,14 +64,20 @@ impl Judge for Checker {
 
 impl Checker {
     /// Checks that the outcome of a request is permitted in this run.
-    fn check_outcome(&self, run: &Run, life: &Life, record: &Record) -> Result<(), Broken> {
+    fn check_outcome(
+        &self,
+        run: &Run,
+        instance: &Instance,
+        record: &Record,
+    ) -> Result<(), Violation> {
         let plan = run.work.plan(record.id);
-        let seat = life.seats[0];
-        let hit = run.world.net().was_hit(seat, record.conn)
-            || record.tried.iter().any(|conn| run.world.net().was_hit(seat, *conn));
+        let machine = instance.machines[0];
+        let hit = run.world.net().was_hit(machine, record.conn)
+            || record.tried.iter().any(|conn| run.world.net().was_hit(machine, *conn));
         let late = record.id >= run.case.load.requests;
         let excused = self.excused.contains(&record.id);
-        let disrupted = (!run.is_calm() || run.is_cold()) && (!late || !reachable(run, &plan));
+        let disrupted =
+            (!run.is_fault_free() || run.has_short_warm_up()) && (!late || !reachable(run, &plan));
         let may_fail = disrupted || excused;
         let permitted = match &record.outcome {
             Outcome::Complete { .. } => true,
@@ -85,12 +91,13 @@ impl Checker {
                             || super::reached_service(run, record.id)
                             || record.behind.is_some()))
             }
-            Outcome::Unreachable => !run.is_calm() && (!late || !reachable(run, &plan)),
+            Outcome::Unreachable => !run.is_fault_free() && (!late || !reachable(run, &plan)),
             // A client can time out without any response: the load balancer has no timeouts of its
             // own, and a machine without power sends nothing.
             Outcome::Silence => {
-                let gone = |life: &Life| life.ended.is_some_and(|ended| ended >= record.began);
-                let silent = run.case.shape.balancer || run.cast.of(Role::Node).any(gone);
+                let gone =
+                    |instance: &Instance| instance.ended.is_some_and(|ended| ended >= record.began);
+                let silent = run.case.shape.balancer || run.instances.of(Role::Node).any(gone);
                 (hit || silent) && disrupted
             }
             Outcome::Aborted => plan.is(Kind::ClientAborts),
@@ -99,9 +106,9 @@ impl Checker {
         if permitted {
             return Ok(());
         }
-        let broken = self.broken(run, words::verdict(record, &plan)).of_request(record.id);
-        let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
-        Err(broken.at(record.ended).by(seat))
+        let violation = self.violation(run, describe::verdict(record, &plan)).of_request(record.id);
+        let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
+        Err(violation.at(record.ended).by(machine))
     }
 }
 
@@ -114,24 +121,24 @@ fn fails(plan: &Plan) -> bool {
 /// Returns whether a node, an agent and a service for the request are running and the network has
 /// no packet loss.
 fn reachable(run: &Run, plan: &Plan) -> bool {
-    let any = |role| run.cast.alive().any(|life| life.member.role == role);
+    let any = |role| run.instances.alive().any(|instance| instance.member.role == role);
     let front = !run.case.shape.balancer || any(Role::Balancer);
     let endpoints = run.case.shape.endpoints;
-    let serves = |life: &Life| {
-        let service = crate::case::Member { role: Role::Service, at: life.member.at };
-        life.member.role == Role::Agent
-            && life.member.at % endpoints == plan.endpoint
-            && run.cast.now(service).is_some()
+    let serves = |instance: &Instance| {
+        let service = crate::case::Member { role: Role::Service, at: instance.member.at };
+        instance.member.role == Role::Agent
+            && instance.member.at % endpoints == plan.endpoint
+            && run.instances.current(service).is_some()
     };
     let surely = run.case.link.loss == Chance::NEVER;
-    surely && front && any(Role::Node) && run.cast.alive().any(serves)
+    surely && front && any(Role::Node) && run.instances.alive().any(serves)
 }
 
 /// Returns whether Pico defines an error with this status and code.
 fn is_defined_error(status: u16, code: &str) -> bool {
     let fits = |reason: &Reason| {
-        let told = reason.told();
-        told.status == status && (told.code == code || code.is_empty())
+        let error = reason.told();
+        error.status == status && (error.code == code || code.is_empty())
     };
     Reason::ALL.iter().any(fits)
 }

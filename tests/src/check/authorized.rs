@@ -1,10 +1,10 @@
 //! Invariant 17: only clients and agents with valid tokens are served.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Fault, Kind, Role};
-use crate::explain::words;
-use crate::kernel::SeatId;
+use crate::explain::describe;
+use crate::kernel::MachineId;
 use crate::run::{Run, Tunnels};
 use core::time::Duration;
 use pico_core::Reason;
@@ -16,35 +16,35 @@ pub(super) struct Checker {
     arrivals: Cursor,
     records: Cursor,
     read: usize,
-    tunnels: BTreeMap<SeatId, Tunnels>,
+    tunnels: BTreeMap<MachineId, Tunnels>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 17,
             name: "authorized",
-            sentence: "if nodes require tokens, requests without a valid token are rejected, \
+            description: "if nodes require tokens, requests without a valid token are rejected, \
                        valid tokens are accepted, and revoked agents lose all tunnels within 3 s",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         if run.case.shape.token_lifetime.0.is_zero() {
             return Ok(());
         }
-        for (seat, service) in super::services(run) {
-            for arrival in self.arrivals.of(seat, service.arrivals()) {
+        for (machine, service) in super::services(run) {
+            for arrival in self.arrivals.of(machine, service.arrivals()) {
                 if run.work.plan(arrival.id).is(Kind::Unauthorized) {
-                    let broken =
-                        self.broken(run, "reached a service without a valid token".to_owned());
-                    return Err(broken.of_request(arrival.id).at(arrival.began).by(seat));
+                    let violation =
+                        self.violation(run, "reached a service without a valid token".to_owned());
+                    return Err(violation.of_request(arrival.id).at(arrival.began).by(machine));
                 }
             }
         }
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            for record in self.records.of(seat, run.world.host::<Client>(seat).records()) {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            for record in self.records.of(machine, run.world.host::<Client>(machine).records()) {
                 let plan = run.work.plan(record.id);
                 let wrong = if plan.is(Kind::Unauthorized) {
                     matches!(record.outcome, Outcome::Complete { .. })
@@ -52,8 +52,8 @@ impl Judge for Checker {
                     is_refused(record) && !has_wrong_date(run)
                 };
                 if wrong {
-                    let broken = self.broken(run, words::verdict(record, &plan));
-                    return Err(broken.of_request(record.id).at(record.ended).by(seat));
+                    let violation = self.violation(run, describe::verdict(record, &plan));
+                    return Err(violation.of_request(record.id).at(record.ended).by(machine));
                 }
             }
         }
@@ -63,23 +63,26 @@ impl Judge for Checker {
 
 impl Checker {
     /// Checks that no agent keeps a tunnel after its token was revoked.
-    fn check_revocations(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check_revocations(&mut self, run: &Run) -> Result<(), Violation> {
         let notes = run.world.notes();
-        for (_, seat, note) in notes.get(self.read..).unwrap_or_default() {
-            self.tunnels.entry(*seat).or_default().hear(note);
+        for (_, machine, note) in notes.get(self.read..).unwrap_or_default() {
+            self.tunnels.entry(*machine).or_default().apply(note);
         }
         self.read = notes.len();
         let now = run.world.now();
         let due = |at| now > at + REVOCATION_DEADLINE;
-        for ended in run.ended_tokens().iter().filter(|one| due(one.at) && now < one.until) {
-            let agent = run.cast.now(ended.who).filter(|life| life.born < ended.at);
-            let Some(seat) = agent.map(|life| life.seats[0]).filter(|_| is_plain(run)) else {
+        for ended in run.revocations().iter().filter(|one| due(one.at) && now < one.until) {
+            let agent =
+                run.instances.current(ended.who).filter(|instance| instance.started < ended.at);
+            let Some(machine) =
+                agent.map(|instance| instance.machines[0]).filter(|_| is_plain(run))
+            else {
                 continue;
             };
-            if self.tunnels.get(&seat).is_some_and(Tunnels::is_online) {
+            if self.tunnels.get(&machine).is_some_and(Tunnels::is_online) {
                 let detail =
                     format!("{} still has a tunnel after its token was revoked", ended.who.name());
-                return Err(self.broken(run, detail).by(seat));
+                return Err(self.violation(run, detail).by(machine));
             }
         }
         Ok(())

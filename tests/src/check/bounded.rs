@@ -1,9 +1,9 @@
 //! Invariant 10: buffers are bounded, and a stalled stream does not block other streams.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::Client;
 use crate::case::{Kind, Role};
-use crate::explain::words;
+use crate::explain::describe;
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Limits;
@@ -14,49 +14,49 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 10,
             name: "bounded",
-            sentence: "buffers stay within their windows, and a stalled stream never blocks \
+            description: "buffers stay within their windows, and a stalled stream never blocks \
                        another stream for a second",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let limits = run.limits();
         let most = waiting_max(&limits);
-        for life in run.cast.alive() {
-            if !matches!(life.member.role, Role::Node | Role::Agent) {
+        for instance in run.instances.alive() {
+            if !matches!(instance.member.role, Role::Node | Role::Agent) {
                 continue;
             }
-            for seat in &life.seats {
-                let waiting = run.world.waiting_max(*seat);
+            for machine in &instance.machines {
+                let waiting = run.world.waiting_max(*machine);
                 if waiting > most {
                     let detail = format!(
                         "{waiting} bytes are buffered on one connection; the limit is {most}"
                     );
-                    return Err(self.broken(run, detail).by(*seat));
+                    return Err(self.violation(run, detail).by(*machine));
                 }
             }
         }
-        if !run.is_calm() {
+        if !run.is_fault_free() {
             return Ok(());
         }
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
                 let plan = run.work.plan(record.id);
                 // Two causes of a stall are legitimate: the request's own client or service is
                 // slow, or the link is slow, so that all streams queue in the tunnel's send buffer.
                 let own = plan.is(Kind::SlowReader) || plan.is(Kind::ServiceHangs);
                 if record.gap > GAP_MAX && !own && run.case.link.is_fast() {
-                    let verdict = words::verdict(record, &plan);
+                    let verdict = describe::verdict(record, &plan);
                     let detail = format!("stalled for {:.1?} and {verdict}", record.gap);
-                    let broken = self.broken(run, detail).of_request(record.id);
-                    let broken = broken.seen(format_args!("{record:?}"));
-                    return Err(broken.at(record.ended).by(seat));
+                    let violation = self.violation(run, detail).of_request(record.id);
+                    let violation = violation.seen(format_args!("{record:?}"));
+                    return Err(violation.at(record.ended).by(machine));
                 }
             }
         }

@@ -1,9 +1,9 @@
 //! Invariant 9: the bytes received equal the bytes sent.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Record, Stray};
 use crate::case::Role;
-use crate::explain::words;
+use crate::explain::describe;
 use crate::run::Run;
 
 /// Checks the records of clients and services for corrupted data and leaked headers.
@@ -13,31 +13,31 @@ pub(super) struct Checker {
     strays: Cursor,
     /// The requests still in progress at a service. They are checked again because corruption can
     /// appear at any time.
-    open: Vec<(crate::kernel::SeatId, usize)>,
+    open: Vec<(crate::kernel::MachineId, usize)>,
     arrivals: Cursor,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 9,
             name: "bytes",
-            sentence: "every byte and header is correct, a truncated body never looks complete, \
+            description: "every byte and header is correct, a truncated body never looks complete, \
                        and hop-by-hop headers are not forwarded",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            let client = run.world.host::<Client>(seat);
-            for record in self.records.of(seat, client.records()) {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            let client = run.world.host::<Client>(machine);
+            for record in self.records.of(machine, client.records()) {
                 if !record.leaked.is_empty() || matches!(record.outcome, Outcome::Wrong(_)) {
                     let plan = run.work.plan(record.id);
-                    let broken = self.broken(run, words::verdict(record, &plan));
-                    let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
-                    let broken = broken.of_request(record.id);
-                    return Err(broken.at(record.ended).by(seat));
+                    let violation = self.violation(run, describe::verdict(record, &plan));
+                    let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
+                    let violation = violation.of_request(record.id);
+                    return Err(violation.at(record.ended).by(machine));
                 }
             }
             // A client may receive unexpected bytes in two cases:
@@ -54,34 +54,34 @@ impl Judge for Checker {
                 let mut there = client.records().iter().filter(|record| record.conn == stray.conn);
                 there.any(excuse)
             };
-            let mut strays = self.strays.of(seat, client.strays()).iter();
+            let mut strays = self.strays.of(machine, client.strays()).iter();
             if let Some(stray) = strays.find(|stray| !excused(stray)) {
                 let behind = stray.behind.map(|id| format!(" after the response to request {id}"));
                 let (behind, what) = (behind.unwrap_or_default(), stray.what.escape_debug());
                 let detail = format!("a client received unsolicited bytes{behind}: \"{what}\"");
-                let broken = self.broken(run, detail).seen(format_args!("{stray:?}"));
-                return Err(broken.at(stray.at).by(seat));
+                let violation = self.violation(run, detail).seen(format_args!("{stray:?}"));
+                return Err(violation.at(stray.at).by(machine));
             }
         }
-        for (seat, service) in super::services(run) {
+        for (machine, service) in super::services(run) {
             let all = service.arrivals();
-            let before = all.len() - self.arrivals.of(seat, all).len();
-            self.open.extend((before..all.len()).map(|at| (seat, at)));
+            let before = all.len() - self.arrivals.of(machine, all).len();
+            self.open.extend((before..all.len()).map(|at| (machine, at)));
         }
         let open = core::mem::take(&mut self.open);
-        for (seat, at) in open {
-            let service = run.world.host::<crate::actors::Service>(seat);
+        for (machine, at) in open {
+            let service = run.world.host::<crate::actors::Service>(machine);
             let arrival = &service.arrivals()[at];
             if arrival.wrong.is_some() || !arrival.leaked.is_empty() {
                 let plan = run.work.plan(arrival.id);
-                let arrived = words::arrived(&service.served().to_string(), arrival);
-                let detail = format!("{arrived}; {}", words::meant(&plan));
-                let broken = self.broken(run, detail).of_request(arrival.id);
-                let broken = broken.seen(format_args!("{arrival:?}, planned as {plan:?}"));
-                return Err(broken.by(seat));
+                let arrived = describe::arrived(&service.served().to_string(), arrival);
+                let detail = format!("{arrived}; {}", describe::plan_summary(&plan));
+                let violation = self.violation(run, detail).of_request(arrival.id);
+                let violation = violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
+                return Err(violation.by(machine));
             }
             if arrival.ended.is_none() {
-                self.open.push((seat, at));
+                self.open.push((machine, at));
             }
         }
         Ok(())

@@ -1,38 +1,38 @@
 //! Invariant 13: each worker's request counters account for every request.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Role;
-use crate::run::{Life, Run};
+use crate::run::{Instance, Run};
 use pico_core::internal::server::Worker;
 
 /// Checks that each worker's request counters add up.
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 13,
             name: "conserved",
-            sentence: "request counters add up: accepted = answered + failed + in flight",
+            description: "request counters add up: accepted = answered + failed + in flight",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        for seat in run.cast.of(Role::Node).flat_map(Life::workers) {
-            let worker = run.world.host::<Worker>(*seat);
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for machine in run.instances.of(Role::Node).flat_map(Instance::workers) {
+            let worker = run.world.host::<Worker>(*machine);
             // Check both the requests from clients and the requests forwarded by other nodes.
             for counts in [worker.counts(), worker.relayed()] {
                 if counts.begun != counts.answered + counts.failed + counts.under_way {
-                    return Err(self.broken(run, format!("{counts:?}")).by(*seat));
+                    return Err(self.violation(run, format!("{counts:?}")).by(*machine));
                 }
             }
-            let (counts, told) = (worker.counts(), worker.tally().requests);
-            let over = told.answered + told.failed.total();
-            if told.accepted != over + told.in_flight || told.accepted != counts.begun {
+            let (counts, reported) = (worker.counts(), worker.tally().requests);
+            let over = reported.answered + reported.failed.total();
+            if reported.accepted != over + reported.in_flight || reported.accepted != counts.begun {
                 let said =
-                    format!("the counters are {counts:?}, but the status API reports {told:?}");
-                return Err(self.broken(run, said).by(*seat));
+                    format!("the counters are {counts:?}, but the status API reports {reported:?}");
+                return Err(self.violation(run, said).by(*machine));
             }
         }
         Ok(())

@@ -1,9 +1,9 @@
 //! Invariant 22: the traffic statistics match what the clients saw.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
-use crate::run::{Life, Moment, Run};
+use crate::run::{Instance, Phase, Run};
 use std::collections::BTreeMap;
 
 /// Compares each endpoint's counters, summed over all nodes, with the records of its clients.
@@ -19,23 +19,23 @@ struct Sums {
     failures: BTreeMap<String, u64>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 22,
             name: "counted",
-            sentence: "the traffic statistics count no request twice, and miss no response that a \
+            description: "the traffic statistics count no request twice, and miss no response that a \
                        client received unless a node has stopped",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        if run.moment != Moment::Rest || run.case.shape.gossip_only {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase != Phase::Idle || run.case.shape.gossip_only {
             return Ok(());
         }
         let (counted, none) = (counted(run), Sums::default());
         // A node takes its latest counts with it.
-        let is_whole = run.cast.of(Role::Node).all(Life::is_alive);
+        let is_whole = run.instances.of(Role::Node).all(Instance::is_alive);
         for (endpoint, (sent, seen)) in seen(run) {
             let counted = counted.get(endpoint).unwrap_or(&none);
             let covers = |(code, count)| counted.failures.get(code) >= Some(count);
@@ -47,7 +47,7 @@ impl Judge for Checker {
                     "clients sent {sent} requests to {endpoint} and saw {seen:?}, but the nodes \
                      counted {counted:?}"
                 );
-                return Err(self.broken(run, detail));
+                return Err(self.violation(run, detail));
             }
         }
         Ok(())
@@ -56,7 +56,7 @@ impl Judge for Checker {
 
 fn counted(run: &Run) -> BTreeMap<String, Sums> {
     let mut all = BTreeMap::<String, Sums>::new();
-    let nodes = run.cast.of(Role::Node).filter_map(|life| run.node(life));
+    let nodes = run.instances.of(Role::Node).filter_map(|instance| run.node(instance));
     for (endpoint, counts) in nodes.flat_map(pico_core::internal::server::Node::endpoint_metrics) {
         let sums = all.entry(endpoint.map(|id| id.to_string()).unwrap_or_default()).or_default();
         sums.requests += counts.requests();
@@ -71,8 +71,8 @@ fn counted(run: &Run) -> BTreeMap<String, Sums> {
 /// Returns for each endpoint the number of requests sent, and those known to have been routed.
 fn seen(run: &Run) -> BTreeMap<&str, (u64, Sums)> {
     let mut all = BTreeMap::<&str, (u64, Sums)>::new();
-    let clients = run.cast.of(Role::Client).flat_map(|life| &life.seats);
-    for record in clients.flat_map(|seat| run.world.host::<Client>(*seat).records()) {
+    let clients = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+    for record in clients.flat_map(|machine| run.world.host::<Client>(*machine).records()) {
         let (sent, sums) = all.entry(run.work.endpoint(&run.work.plan(record.id))).or_default();
         *sent += u64::from(record.outcome != Outcome::Unreachable);
         if let Outcome::Complete { .. } = record.outcome {

@@ -1,10 +1,10 @@
 //! Invariant 11: graceful shutdown loses no requests.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome, Record};
 use crate::case::{Fault, Kind, Role};
-use crate::explain::words;
-use crate::run::{Life, Run};
+use crate::explain::describe;
+use crate::run::{Instance, Run};
 use core::time::Duration;
 
 /// Checks that no request is lost in runs whose only faults are graceful shutdowns and certificate
@@ -14,17 +14,17 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 11,
             name: "drained",
-            sentence: "a graceful shutdown or rolling restart loses no request: started requests \
+            description: "a graceful shutdown or rolling restart loses no request: started requests \
                        complete, and so do all others if another upstream is available",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let graceful = |fault: &Fault| {
             matches!(fault, Fault::Stop { who, .. }
                 if who.starts_with("agent") || who.starts_with("node"))
@@ -34,14 +34,14 @@ impl Judge for Checker {
         if !graceful || run.case.faults.is_empty() {
             return Ok(());
         }
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
                 if lost(run, record) {
                     let plan = run.work.plan(record.id);
-                    let broken = self.broken(run, words::verdict(record, &plan));
-                    let broken = broken.seen(format_args!("{record:?}, planned as {plan:?}"));
-                    return Err(broken.of_request(record.id).at(record.ended).by(seat));
+                    let violation = self.violation(run, describe::verdict(record, &plan));
+                    let violation = violation.seen(format_args!("{record:?}, planned as {plan:?}"));
+                    return Err(violation.of_request(record.id).at(record.ended).by(machine));
                 }
             }
         }
@@ -71,27 +71,32 @@ fn lost(run: &Run, record: &Record) -> bool {
 /// request. A node that is shutting down counts as available during its drain delay, in which it
 /// still accepts requests.
 fn upstream_available(run: &Run, record: &Record, endpoint: usize) -> bool {
-    let throughout = |life: &Life| {
-        let settled = life.born + SETTLED <= record.began;
-        let stays = life.told.is_none_or(|told| told > record.ended);
-        settled && stays && life.ended.is_none_or(|ended| ended > record.ended)
+    let throughout = |instance: &Instance| {
+        let settled = instance.started + SETTLED <= record.began;
+        let stays = instance.stop_requested.is_none_or(|stop| stop > record.ended);
+        settled && stays && instance.ended.is_none_or(|ended| ended > record.ended)
     };
-    let mut nodes = run.cast.of(Role::Node).filter(|life| run.case.shape.takes_agents(life.member));
-    let node = nodes.any(|life| throughout(life) || within_drain_delay(run, life, record));
-    let mut agents = run.cast.of(Role::Agent);
-    let agent = agents
-        .any(|life| life.member.at % run.case.shape.endpoints == endpoint && throughout(life));
-    node && agent && !run.is_cold()
+    let mut nodes = run
+        .instances
+        .of(Role::Node)
+        .filter(|instance| run.case.shape.takes_agents(instance.member));
+    let node =
+        nodes.any(|instance| throughout(instance) || within_drain_delay(run, instance, record));
+    let mut agents = run.instances.of(Role::Agent);
+    let agent = agents.any(|instance| {
+        instance.member.at % run.case.shape.endpoints == endpoint && throughout(instance)
+    });
+    node && agent && !run.has_short_warm_up()
 }
 
 /// Returns whether a node that was shutting down still had to serve the request: the request
 /// started before the drain delay ended, and finished within the grace period. Always `false`
 /// behind a load balancer, which avoids a draining node.
-fn within_drain_delay(run: &Run, life: &Life, record: &Record) -> bool {
+fn within_drain_delay(run: &Run, instance: &Instance, record: &Record) -> bool {
     let shape = &run.case.shape;
-    let settled = life.born + SETTLED <= record.began;
-    let meant = life.told.is_some_and(|told| {
-        let delay = told + shape.drain_delay.0;
+    let settled = instance.started + SETTLED <= record.began;
+    let meant = instance.stop_requested.is_some_and(|stop| {
+        let delay = stop + shape.drain_delay.0;
         record.began + REACH <= delay && record.ended < delay + shape.grace_period.0
     });
     settled && meant && !shape.balancer && run.case.shape.nodes == 1

@@ -1,9 +1,9 @@
 //! Invariant 18: an endpoint within its limits is served whatever another endpoint does.
 
-use super::{Broken, Cursor, Invariant, Judge};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
 use crate::actors::{Client, Outcome};
 use crate::case::Role;
-use crate::explain::words;
+use crate::explain::describe;
 use crate::run::Run;
 use core::time::Duration;
 
@@ -13,23 +13,23 @@ pub(super) struct Checker {
     new: Cursor,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 18,
             name: "fair",
-            sentence: "an endpoint within its limits is served whatever another endpoint does",
+            description: "an endpoint within its limits is served whatever another endpoint does",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         // Under faults, a failure cannot be attributed to another endpoint.
-        if run.case.load.greedy_endpoints == 0 || !run.is_calm() || run.is_cold() {
+        if run.case.load.greedy_endpoints == 0 || !run.is_fault_free() || run.has_short_warm_up() {
             return Ok(());
         }
-        for life in run.cast.of(Role::Client) {
-            let seat = life.seats[0];
-            for record in self.new.of(seat, run.world.host::<Client>(seat).records()) {
+        for instance in run.instances.of(Role::Client) {
+            let machine = instance.machines[0];
+            for record in self.new.of(machine, run.world.host::<Client>(machine).records()) {
                 let plan = run.work.plan(record.id);
                 // No request for a greedy endpoint is plain.
                 if !plan.kinds.is_empty() || record.behind.is_some() {
@@ -40,11 +40,11 @@ impl Judge for Checker {
                 let is_timed = run.case.link.is_fast() && !run.case.shape.http2;
                 let is_late = is_timed && took > plan.think + DELAY_MAX;
                 if is_late || !matches!(record.outcome, Outcome::Complete { .. }) {
-                    let (endpoint, verdict) = (plan.endpoint, words::verdict(record, &plan));
+                    let (endpoint, verdict) = (plan.endpoint, describe::verdict(record, &plan));
                     let detail = format!("waited {took:.1?} for endpoint-{endpoint} and {verdict}");
-                    let broken = self.broken(run, detail).of_request(record.id);
-                    let broken = broken.seen(format_args!("{record:?}"));
-                    return Err(broken.at(record.ended).by(seat));
+                    let violation = self.violation(run, detail).of_request(record.id);
+                    let violation = violation.seen(format_args!("{record:?}"));
+                    return Err(violation.at(record.ended).by(machine));
                 }
             }
         }

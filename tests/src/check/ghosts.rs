@@ -1,10 +1,10 @@
 //! Invariant 2: a cluster member that was declared dead stays dead, unless it announces a newer
 //! generation or incarnation number.
 
-use super::gossipers::{self, Found, Gossiper, RoundRobin};
-use super::{Broken, Invariant, Judge};
-use crate::kernel::SeatId;
-use crate::run::{Moment, Run};
+use super::gossipers::{self, Finding, Gossiper, RoundRobin};
+use super::{Invariant, InvariantChecker, Violation};
+use crate::kernel::MachineId;
+use crate::run::{Phase, Run};
 use pico_core::gossip::Member;
 use pico_core::id::Boot;
 use std::collections::BTreeMap;
@@ -12,26 +12,26 @@ use std::collections::BTreeMap;
 /// Checks that no node revives a dead member without a newer generation or incarnation.
 #[derive(Debug, Default)]
 pub(super) struct Checker {
-    graves: Graves,
+    tombstones: Tombstones,
     round_robin: RoundRobin,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 2,
             name: "ghosts",
-            sentence: "a member that is dead or has left returns only by announcing a newer \
+            description: "a member that is dead or has left returns only by announcing a newer \
                        generation or incarnation",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
-        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
-        match self.graves.look(&all, &some) {
+        let some = self.round_robin.of(&all, run.phase == Phase::Idle);
+        match self.tombstones.check(&all, &some) {
             Ok(()) => Ok(()),
-            Err(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
+            Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
         }
     }
 }
@@ -43,24 +43,24 @@ type Version = (u64, u64);
 /// For each node, the cluster members that it has marked as dead or left, and each member's version
 /// at that time.
 #[derive(Debug, Default)]
-pub struct Graves {
-    gone: BTreeMap<(SeatId, Boot), Version>,
+pub struct Tombstones {
+    gone: BTreeMap<(MachineId, Boot), Version>,
 }
 
-impl Graves {
+impl Tombstones {
     /// Checks the membership lists of the nodes in `some`. Each record is compared with the version
     /// that the member itself has reached, which is looked up in `all`.
     ///
     /// # Errors
     /// Fails if a member was revived without a newer version, or has a version that it never
     /// announced.
-    pub fn look(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Found> {
+    pub fn check(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Finding> {
         let owners = gossipers::owners(all);
         for one in some {
             for member in one.gossip.members() {
                 let own = owners.get(&member.boot).map(|owner| version(owner.gossip.me()));
-                let seen = self.see(one.seat, member, own);
-                seen.map_err(|detail| Found { seat: one.seat, detail })?;
+                let seen = self.see(one.machine, member, own);
+                seen.map_err(|detail| Finding { machine: one.machine, detail })?;
             }
         }
         Ok(())
@@ -68,8 +68,13 @@ impl Graves {
 
     /// Checks one node's record of another cluster member. `own` is the version (generation and
     /// incarnation) that the member itself has reached.
-    fn see(&mut self, seat: SeatId, member: &Member, own: Option<Version>) -> Result<(), String> {
-        let (key, held) = ((seat, member.boot), version(member));
+    fn see(
+        &mut self,
+        machine: MachineId,
+        member: &Member,
+        own: Option<Version>,
+    ) -> Result<(), String> {
+        let (key, held) = ((machine, member.boot), version(member));
         if own.is_some_and(|own| held > own) {
             return Err(format!("{member:?} is newer than the member's own version {own:?}"));
         }
@@ -112,8 +117,8 @@ mod tests {
     #[test]
     fn dead_member_that_returns_without_a_newer_incarnation_is_a_violation() {
         for state in [State::Dead, State::Left] {
-            let mut graves = Graves::default();
-            let mut see = |member| graves.see(SeatId(1), &member, Some((1, 2)));
+            let mut tombstones = Tombstones::default();
+            let mut see = |member| tombstones.see(MachineId(1), &member, Some((1, 2)));
             assert_eq!(see(member(State::Alive, 1)), Ok(()));
             assert_eq!(see(member(state, 1)), Ok(()));
             assert!(see(member(State::Suspect, 1)).is_err());
@@ -124,15 +129,15 @@ mod tests {
 
     #[test]
     fn member_marked_dead_by_one_node_may_be_alive_at_another() {
-        let mut graves = Graves::default();
-        assert_eq!(graves.see(SeatId(1), &member(State::Dead, 1), None), Ok(()));
-        assert_eq!(graves.see(SeatId(2), &member(State::Alive, 1), None), Ok(()));
+        let mut tombstones = Tombstones::default();
+        assert_eq!(tombstones.see(MachineId(1), &member(State::Dead, 1), None), Ok(()));
+        assert_eq!(tombstones.see(MachineId(2), &member(State::Alive, 1), None), Ok(()));
     }
 
     #[test]
     fn incarnation_newer_than_the_members_own_is_a_violation() {
-        let mut graves = Graves::default();
-        assert!(graves.see(SeatId(1), &member(State::Alive, 3), Some((1, 2))).is_err());
-        assert!(graves.see(SeatId(1), &member(State::Dead, 0), Some((0, 9))).is_err());
+        let mut tombstones = Tombstones::default();
+        assert!(tombstones.see(MachineId(1), &member(State::Alive, 3), Some((1, 2))).is_err());
+        assert!(tombstones.see(MachineId(1), &member(State::Dead, 0), Some((0, 9))).is_err());
     }
 }

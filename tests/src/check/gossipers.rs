@@ -1,8 +1,8 @@
 //! Access to the gossip state of all nodes, shared by the gossip invariant checkers.
 
 use crate::case::Role;
-use crate::kernel::SeatId;
-use crate::run::{Life, Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::Machine;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug)]
 pub struct Gossiper<'a> {
     /// The state machine that runs the node's gossip.
-    pub seat: SeatId,
+    pub machine: MachineId,
     /// Whether the process is still running. Its gossip state remains available after it exits.
     pub up: bool,
     /// The node's gossip state.
@@ -22,9 +22,9 @@ pub struct Gossiper<'a> {
 
 /// A violation found by a gossip invariant checker.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Found {
+pub struct Finding {
     /// The state machine of the node that violates the invariant.
-    pub seat: SeatId,
+    pub machine: MachineId,
     /// A description of the violation.
     pub detail: String,
 }
@@ -32,21 +32,21 @@ pub struct Found {
 /// Returns all past and present node processes of the cluster, in start order. A standalone node
 /// does not gossip and is not included.
 pub(super) fn all(run: &Run) -> Vec<Gossiper<'_>> {
-    let lives = run.cast.of(Role::Node).filter(|life| !life.foreign);
-    lives.filter_map(|life| gossiper(run, life)).collect()
+    let instances = run.instances.of(Role::Node).filter(|instance| !instance.foreign);
+    instances.filter_map(|instance| gossiper(run, instance)).collect()
 }
 
 /// Returns all past and present node processes that belong to a second, unrelated cluster, which a
 /// fault can start.
 pub(super) fn foreign(run: &Run) -> Vec<Gossiper<'_>> {
-    let lives = run.cast.of(Role::Node).filter(|life| life.foreign);
-    lives.filter_map(|life| gossiper(run, life)).collect()
+    let instances = run.instances.of(Role::Node).filter(|instance| instance.foreign);
+    instances.filter_map(|instance| gossiper(run, instance)).collect()
 }
 
-fn gossiper<'a>(run: &'a Run, life: &Life) -> Option<Gossiper<'a>> {
-    let seat = *life.seats.first()?;
-    let up = life.is_alive() && !run.world.is_done(seat);
-    run.gossip(life).map(|gossip| Gossiper { seat, up, gossip })
+fn gossiper<'a>(run: &'a Run, instance: &Instance) -> Option<Gossiper<'a>> {
+    let machine = *instance.machines.first()?;
+    let up = instance.is_alive() && !run.world.is_done(machine);
+    run.gossip(instance).map(|gossip| Gossiper { machine, up, gossip })
 }
 
 /// Maps each instance ID to the node process that it identifies.
@@ -90,15 +90,15 @@ pub(super) fn reachable_members(
 /// later node start or exit. Returns `None` during the fault phase and while a node is shutting
 /// down.
 pub(super) fn stable_since(run: &Run) -> Option<Instant> {
-    if !matches!(run.moment, Moment::Healed | Moment::Rest) {
+    if !matches!(run.phase, Phase::Healed | Phase::Idle) {
         return None;
     }
     let mut since = Instant::ZERO + run.case.heal.0;
-    for life in run.cast.of(Role::Node) {
-        if life.is_alive() && life.told.is_some() {
+    for instance in run.instances.of(Role::Node) {
+        if instance.is_alive() && instance.stop_requested.is_some() {
             return None;
         }
-        since = since.max(life.born).max(life.ended.unwrap_or(since));
+        since = since.max(instance.started).max(instance.ended.unwrap_or(since));
     }
     Some(since)
 }
@@ -110,9 +110,11 @@ pub(super) fn stable_since(run: &Run) -> Option<Instant> {
 pub fn bound(run: &Run) -> Duration {
     let lately = Instant::ZERO + run.case.heal.0.saturating_sub(LATELY);
     let (mut up, mut dead) = (0, 0);
-    for life in run.cast.of(Role::Node).filter(|life| !life.foreign) {
-        up += u32::from(life.is_alive());
-        dead += u32::from(life.told.is_none() && life.ended.is_some_and(|at| at >= lately));
+    for instance in run.instances.of(Role::Node).filter(|instance| !instance.foreign) {
+        up += u32::from(instance.is_alive());
+        dead += u32::from(
+            instance.stop_requested.is_none() && instance.ended.is_some_and(|at| at >= lately),
+        );
     }
     let healed = match up {
         0..=16 => Duration::from_secs(15),

@@ -1,6 +1,6 @@
 //! Invariant 16: TLS handshakes are limited in number and duration.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Role;
 use crate::run::{HANDSHAKES, Run};
 use core::time::Duration;
@@ -10,34 +10,34 @@ use pico_core::host::Port;
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 16,
             name: "handshakes",
-            sentence: "concurrent TLS handshakes on a port stay within the limit, and no \
+            description: "concurrent TLS handshakes on a port stay within the limit, and no \
                        handshake exceeds its timeout",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node);
-        for life in nodes.filter(|life| !run.world.is_paused(life.process)) {
-            for seat in life.workers() {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let nodes = run.instances.alive().filter(|instance| instance.member.role == Role::Node);
+        for instance in nodes.filter(|instance| !run.world.is_paused(instance.process)) {
+            for machine in instance.workers() {
                 // The handshake limit does not apply during shutdown, because a closing port
                 // accepts its whole backlog at once.
                 for port in [Port::Proxy, Port::Upstream, Port::Admin] {
-                    let count = run.world.handshakes(*seat, port);
-                    if count > HANDSHAKES && life.told.is_none() {
+                    let count = run.world.handshakes(*machine, port);
+                    if count > HANDSHAKES && instance.stop_requested.is_none() {
                         let detail =
                             format!("{count} handshakes are in progress on the {port:?} port");
-                        return Err(self.broken(run, detail).by(*seat));
+                        return Err(self.violation(run, detail).by(*machine));
                     }
                 }
-                let due = run.world.handshake_deadline(*seat);
+                let due = run.world.handshake_deadline(*machine);
                 if due.is_some_and(|due| due + LATE < run.world.now()) {
                     let detail = "a handshake is still in progress after its timeout".to_owned();
-                    return Err(self.broken(run, detail).by(*seat));
+                    return Err(self.violation(run, detail).by(*machine));
                 }
             }
         }

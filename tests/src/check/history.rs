@@ -1,8 +1,8 @@
 //! Invariant 21: the history and the webhook agree with what happened.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Role;
-use crate::run::{Moment, Run};
+use crate::run::{Phase, Run};
 use pico_core::internal::history::{AgentFilter, OfflineFilter, Window};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,36 +11,40 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 21,
             name: "history",
-            sentence: "at rest, all nodes have the same history, which lists each connected agent \
+            description: "at rest, all nodes have the same history, which lists each connected agent \
                        once, and the webhook has reported the end of every outage that it reported",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        if run.moment != Moment::Rest || !run.case.shape.history {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase != Phase::Idle || !run.case.shape.history {
             return Ok(());
         }
-        check_histories(run).and_then(|()| check_webhook(run)).map_err(|why| self.broken(run, why))
+        check_histories(run)
+            .and_then(|()| check_webhook(run))
+            .map_err(|why| self.violation(run, why))
     }
 }
 
 fn check_histories(run: &Run) -> Result<(), String> {
-    let agents = run.cast.of(Role::Agent).filter(|life| life.is_alive()).count();
+    let agents = run.instances.of(Role::Agent).filter(|instance| instance.is_alive()).count();
     let mut first: Option<Vec<Value>> = None;
-    for life in run.cast.of(Role::Node).filter(|life| life.is_alive() && !life.foreign) {
-        let Some(history) = run.node(life).and_then(|node| node.history()) else { continue };
-        let (now, all) = (run.world.local(life.process), Window::default());
+    for instance in
+        run.instances.of(Role::Node).filter(|instance| instance.is_alive() && !instance.foreign)
+    {
+        let Some(history) = run.node(instance).and_then(|node| node.history()) else { continue };
+        let (now, all) = (run.world.local(instance.process), Window::default());
         let fleet = json!(history.agents(now, &AgentFilter::default(), usize::MAX));
         let offline = json!(history.offline(now, &OfflineFilter::default(), all));
         if fleet["total"] != agents || offline["total"] != 0 {
             return Err(format!(
                 "{agents} agents run, but {} lists {fleet} and {offline}",
-                life.name
+                instance.name
             ));
         }
         let endpoints = run.work.endpoints.iter().filter_map(|name| name.parse().ok());
@@ -48,7 +52,7 @@ fn check_histories(run: &Run) -> Result<(), String> {
             endpoints.map(|id| json!(history.endpoint(now, &id, all))["items"].take()).collect();
         let first = first.get_or_insert_with(|| items.clone());
         if let Some((theirs, own)) = first.iter().zip(&items).find(|(theirs, own)| theirs != own) {
-            return Err(format!("{} has {own}, and another node has {theirs}", life.name));
+            return Err(format!("{} has {own}, and another node has {theirs}", instance.name));
         }
     }
     Ok(())

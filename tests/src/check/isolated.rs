@@ -1,9 +1,9 @@
 //! Invariant 4: packets from outside the cluster have no effect.
 
-use super::gossipers::{self, Found, Gossiper, RoundRobin};
-use super::{Broken, Invariant, Judge};
+use super::gossipers::{self, Finding, Gossiper, RoundRobin};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::{Fault, Intrusion};
-use crate::run::{Moment, Run};
+use crate::run::{Phase, Run};
 use pico_core::gossip::Counts;
 use pico_core::id::Boot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,20 +14,20 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 4,
             name: "isolated",
-            sentence: "forged packets, replayed packets and packets from another cluster have no \
+            description: "forged packets, replayed packets and packets from another cluster have no \
                        effect",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let ours = gossipers::all(run);
         let theirs = gossipers::foreign(run);
-        let some = self.round_robin.of(&ours, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&ours, run.phase == Phase::Idle);
         let owners = gossipers::owners(&ours);
         let boots: BTreeSet<Boot> = gossipers::owners(&theirs).into_keys().collect();
         let found = some.iter().find_map(|one| check_members(one, &owners).err());
@@ -36,30 +36,30 @@ impl Judge for Checker {
             .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
             .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
         match found {
-            Some(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
+            Some(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
             None => Ok(()),
         }
     }
 }
 
 /// Checks that a node knows only members of its own cluster, with their correct IDs and addresses.
-fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Found> {
+fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Finding> {
     for member in one.gossip.members() {
         let own = owners.get(&member.boot).map(|owner| owner.gossip.me());
         if own.is_none_or(|own| own.id != member.id || own.addr != member.addr) {
             let detail = format!("the member {member:?} does not match its own record {own:?}");
-            return Err(Found { seat: one.seat, detail });
+            return Err(Finding { machine: one.machine, detail });
         }
     }
     Ok(())
 }
 
 /// Checks that a node of the second, unrelated cluster lists only members of that cluster.
-fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Found> {
+fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Finding> {
     match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
         Some(member) => {
             let detail = format!("the foreign cluster has the member {member:?}");
-            Err(Found { seat: one.seat, detail })
+            Err(Finding { machine: one.machine, detail })
         }
         None => Ok(()),
     }
@@ -67,7 +67,7 @@ fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<
 
 /// Checks that a node received no malformed packets and none from another cluster, unless a fault
 /// injects such packets.
-fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Finding> {
     let noisy = |fault: &Fault| match fault {
         Fault::Intruder { how, .. } => *how != Intrusion::Replay,
         Fault::Recycled { .. } => true,
@@ -100,26 +100,26 @@ fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
         let detail = format!(
             "{strange} foreign and {malformed} malformed packets, but no fault injects any"
         );
-        return Err(Found { seat: one.seat, detail });
+        return Err(Finding { machine: one.machine, detail });
     }
     Ok(())
 }
 
 /// Checks that forged datagrams caused no suspicion, death or refutation, in a run that has no
 /// other faults.
-fn check_intruder_effect(run: &Run, one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_intruder_effect(run: &Run, one: &Gossiper<'_>) -> Result<(), Finding> {
     let link = &run.case.link;
     let strangers = |fault: &Fault| matches!(fault, Fault::Intruder { .. });
     let alone = run.case.faults.iter().all(strangers) && link.loss.millionths() == 0;
     let me = one.gossip.me();
     let Counts { suspicions, deaths, .. } = one.gossip.counts();
     let fine = me.incarnation == 0 && suspicions == 0 && deaths == 0;
-    if alone && link.rate == 0 && run.moment < Moment::Stopping && !fine {
+    if alone && link.rate == 0 && run.phase < Phase::Stopping && !fine {
         let detail = format!(
             "intruders alone changed the node's state to {me:?}, {:?}",
             one.gossip.counts()
         );
-        return Err(Found { seat: one.seat, detail });
+        return Err(Finding { machine: one.machine, detail });
     }
     Ok(())
 }
@@ -151,9 +151,9 @@ mod tests {
             notes: Vec::new(),
             pace: gossip::Pace::default(),
         };
-        let mut machine = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
-        machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![gossip_addr(0)]));
-        let said = core::iter::from_fn(|| machine.poll()).find_map(|action| match action {
+        let mut gossip_machine = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
+        gossip_machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![gossip_addr(0)]));
+        let said = core::iter::from_fn(|| gossip_machine.poll()).find_map(|action| match action {
             gossip::Action::Datagram { bytes, .. } => Some(bytes),
             gossip::Action::Consult { .. }
             | gossip::Action::Answer { .. }
@@ -174,10 +174,11 @@ mod tests {
         let mut run = Run::new(Case { shape, ..Case::default() }, Trace::default());
         run.warm_up();
         let mut checker = Checker::default();
-        assert_eq!(checker.look(&run), Ok(()));
+        assert_eq!(checker.check(&run), Ok(()));
         run.world.inject(gossip_addr(98), gossip_addr(0), &stranger());
         run.world.run(run.world.now() + Duration::from_millis(100), |_| false);
-        let broken = checker.look(&run).expect_err("a node knows a member that was never started");
-        assert!(broken.detail.contains("stranger"), "{broken}");
+        let violation =
+            checker.check(&run).expect_err("a node knows a member that was never started");
+        assert!(violation.detail.contains("stranger"), "{violation}");
     }
 }

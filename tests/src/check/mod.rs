@@ -27,7 +27,7 @@ pub(crate) mod truth;
 
 use crate::actors::Service;
 use crate::case::Role;
-use crate::kernel::SeatId;
+use crate::kernel::MachineId;
 use crate::run::Run;
 use core::fmt;
 use pico_core::Instant;
@@ -41,11 +41,11 @@ pub struct Invariant {
     /// The short name of the invariant.
     pub name: &'static str,
     /// A one-sentence description of the invariant.
-    pub sentence: &'static str,
+    pub description: &'static str,
 }
 
 /// An invariant checker, which the simulator calls periodically during a run.
-pub trait Judge {
+pub trait InvariantChecker {
     /// Returns the invariant that this checker verifies.
     fn invariant(&self) -> Invariant;
 
@@ -53,24 +53,31 @@ pub trait Judge {
     ///
     /// # Errors
     /// Returns the first violation found.
-    fn look(&mut self, run: &Run) -> Result<(), Broken>;
+    fn check(&mut self, run: &Run) -> Result<(), Violation>;
 
     /// Creates a violation of this checker's invariant at the current simulated time.
-    fn broken(&self, run: &Run, detail: String) -> Broken {
-        let (seat, request, dump) = (None, None, "".into());
-        Broken { invariant: self.invariant(), at: run.world.now(), seat, request, detail, dump }
+    fn violation(&self, run: &Run, detail: String) -> Violation {
+        let (machine, request, dump) = (None, None, "".into());
+        Violation {
+            invariant: self.invariant(),
+            at: run.world.now(),
+            machine,
+            request,
+            detail,
+            dump,
+        }
     }
 }
 
 /// An invariant violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Broken {
+pub struct Violation {
     /// The violated invariant.
     pub invariant: Invariant,
     /// The time of the violation if known, and otherwise the time at which it was detected.
     pub at: Instant,
     /// The state machine at which the violation occurred, if any.
-    pub seat: Option<SeatId>,
+    pub machine: Option<MachineId>,
     /// The ID of the affected request, if any.
     pub request: Option<u64>,
     /// A description of the violation.
@@ -79,15 +86,15 @@ pub struct Broken {
     pub dump: Box<str>,
 }
 
-impl Broken {
+impl Violation {
     /// Sets the time at which the violation occurred.
     fn at(self, at: Instant) -> Self {
         Self { at, ..self }
     }
 
     /// Sets the state machine at which the violation occurred.
-    fn by(self, seat: SeatId) -> Self {
-        Self { seat: Some(seat), ..self }
+    fn by(self, machine: MachineId) -> Self {
+        Self { machine: Some(machine), ..self }
     }
 
     /// Attaches the `Debug` output of the records that show the violation.
@@ -101,17 +108,17 @@ impl Broken {
     }
 }
 
-impl Broken {
+impl Violation {
     /// Returns the invariant's number, name and description and the time of the violation, without
     /// the details.
     pub fn headline(&self) -> String {
-        let Invariant { number, name, sentence } = self.invariant;
+        let Invariant { number, name, description } = self.invariant;
         let secs = self.at.since(Instant::ZERO).as_secs_f64();
-        format!("invariant {number} ({name}) violated at {secs:.6} s\n  expected: {sentence}")
+        format!("invariant {number} ({name}) violated at {secs:.6} s\n  expected: {description}")
     }
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.headline())?;
         if let Some(request) = self.request {
@@ -124,7 +131,7 @@ impl fmt::Display for Broken {
 }
 
 /// Returns a new checker for every invariant.
-pub fn judges() -> Vec<Box<dyn Judge>> {
+pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
     vec![
         Box::<fair::Checker>::default(),
         Box::<bounded::Checker>::default(),
@@ -153,21 +160,21 @@ pub fn judges() -> Vec<Box<dyn Judge>> {
 
 /// Tracks, for each state machine, how much of its append-only list of records has been checked.
 #[derive(Debug, Default)]
-struct Cursor(BTreeMap<SeatId, usize>);
+struct Cursor(BTreeMap<MachineId, usize>);
 
 impl Cursor {
     /// Returns the entries of the list `all` that were appended since the last call for the same
     /// state machine.
-    fn of<'a, T>(&mut self, seat: SeatId, all: &'a [T]) -> &'a [T] {
-        let seen = self.0.insert(seat, all.len()).unwrap_or_default();
+    fn of<'a, T>(&mut self, machine: MachineId, all: &'a [T]) -> &'a [T] {
+        let seen = self.0.insert(machine, all.len()).unwrap_or_default();
         all.get(seen..).unwrap_or_default()
     }
 }
 
 /// Returns every service process of the run, including those that have exited.
-fn services(run: &Run) -> impl Iterator<Item = (SeatId, &Service)> {
-    let seats = run.cast.of(Role::Service).map(|life| life.seats[0]);
-    seats.map(|seat| (seat, run.world.host::<Service>(seat)))
+fn services(run: &Run) -> impl Iterator<Item = (MachineId, &Service)> {
+    let machines = run.instances.of(Role::Service).map(|instance| instance.machines[0]);
+    machines.map(|machine| (machine, run.world.host::<Service>(machine)))
 }
 
 /// Returns whether any service received the request.

@@ -1,7 +1,7 @@
 //! Invariant 7: non-idempotent requests are delivered at most once.
 
-use super::{Broken, Cursor, Invariant, Judge};
-use crate::explain::words;
+use super::{Cursor, Invariant, InvariantChecker, Violation};
+use crate::explain::describe;
 use crate::run::Run;
 use std::collections::BTreeMap;
 
@@ -12,29 +12,32 @@ pub(super) struct Checker {
     arrived: BTreeMap<u64, usize>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 7,
             name: "once",
-            sentence: "a non-idempotent request reaches a service at most once, and an idempotent \
+            description: "a non-idempotent request reaches a service at most once, and an idempotent \
                        request at most four times",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        for (seat, service) in super::services(run) {
-            for arrival in self.new.of(seat, service.arrivals()) {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for (machine, service) in super::services(run) {
+            for arrival in self.new.of(machine, service.arrivals()) {
                 let count = self.arrived.entry(arrival.id).or_default();
                 *count += 1;
                 let (count, plan) = (*count, run.work.plan(arrival.id));
                 let most = if plan.is_idempotent() { TRIES_MAX } else { 1 };
                 if count > most {
-                    let detail =
-                        format!("reached a service {count} times; {}", words::meant(&plan));
-                    let broken = self.broken(run, detail).of_request(arrival.id);
-                    let broken = broken.seen(format_args!("{arrival:?}, planned as {plan:?}"));
-                    return Err(broken.at(arrival.began).by(seat));
+                    let detail = format!(
+                        "reached a service {count} times; {}",
+                        describe::plan_summary(&plan)
+                    );
+                    let violation = self.violation(run, detail).of_request(arrival.id);
+                    let violation =
+                        violation.seen(format_args!("{arrival:?}, planned as {plan:?}"));
+                    return Err(violation.at(arrival.began).by(machine));
                 }
             }
         }

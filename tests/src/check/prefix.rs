@@ -1,11 +1,11 @@
 //! Invariant 1: each node logs the changes to its endpoints, and every replica of that log at
 //! another node is a prefix of it.
 
-use super::gossipers::{self, Found, Gossiper, RoundRobin};
-use super::{Broken, Invariant, Judge};
+use super::gossipers::{self, Finding, Gossiper, RoundRobin};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::hash::Hash;
-use crate::kernel::SeatId;
-use crate::run::{Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Phase, Run};
 use pico_core::gossip::directory::{Replica, RingLimits};
 use pico_core::id::Boot;
 use pico_core::routing::EndpointId;
@@ -18,22 +18,22 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 1,
             name: "prefix",
-            sentence: "a replica is a prefix of its owner's log, its (generation, incarnation, \
+            description: "a replica is a prefix of its owner's log, its (generation, incarnation, \
                        head) never decreases, and only the owner writes the log",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let all = gossipers::all(run);
-        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
-        match self.logs.look(&all, &some) {
+        let some = self.round_robin.of(&all, run.phase == Phase::Idle);
+        match self.logs.check(&all, &some) {
             Ok(()) => Ok(()),
-            Err(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
+            Err(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
         }
     }
 }
@@ -42,7 +42,7 @@ impl Judge for Checker {
 #[derive(Debug, Default)]
 pub struct Logs {
     written: BTreeMap<Boot, Log>,
-    read: BTreeMap<(SeatId, Boot), Mark>,
+    read: BTreeMap<(MachineId, Boot), Mark>,
 }
 
 /// How far a node has replicated another node's endpoint log, together with that other node's
@@ -60,22 +60,22 @@ impl Logs {
     ///
     /// # Errors
     /// Fails if a replica is not a prefix of its log or has moved backward.
-    pub fn look(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Found> {
+    pub fn check(&mut self, all: &[Gossiper<'_>], some: &[Gossiper<'_>]) -> Result<(), Finding> {
         for one in all {
             let me = one.gossip.me();
             let Some(own) = one.gossip.directory(me.boot) else { continue };
             let log = self.written.entry(me.boot).or_default();
-            log.follow(own).map_err(|detail| Found { seat: one.seat, detail })?;
+            log.follow(own).map_err(|detail| Finding { machine: one.machine, detail })?;
         }
         for one in some {
-            self.read(one).map_err(|detail| Found { seat: one.seat, detail })?;
+            self.read(one).map_err(|detail| Finding { machine: one.machine, detail })?;
         }
         Ok(())
     }
 
     fn read(&mut self, one: &Gossiper<'_>) -> Result<(), String> {
         for member in one.gossip.members() {
-            let key = (one.seat, member.boot);
+            let key = (one.machine, member.boot);
             let Some(replica) = one.gossip.directory(member.boot) else {
                 continue;
             };

@@ -1,10 +1,10 @@
 //! Invariant 5: gossip stays within its size limits, and a healthy cluster raises no suspicions.
 
-use super::gossipers::{self, Found, Gossiper, RoundRobin};
-use super::{Broken, Invariant, Judge};
+use super::gossipers::{self, Finding, Gossiper, RoundRobin};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Fault;
-use crate::kernel::SeatId;
-use crate::run::{Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Phase, Run};
 use crate::sometimes;
 use pico_core::gossip::{Counts, Held};
 use pico_core::host::DATAGRAM_MAX;
@@ -16,30 +16,30 @@ pub(super) struct Checker {
     round_robin: RoundRobin,
     /// For each node, the total of its suspicions, deaths and refutations when the cluster became
     /// stable. The total must not grow afterward.
-    before: BTreeMap<SeatId, u64>,
+    before: BTreeMap<MachineId, u64>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 5,
             name: "quiet",
-            sentence: "no datagram exceeds the MTU, every queue, ring and table stays within its \
+            description: "no datagram exceeds the MTU, every queue, ring and table stays within its \
                        limit, and a healthy cluster raises no suspicions",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let long = run.world.net().counts().datagrams_too_long;
         if long > 0 && mtu_suffices(run) {
-            return Err(self.broken(run, format!("{long} datagrams were too long")));
+            return Err(self.violation(run, format!("{long} datagrams were too long")));
         }
         let all = gossipers::all(run);
-        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         let found = some.iter().find_map(|one| check_sizes(one).err());
         let found = found.or_else(|| self.suspicious(run, &all));
         match found {
-            Some(Found { seat, detail }) => Err(self.broken(run, detail).by(seat)),
+            Some(Finding { machine, detail }) => Err(self.violation(run, detail).by(machine)),
             None => Ok(()),
         }
     }
@@ -47,13 +47,13 @@ impl Judge for Checker {
 
 impl Checker {
     /// Finds a node that raised or refuted a suspicion although no fault is active.
-    fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Found> {
+    fn suspicious(&mut self, run: &Run, all: &[Gossiper<'_>]) -> Option<Finding> {
         let link = &run.case.link;
         // A link with limited bandwidth also loses packets, when its queue overflows.
         if link.loss.millionths() > 0 || link.rate > 0 {
             return None;
         }
-        let calm = run.is_calm() && run.moment < Moment::Stopping;
+        let calm = run.is_fault_free() && run.phase < Phase::Stopping;
         let settled = gossipers::stable_since(run)
             .is_some_and(|since| run.world.now() >= since + gossipers::bound(run));
         if !calm && !settled {
@@ -64,23 +64,23 @@ impl Checker {
             let Counts { suspicions, deaths, refuted, .. } = one.gossip.counts();
             let count = suspicions + deaths + refuted;
             let first = if calm { 0 } else { count };
-            let before = *self.before.entry(one.seat).or_insert(first);
+            let before = *self.before.entry(one.machine).or_insert(first);
             let detail = format!(
                 "a suspicion was raised although no fault is active: {:?}",
                 one.gossip.counts()
             );
-            (count > before).then_some(Found { seat: one.seat, detail })
+            (count > before).then_some(Finding { machine: one.machine, detail })
         })
     }
 }
 
 /// Checks that a node's gossip data structures are within their limits.
-fn check_sizes(one: &Gossiper<'_>) -> Result<(), Found> {
+fn check_sizes(one: &Gossiper<'_>) -> Result<(), Finding> {
     sometimes!(Snapshot if one.gossip.held().fetches > 0);
     match one.gossip.held().beyond(&Held::MOST) {
         Some((what, count)) => {
             let detail = format!("the size of {what} is {count}, which exceeds its limit");
-            Err(Found { seat: one.seat, detail })
+            Err(Finding { machine: one.machine, detail })
         }
         None => Ok(()),
     }

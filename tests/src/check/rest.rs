@@ -1,10 +1,10 @@
 //! Invariant 12: an idle cluster leaks no resources, and every graceful shutdown finishes.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::Client;
 use crate::case::Role;
-use crate::kernel::SeatId;
-use crate::run::{Life, Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
 use pico_core::internal::agent::Agent;
 use pico_core::internal::server::Worker;
 
@@ -13,28 +13,30 @@ use pico_core::internal::server::Worker;
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 12,
             name: "rest",
-            sentence: "an idle cluster leaks no streams, timers, buffers or routes, and every \
+            description: "an idle cluster leaks no streams, timers, buffers or routes, and every \
                        drain finishes",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        let found = match run.moment {
-            Moment::Chaos | Moment::Healed | Moment::Stopping => None,
-            Moment::Rest => run.cast.alive().find_map(|life| find_leak(run, life)),
-            Moment::Over => {
-                run.cast.of(Role::Node).chain(run.cast.of(Role::Agent)).find_map(still_running)
-            }
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let found = match run.phase {
+            Phase::Chaos | Phase::Healed | Phase::Stopping => None,
+            Phase::Idle => run.instances.alive().find_map(|instance| find_leak(run, instance)),
+            Phase::Over => run
+                .instances
+                .of(Role::Node)
+                .chain(run.instances.of(Role::Agent))
+                .find_map(still_running),
         };
         match found {
-            Some((seat, detail)) => {
-                let request = request_at(run, seat);
-                Err(Broken { request, ..self.broken(run, detail).by(seat) })
+            Some((machine, detail)) => {
+                let request = request_at(run, machine);
+                Err(Violation { request, ..self.violation(run, detail).by(machine) })
             }
             None => Ok(()),
         }
@@ -42,42 +44,45 @@ impl Judge for Checker {
 }
 
 /// Describes the calls or connections that an idle process has leaked, if any.
-fn find_leak(run: &Run, life: &Life) -> Option<(SeatId, String)> {
-    match life.member.role {
-        Role::Node => life
+fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
+    match instance.member.role {
+        Role::Node => instance
             .workers()
             .iter()
-            .find_map(|seat| {
-                let worker = run.world.host::<Worker>(*seat);
+            .find_map(|machine| {
+                let worker = run.world.host::<Worker>(*machine);
                 let (calls, knows) = (worker.calls(), worker.connections());
-                let holds = run.world.connections(*seat);
+                let holds = run.world.connections(*machine);
                 let busy = worker.counts().under_way;
                 let fine = calls == 0 && busy == 0 && knows == holds;
                 let what = format!(
                     "{calls} calls and {busy} requests are open; the worker tracks {knows} of \
                      {holds} connections"
                 );
-                (!fine).then_some((*seat, what))
+                (!fine).then_some((*machine, what))
             })
             .or_else(|| {
-                let of = |seat: &SeatId| {
-                    let links = run.world.host::<Worker>(*seat).links();
-                    run.world.connections(*seat).saturating_sub(links)
+                let of = |machine: &MachineId| {
+                    let links = run.world.host::<Worker>(*machine).links();
+                    run.world.connections(*machine).saturating_sub(links)
                 };
-                let held: usize = life.workers().iter().map(of).sum();
-                let agents =
-                    run.cast.alive().filter(|life| life.member.role == Role::Agent).count();
+                let held: usize = instance.workers().iter().map(of).sum();
+                let agents = run
+                    .instances
+                    .alive()
+                    .filter(|instance| instance.member.role == Role::Agent)
+                    .count();
                 // Allow one connection for the load balancer's health check.
                 let asks = usize::from(run.case.shape.balancer);
                 let what = format!("{held} connections are open for {agents} agents");
-                (held > agents + asks).then_some((life.seats[0], what))
+                (held > agents + asks).then_some((instance.machines[0], what))
             }),
         Role::Agent => {
-            let seat = life.seats[0];
+            let machine = instance.machines[0];
             let (calls, holds) =
-                (run.world.host::<Agent>(seat).calls(), run.world.connections(seat));
+                (run.world.host::<Agent>(machine).calls(), run.world.connections(machine));
             let what = format!("{calls} calls and {holds} connections are open");
-            (calls > 0 || holds > run.case.shape.tunnels).then_some((seat, what))
+            (calls > 0 || holds > run.case.shape.tunnels).then_some((machine, what))
         }
         Role::Service | Role::Client | Role::Balancer | Role::Operator => None,
     }
@@ -85,10 +90,11 @@ fn find_leak(run: &Run, life: &Life) -> Option<(SeatId, String)> {
 
 /// Returns the last request on a client connection that is still open, which is the most likely
 /// cause of a leak.
-fn request_at(run: &Run, seat: SeatId) -> Option<u64> {
-    let ends = run.world.conns(seat).into_iter().filter_map(|c| run.world.net().other_end(seat, c));
+fn request_at(run: &Run, machine: MachineId) -> Option<u64> {
+    let ends =
+        run.world.conns(machine).into_iter().filter_map(|c| run.world.net().other_end(machine, c));
     let clients = ends.filter(|(far, _)| {
-        run.cast.whose(*far).is_some_and(|life| life.member.role == Role::Client)
+        run.instances.owner_of(*far).is_some_and(|instance| instance.member.role == Role::Client)
     });
     let mut last = clients.filter_map(|(far, conn)| {
         let records = run.world.host::<Client>(far).records().iter();
@@ -98,7 +104,9 @@ fn request_at(run: &Run, seat: SeatId) -> Option<u64> {
 }
 
 /// Reports a process that is still running after the final shutdown.
-fn still_running(life: &Life) -> Option<(SeatId, String)> {
-    let seat = life.seats[0];
-    life.is_alive().then(|| (seat, format!("{} is still running after its shutdown", life.name)))
+fn still_running(instance: &Instance) -> Option<(MachineId, String)> {
+    let machine = instance.machines[0];
+    instance
+        .is_alive()
+        .then(|| (machine, format!("{} is still running after its shutdown", instance.name)))
 }

@@ -1,27 +1,27 @@
 //! Invariant 20: a TCP connection delivers its bytes complete and in order, or is reset.
 
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::Role;
-use crate::run::{Moment, Run};
+use crate::run::{Phase, Run};
 use std::collections::BTreeSet;
 
 /// Checks the records of TCP clients and services when the run has come to rest.
 #[derive(Debug, Default)]
 pub(super) struct Checker;
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 20,
             name: "streams",
-            sentence: "a TCP connection reaches one service of its endpoint, and delivers its \
+            description: "a TCP connection reaches one service of its endpoint, and delivers its \
                        bytes complete and in order or is reset",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        if run.moment != Moment::Rest {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase != Phase::Idle {
             return Ok(());
         }
         let (plans, mut arrived) = (run.tcp_plans(), BTreeSet::new());
@@ -29,8 +29,10 @@ impl Judge for Checker {
             for TcpRecord { id, outcome } in peer.records() {
                 let plan = plans.of(*id);
                 let is_service = member.role == Role::Service;
-                let may_fail =
-                    !run.is_calm() || run.is_cold() || plan.client.resets || plan.service.resets;
+                let may_fail = !run.is_fault_free()
+                    || run.has_short_warm_up()
+                    || plan.client.resets
+                    || plan.service.resets;
                 let what = match outcome {
                     TcpOutcome::Wrong(what) => what,
                     _ if is_service && member.at % run.case.shape.endpoints != plan.endpoint => {
@@ -44,7 +46,7 @@ impl Judge for Checker {
                     TcpOutcome::Complete | TcpOutcome::Refused | TcpOutcome::Broken => continue,
                 };
                 let detail = format!("TCP connection {id} at {}: {what}", member.name());
-                return Err(self.broken(run, detail).seen(format_args!("{plan:?}")));
+                return Err(self.violation(run, detail).seen(format_args!("{plan:?}")));
             }
         }
         Ok(())

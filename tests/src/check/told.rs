@@ -1,10 +1,10 @@
 //! Invariant 15: status API queries get a timely response.
 
-use super::{Broken, Cursor, Invariant, Judge};
-use crate::actors::{Answer, Operator, Question};
+use super::{Cursor, Invariant, InvariantChecker, Violation};
+use crate::actors::{Answer, Operator, Query};
 use crate::case::{Fault, Member, Role};
-use crate::kernel::SeatId;
-use crate::run::{Life, Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use pico_core::{Instant, Limits, Reason};
 
@@ -16,39 +16,39 @@ pub(super) struct Checker {
     open: Vec<usize>,
 }
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 15,
             name: "told",
-            sentence: "a status API query about any node gets a complete response or one clean \
+            description: "a status API query about any node gets a complete response or one clean \
                        error within the API's timeouts, and a complete response once all faults \
                        have healed",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
-        for life in run.cast.of(Role::Operator) {
-            let seat = life.seats[0];
-            let all = run.world.host::<Operator>(seat).questions();
-            let known = all.len() - self.new.of(seat, all).len();
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        for instance in run.instances.of(Role::Operator) {
+            let machine = instance.machines[0];
+            let all = run.world.host::<Operator>(machine).queries();
+            let known = all.len() - self.new.of(machine, all).len();
             self.open.extend(known..all.len());
             let open = std::mem::take(&mut self.open);
             for at in open {
-                let question = &all[at];
-                if question.ended.is_none() {
+                let query = &all[at];
+                if query.ended.is_none() {
                     self.open.push(at);
-                } else if !is_permitted(run, seat, question) {
-                    let broken = self.broken(run, verdict(question));
-                    let broken = broken.seen(format_args!("{question:?}"));
-                    let ended = question.ended.unwrap_or(question.began);
-                    return Err(broken.at(ended).by(seat));
+                } else if !is_permitted(run, machine, query) {
+                    let violation = self.violation(run, verdict(query));
+                    let violation = violation.seen(format_args!("{query:?}"));
+                    let ended = query.ended.unwrap_or(query.began);
+                    return Err(violation.at(ended).by(machine));
                 }
             }
         }
-        if run.moment == Moment::Rest && !self.open.is_empty() {
+        if run.phase == Phase::Idle && !self.open.is_empty() {
             return Err(
-                self.broken(run, format!("{} status queries never finished", self.open.len()))
+                self.violation(run, format!("{} status queries never finished", self.open.len()))
             );
         }
         Ok(())
@@ -56,31 +56,31 @@ impl Judge for Checker {
 }
 
 /// Returns whether the outcome of a query is permitted in this run.
-fn is_permitted(run: &Run, seat: SeatId, question: &Question) -> bool {
-    let ended = question.ended.unwrap_or(question.began);
-    let calm = calm(run, question.began);
-    let hit = run.world.net().was_hit(seat, question.conn);
+fn is_permitted(run: &Run, machine: MachineId, query: &Query) -> bool {
+    let ended = query.ended.unwrap_or(query.began);
+    let calm = calm(run, query.began);
+    let hit = run.world.net().was_hit(machine, query.conn);
     // A node that dies cannot respond, and a paused node responds late.
-    let asked = Member { role: Role::Node, at: question.to };
-    let mut lives = run.cast.of(Role::Node).filter(|life| life.member == asked);
-    let gone = !lives.any(|life| throughout(life, question.began, ended));
+    let asked = Member { role: Role::Node, at: query.to };
+    let mut instances = run.instances.of(Role::Node).filter(|instance| instance.member == asked);
+    let gone = !instances.any(|instance| throughout(instance, query.began, ended));
     let excused = hit || gone || may_be_slow(run, asked);
-    match &question.answer {
+    match &query.answer {
         Answer::Open | Answer::Wrong(_) => false,
-        Answer::Said(200, _) => is_timely(question, ended) || excused,
+        Answer::Said(200, _) => is_timely(query, ended) || excused,
         Answer::Said(status, code) => {
-            let fits = is_defined_error(*status, code, question);
-            fits && (is_timely(question, ended) || excused)
-                && (!calm || is_expected_error(*status, question, run))
+            let fits = is_defined_error(*status, code, query);
+            fits && (is_timely(query, ended) || excused)
+                && (!calm || is_expected_error(*status, query, run))
         }
         Answer::Unreachable | Answer::Broken => excused || !calm,
-        Answer::Silence => excused || question.connected.is_none(),
+        Answer::Silence => excused || query.connected.is_none(),
     }
 }
 
 /// Describes a query and its outcome.
-fn verdict(question: &Question) -> String {
-    let Question { to, path, began, ended, answer, .. } = question;
+fn verdict(query: &Query) -> String {
+    let Query { to, path, began, ended, answer, .. } = query;
     let took = ended.unwrap_or(*began).since(*began);
     let how = match answer {
         Answer::Open => "is still in progress".into(),
@@ -97,57 +97,58 @@ fn verdict(question: &Question) -> String {
 
 /// Returns whether the response arrived within the applicable status timeouts plus the network
 /// delay.
-fn is_timely(question: &Question, ended: Instant) -> bool {
+fn is_timely(query: &Query, ended: Instant) -> bool {
     let limits = Limits::default();
-    let remote = question.about.map_or(Duration::ZERO, |_| limits.status_remote_timeout);
-    let began = question.connected.unwrap_or(question.began);
-    question.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + NETWORK_DELAY
+    let remote = query.about.map_or(Duration::ZERO, |_| limits.status_remote_timeout);
+    let began = query.connected.unwrap_or(query.began);
+    query.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + NETWORK_DELAY
 }
 
 /// Returns whether Pico defines an error with this status and code, or the response is a 503 from
 /// `/ready`.
-fn is_defined_error(status: u16, code: &str, question: &Question) -> bool {
-    let told = Reason::ALL.iter().map(|reason| reason.told());
-    let mut fits = told.filter(|told| told.status == status && told.code == code);
-    fits.next().is_some() || (status == 503 && question.path.starts_with("/ready"))
+fn is_defined_error(status: u16, code: &str, query: &Query) -> bool {
+    let errors = Reason::ALL.iter().map(|reason| reason.told());
+    let mut fits = errors.filter(|error| error.status == status && error.code == code);
+    fits.next().is_some() || (status == 503 && query.path.starts_with("/ready"))
 }
 
 /// Returns whether an error is the correct response to the query.
-fn is_expected_error(status: u16, question: &Question, run: &Run) -> bool {
-    let nobody = question.about == Some(run.case.shape.nodes);
+fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
+    let nobody = query.about == Some(run.case.shape.nodes);
     // The queried node may be shutting down, or may have restarted under a different name.
-    let there = |life: &Life| {
-        life.told.is_none() && question.path.ends_with(&format!("node={}", life.name))
+    let there = |instance: &Instance| {
+        instance.stop_requested.is_none()
+            && query.path.ends_with(&format!("node={}", instance.name))
     };
-    let gone = question
-        .about
-        .is_some_and(|at| !run.cast.now(Member { role: Role::Node, at }).is_some_and(there));
+    let gone = query.about.is_some_and(|at| {
+        !run.instances.current(Member { role: Role::Node, at }).is_some_and(there)
+    });
     // A query that names a node can fail on a standalone node, which has no membership list, not
     // even for its own name. The same applies to a node that cannot reach any join address.
     let lonely = run.case.shape.nodes == 1 || !run.can_be_joined();
-    let alone = question.about.is_some() && lonely;
-    let endpoint = status == 404 && question.path.starts_with("/status/endpoints/");
+    let alone = query.about.is_some() && lonely;
+    let endpoint = status == 404 && query.path.starts_with("/status/endpoints/");
     nobody || gone || alone || endpoint
 }
 
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
     let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
-    at >= healed && run.moment < Moment::Stopping && run.case.link.loss.millionths() == 0
+    at >= healed && run.phase < Phase::Stopping && run.case.link.loss.millionths() == 0
 }
 
 /// Returns whether a process ran for the whole period between the times `from` and `to` without
 /// starting to shut down.
-fn throughout(life: &Life, from: Instant, to: Instant) -> bool {
-    life.born <= from
-        && life.ended.is_none_or(|ended| ended > to)
-        && life.told.is_none_or(|told| told > to)
+fn throughout(instance: &Instance, from: Instant, to: Instant) -> bool {
+    instance.started <= from
+        && instance.ended.is_none_or(|ended| ended > to)
+        && instance.stop_requested.is_none_or(|stop| stop > to)
 }
 
 /// Returns whether the case pauses or slows down the given node.
 fn may_be_slow(run: &Run, member: Member) -> bool {
     run.case.faults.iter().any(|fault| match fault {
-        Fault::Pause { who, .. } | Fault::Slow { who, .. } => run.case.shape.means(who, member),
+        Fault::Pause { who, .. } | Fault::Slow { who, .. } => run.case.shape.selects(who, member),
         Fault::Crash { .. }
         | Fault::PowerLoss { .. }
         | Fault::Stop { .. }

@@ -1,10 +1,10 @@
 //! Invariant 3: every node's view of the cluster converges after the faults end.
 
 use super::gossipers::{self, Gossiper, RoundRobin};
-use super::{Broken, Invariant, Judge};
+use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Case;
-use crate::kernel::SeatId;
-use crate::run::{Moment, Run};
+use crate::kernel::MachineId;
+use crate::run::{Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::{Replica, weight_of};
@@ -24,19 +24,19 @@ pub(super) struct Checker {
 }
 
 /// The node whose view is wrong, and a description of the difference.
-type Wrong = (SeatId, String);
+type Wrong = (MachineId, String);
 
-impl Judge for Checker {
+impl InvariantChecker for Checker {
     fn invariant(&self) -> Invariant {
         Invariant {
             number: 3,
             name: "truth",
-            sentence: "after the faults heal, every live node has the correct membership and \
+            description: "after the faults heal, every live node has the correct membership and \
                        routes, however long a partition lasted",
         }
     }
 
-    fn look(&mut self, run: &Run) -> Result<(), Broken> {
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let Some(since) = gossipers::stable_since(run) else { return Ok(()) };
         let all: Vec<Gossiper<'_>> = gossipers::all(run).into_iter().filter(|one| one.up).collect();
         let now = run.world.now();
@@ -47,15 +47,15 @@ impl Judge for Checker {
         if now < since + gossipers::bound(run) {
             return Ok(());
         }
-        let some = self.round_robin.of(&all, run.moment == Moment::Rest);
+        let some = self.round_robin.of(&all, run.phase == Phase::Idle);
         let longest = self.heads.values().max().copied().unwrap_or(0);
-        let told = now >= self.written + SPREAD + transfer_time(&run.case, longest);
+        let propagated = now >= self.written + SPREAD + transfer_time(&run.case, longest);
         let wrong = some.iter().find_map(|one| {
             let boots = gossipers::reachable_members(run, one, &all);
-            let logs = || if told { logs(one, &all, &boots) } else { None };
+            let logs = || if propagated { logs(one, &all, &boots) } else { None };
             let known = members(one, &boots).or_else(logs);
             known.or_else(|| {
-                if told {
+                if propagated {
                     routes(run, one).or_else(|| records(run, one, &all, &boots))
                 } else {
                     None
@@ -63,7 +63,7 @@ impl Judge for Checker {
             })
         });
         match wrong {
-            Some((seat, detail)) => Err(self.broken(run, detail).by(seat)),
+            Some((machine, detail)) => Err(self.violation(run, detail).by(machine)),
             None => Ok(()),
         }
     }
@@ -83,7 +83,7 @@ fn members(one: &Gossiper<'_>, boots: &BTreeSet<Boot>) -> Option<Wrong> {
     let missing = boots.difference(&held).count();
     let ghosts = held.difference(boots).count();
     let detail = || format!("{} is missing {missing} live members and lists {ghosts} extra", me.id);
-    (held != *boots).then(|| (one.seat, detail()))
+    (held != *boots).then(|| (one.machine, detail()))
 }
 
 /// Checks that a node has completely replicated the endpoint logs of the other nodes.
@@ -93,14 +93,14 @@ fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Opt
         let read = one.gossip.directory(boot).map(Replica::head);
         let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
         let detail = || format!("{me} has replicated the log of {other} to {read:?} of {head}");
-        (read != Some(head)).then(|| (one.seat, detail()))
+        (read != Some(head)).then(|| (one.machine, detail()))
     })
 }
 
 /// Checks that a node's routes match its own tunnels and its replicas of the other nodes' endpoint
 /// logs.
 fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
-    let node = run.node_at(one.seat)?;
+    let node = run.node_at(one.machine)?;
     let me = one.gossip.me();
     let mut meant: BTreeMap<(EndpointId, Boot), u32> = BTreeMap::new();
     for member in one.gossip.members() {
@@ -120,11 +120,11 @@ fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let local = tunnels(&known);
     if local != said {
         let detail = format!("{} has tunnels for {local:?} but announces {said:?}", me.id);
-        return Some((one.seat, detail));
+        return Some((one.machine, detail));
     }
     let held = remote(&known);
     let detail = || format!("{} routes to {held:?} but should route to {meant:?}", me.id);
-    (held != meant).then(|| (one.seat, detail()))
+    (held != meant).then(|| (one.machine, detail()))
 }
 
 /// Checks that a node has the same replicated records as the other nodes.
@@ -134,12 +134,12 @@ fn records(
     all: &[Gossiper<'_>],
     boots: &BTreeSet<Boot>,
 ) -> Option<Wrong> {
-    let digest = |one: &Gossiper<'_>| Some(run.node_at(one.seat)?.records().summary().digest);
+    let digest = |one: &Gossiper<'_>| Some(run.node_at(one.machine)?.records().summary().digest);
     let mine = digest(one)?;
     let mut reachable = all.iter().filter(|other| boots.contains(&other.gossip.me().boot));
     let other = reachable.find(|other| digest(other) != Some(mine))?;
     let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
-    Some((one.seat, format!("{me} and {other} have different records")))
+    Some((one.machine, format!("{me} and {other} have different records")))
 }
 
 /// Returns whether a log entry is an HTTP or TCP endpoint, rather than data of another kind.

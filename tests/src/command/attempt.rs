@@ -83,17 +83,21 @@ impl Attempt {
         }));
         let run = Run::play(Case::load(&self.file)?, Trace::default());
         print_result(&signature(&run));
-        Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
+        Ok(if run.violation().is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }
 
 fn signature(run: &Run) -> FailureSignature {
-    let Some(broken) = run.broken() else { return FailureSignature::Not };
-    let clients = run.cast.of(Role::Client).flat_map(|life| &life.seats);
-    let mut records = clients.flat_map(|seat| run.world.host::<Client>(*seat).records());
-    let record = records.find(|record| Some(record.id) == broken.request);
+    let Some(violation) = run.violation() else { return FailureSignature::Not };
+    let clients = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+    let mut records = clients.flat_map(|machine| run.world.host::<Client>(*machine).records());
+    let record = records.find(|record| Some(record.id) == violation.request);
     let end = record.map(|record| summary::end(&record.outcome));
-    FailureSignature::Breaks { invariant: broken.invariant.number, end, at: broken.at.as_nanos() }
+    FailureSignature::Breaks {
+        invariant: violation.invariant.number,
+        end,
+        at: violation.at.as_nanos(),
+    }
 }
 
 fn print_result(fails: &FailureSignature) {

@@ -98,7 +98,7 @@ impl CaseOptions {
     /// Builds the case for `seed` and applies the options to it.
     pub(super) fn case(&self, seed: Option<u64>) -> Result<Case, CommandError> {
         let off = self.faults.as_deref().is_some_and(|faults| faults == "off");
-        let mut swarm = if off { Swarm::calm() } else { Swarm::rough() };
+        let mut swarm = if off { Swarm::without_faults() } else { Swarm::with_faults() };
         swarm.nodes = self.nodes;
         swarm.most.gossip_only = self.gossip;
         swarm.most.production_order = self.production_order;

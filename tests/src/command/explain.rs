@@ -28,8 +28,8 @@ impl Explain {
             Failure { seed: case.seed, revision: context.revision, args, subcommand: "run" };
         let play = || Run::play(case, Trace::recorded());
         let run = with_progress(|| crash::run_or_exit(&failure, play));
-        let told = match Explanation::of(&run, self.request) {
-            Ok(told) => told,
+        let explanation = match Explanation::of(&run, self.request) {
+            Ok(explanation) => explanation,
             Err(why @ Unexplained::Held) => {
                 context.print(|| why.to_string(), || json!({ "held": true }))?;
                 return Ok(Verdict::Held);
@@ -38,7 +38,7 @@ impl Explain {
                 return Err(CommandError::Usage(why.to_string()));
             }
         };
-        context.print(|| told.text(), || told.json())?;
-        Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
+        context.print(|| explanation.text(), || explanation.json())?;
+        Ok(if run.violation().is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }

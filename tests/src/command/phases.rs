@@ -223,14 +223,17 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
         Fault::Crash { who, .. } | Fault::PowerLoss { who, .. } | Fault::Stop { who, .. } => {
             let hosts = run.case.shape.hosts();
             let meant: Vec<Member> =
-                hosts.into_iter().filter(|host| run.case.shape.means(who, *host)).collect();
+                hosts.into_iter().filter(|host| run.case.shape.selects(who, *host)).collect();
             let spans = meant.iter().enumerate().filter_map(|(nth, member)| {
                 let from = Instant::ZERO + fault.last_at(nth + 1)?.0;
-                let lives = || run.cast.of(member.role).filter(|life| life.member == *member);
+                let instances =
+                    || run.instances.of(member.role).filter(|instance| instance.member == *member);
                 // Skip hosts that were already down or that are exempt from the fault.
-                lives().find(|life| life.told.or(life.ended) == Some(from))?;
-                let born = lives().map(|life| life.born).find(|born| *born > from);
-                Some((from, born.unwrap_or(heal)))
+                instances()
+                    .find(|instance| instance.stop_requested.or(instance.ended) == Some(from))?;
+                let started =
+                    instances().map(|instance| instance.started).find(|started| *started > from);
+                Some((from, started.unwrap_or(heal)))
             });
             spans.collect()
         }
@@ -276,18 +279,19 @@ fn phase(windows: &[(Instant, Instant)], due: Instant) -> Phase {
 /// Maps each request ID to the agent or node that it was last sent to, according to the nodes'
 /// access logs.
 fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
-    let nodes = run.cast.of(Role::Node);
-    let boots = nodes.filter_map(|life| Some((run.gossip(life)?.me().boot, life.member)));
+    let nodes = run.instances.of(Role::Node);
+    let boots =
+        nodes.filter_map(|instance| Some((run.gossip(instance)?.me().boot, instance.member)));
     let boots: BTreeMap<_, _> = boots.collect();
     let mut sent = BTreeMap::new();
-    for (_, seat, note) in run.world.notes() {
+    for (_, machine, note) in run.world.notes() {
         let Note::Request(request) = note else { continue };
         let id = request.path.strip_prefix("/r/").and_then(|id| id.parse().ok());
         let to = match request.upstream {
             Some(Place::Tunnel { worker, conn }) => {
                 let worker = run
-                    .cast
-                    .whose(*seat)
+                    .instances
+                    .owner_of(*machine)
                     .and_then(|node| node.workers().get(usize::from(worker.0)).copied());
                 worker.and_then(|worker| run.peer(worker, conn))
             }

@@ -1,7 +1,7 @@
 //! Formats command output as text or JSON.
 
 use super::{CommandError, Context};
-use crate::check::Broken;
+use crate::check::Violation;
 use serde_json::{Value, json};
 use std::io::{self, Write as _};
 
@@ -28,11 +28,11 @@ impl Failure {
     }
 
     /// Formats an invariant violation as text, with the commands to replay and explain it.
-    pub(super) fn text(&self, broken: &Broken) -> String {
+    pub(super) fn text(&self, violation: &Violation) -> String {
         let Self { seed, revision, .. } = self;
         let (replay, explain) = (self.replay_command(), self.explain_command());
         format!(
-            "seed {seed}, revision {revision}: {broken}\n  replay:  {replay}\n  explain: {explain}"
+            "seed {seed}, revision {revision}: {violation}\n  replay:  {replay}\n  explain: {explain}"
         )
     }
 
@@ -43,18 +43,18 @@ impl Failure {
     }
 
     /// Formats an invariant violation as a JSON object.
-    pub(super) fn json(&self, broken: &Broken) -> Value {
+    pub(super) fn json(&self, violation: &Violation) -> Value {
         json!({
             "seed": self.seed,
             "revision": self.revision,
             "invariant": {
-                "number": broken.invariant.number,
-                "name": broken.invariant.name,
-                "sentence": broken.invariant.sentence,
+                "number": violation.invariant.number,
+                "name": violation.invariant.name,
+                "sentence": violation.invariant.description,
             },
-            "at_s": seconds(broken.at),
-            "request": broken.request,
-            "detail": broken.detail,
+            "at_s": seconds(violation.at),
+            "request": violation.request,
+            "detail": violation.detail,
             "replay": self.replay_command(),
             "explain": self.explain_command(),
         })

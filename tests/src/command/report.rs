@@ -35,16 +35,16 @@ impl Report {
         let path = self.output.display().to_string();
         let wrong = |error| CaseError::File { path: path.clone(), error };
         fs::write(&self.output, &page).map_err(wrong)?;
-        let broken = run.broken();
-        let text = || match broken {
-            Some(broken) => format!("{}\nwrote the report to {path}", failure.text(broken)),
+        let violation = run.violation();
+        let text = || match violation {
+            Some(violation) => format!("{}\nwrote the report to {path}", failure.text(violation)),
             None => format!("seed {seed}: all invariants held; wrote the report to {path}"),
         };
         let value = || {
-            let broken = broken.map(|broken| failure.json(broken));
-            json!({ "seed": seed, "output": path, "bytes": page.len(), "broken": broken })
+            let violation = violation.map(|violation| failure.json(violation));
+            json!({ "seed": seed, "output": path, "bytes": page.len(), "broken": violation })
         };
         context.print(text, value)?;
-        Ok(if broken.is_some() { Verdict::Broken } else { Verdict::Held })
+        Ok(if violation.is_some() { Verdict::Broken } else { Verdict::Held })
     }
 }

@@ -94,11 +94,11 @@ fn simulate(
     drop(out);
     let summary = Summary::of(&run);
     let text = || {
-        let verdict = match run.broken() {
-            Some(broken) if trace && !broken.dump.is_empty() => {
-                format!("{}\n  debug data: {}", failure.text(broken), broken.dump)
+        let verdict = match run.violation() {
+            Some(violation) if trace && !violation.dump.is_empty() => {
+                format!("{}\n  debug data: {}", failure.text(violation), violation.dump)
             }
-            Some(broken) => failure.text(broken),
+            Some(violation) => failure.text(violation),
             None => format!("seed {}: all invariants held", failure.seed),
         };
         format!("{}\n{verdict}", summary.text())
@@ -107,19 +107,19 @@ fn simulate(
         let mut value = summary.json();
         value["seed"] = failure.seed.into();
         value["revision"] = failure.revision.into();
-        value["held"] = run.broken().is_none().into();
-        value["broken"] = run.broken().map(|broken| failure.json(broken)).into();
+        value["held"] = run.violation().is_none().into();
+        value["broken"] = run.violation().map(|violation| failure.json(violation)).into();
         value
     };
     context.print(text, value)?;
-    Ok(if run.broken().is_some() { Verdict::Broken } else { Verdict::Held })
+    Ok(if run.violation().is_some() { Verdict::Broken } else { Verdict::Held })
 }
 
 /// Prints the name and description of each built-in scenario.
 pub(super) fn scenarios(context: &Context) -> Result<Verdict, CommandError> {
     for scenario in scenario::ALL {
-        let text = || format!("{:16} {}", scenario.name, scenario.sentence);
-        let value = || json!({ "name": scenario.name, "sentence": scenario.sentence });
+        let text = || format!("{:16} {}", scenario.name, scenario.description);
+        let value = || json!({ "name": scenario.name, "sentence": scenario.description });
         context.print(text, value)?;
     }
     Ok(Verdict::Held)

@@ -6,7 +6,7 @@ use super::print::Failure;
 use super::summary::pluralize;
 use super::{CommandError, Context, Verdict};
 use crate::case::{Case, CaseError};
-use crate::check::Broken;
+use crate::check::Violation;
 use crate::kernel::Trace;
 use crate::run::Run;
 use crate::shrink::shrink;
@@ -82,14 +82,14 @@ impl Shrink {
                         "cannot shrink {args}: the failure is not deterministic"
                     ))
                 };
-                Failed::Broken(run.broken().cloned().ok_or_else(gone)?)
+                Failed::Broken(run.violation().cloned().ok_or_else(gone)?)
             }
         };
         let text = || {
             let end = if shrunk.minimal { "no smaller case found" } else { "--budget exhausted" };
             let (small, tried) = (describe_size(&shrunk.case), shrunk.tried);
             let failed = match &failed {
-                Failed::Broken(broken) => failure.text(broken),
+                Failed::Broken(violation) => failure.text(violation),
                 Failed::Panic(why) => failure.panicked(why),
             };
             format!("shrunk from {size} to {small}: {tried} cases tried, {end}\n{failed}")
@@ -102,7 +102,7 @@ impl Shrink {
                 "minimal": shrunk.minimal,
                 "case": shrunk.case,
                 "broken": match &failed {
-                    Failed::Broken(broken) => Some(failure.json(broken)),
+                    Failed::Broken(violation) => Some(failure.json(violation)),
                     Failed::Panic(_) => None,
                 },
                 "panic": match &failed {
@@ -118,7 +118,7 @@ impl Shrink {
 
 /// The failure of the minimized case.
 enum Failed {
-    Broken(Broken),
+    Broken(Violation),
     Panic(String),
 }
 

@@ -4,7 +4,7 @@ use super::phases::{self, Phases};
 use crate::actors::tcp::TcpOutcome;
 use crate::actors::{Client, Outcome, Record};
 use crate::case::Role;
-use crate::run::{Census, Gossip, Return, Run};
+use crate::run::{ClusterStats, GossipStats, Reconnection, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::note::Note;
@@ -32,9 +32,9 @@ pub(super) struct Summary {
     /// The request statistics before, during and after the faults.
     phases: Phases,
     /// A snapshot of the cluster at the time when the client workload ended.
-    census: Census,
+    cluster_stats: ClusterStats,
     /// For each node that died or shut down, how quickly its agents reconnected.
-    returns: Vec<Return>,
+    reconnections: Vec<Reconnection>,
 }
 
 /// The names of a request outcome in text output and in JSON output.
@@ -48,9 +48,9 @@ impl Summary {
     /// Computes the statistics of a finished run.
     pub(super) fn of(run: &Run) -> Self {
         let mut records: Vec<(usize, &Record)> = Vec::new();
-        for life in run.cast.of(Role::Client) {
-            let (seats, zone) = (life.seats.iter(), run.case.shape.zone(life.member));
-            let all = seats.flat_map(|seat| run.world.host::<Client>(*seat).records());
+        for instance in run.instances.of(Role::Client) {
+            let (machines, zone) = (instance.machines.iter(), run.case.shape.zone(instance.member));
+            let all = machines.flat_map(|machine| run.world.host::<Client>(*machine).records());
             records.extend(all.map(|record| (zone, record)));
         }
         records.sort_unstable_by_key(|(_, record)| (record.ended, record.id));
@@ -79,11 +79,14 @@ impl Summary {
         };
         let came = count(|note| matches!(note, Note::Registered { .. }));
         let went = count(|note| matches!(note, Note::Unregistered { .. }));
-        let alive = run.cast.alive().count();
-        let all: usize = Role::ALL.into_iter().map(|role| run.cast.of(role).count()).sum();
-        let told = Role::ALL.into_iter().flat_map(|role| run.cast.of(role));
-        let told = told.filter(|life| life.ended.is_some() && life.told.is_some()).count();
-        let clients = run.cast.of(Role::Client).filter(|life| life.ended.is_some()).count();
+        let alive = run.instances.alive().count();
+        let all: usize = Role::ALL.into_iter().map(|role| run.instances.of(role).count()).sum();
+        let stopped = Role::ALL.into_iter().flat_map(|role| run.instances.of(role));
+        let stopped = stopped
+            .filter(|instance| instance.ended.is_some() && instance.stop_requested.is_some())
+            .count();
+        let clients =
+            run.instances.of(Role::Client).filter(|instance| instance.ended.is_some()).count();
         Self {
             until: run.world.now(),
             events: run.world.events(),
@@ -92,12 +95,12 @@ impl Summary {
             failed,
             took,
             tunnels: (came, went),
-            deaths: all.saturating_sub(alive + told + clients),
+            deaths: all.saturating_sub(alive + stopped + clients),
             hits: run.world.net().counts().hits,
-            effective: (run.befell().len(), run.case.faults.len()),
+            effective: (run.triggered_faults().len(), run.case.faults.len()),
             phases: Phases::of(run, &records),
-            census: run.census(),
-            returns: run.returns(),
+            cluster_stats: run.cluster_stats(),
+            reconnections: run.reconnections(),
         }
     }
 
@@ -136,9 +139,9 @@ impl Summary {
 
     /// Appends how quickly the agents reconnected after each node died or shut down.
     fn put_returns(&self, text: &mut String) {
-        for of in self.returns.iter().take(SHOWN) {
-            let Return { node, at, told, agents, back, last } = of;
-            let how = if *told { "began shutting down" } else { "died" };
+        for of in self.reconnections.iter().take(SHOWN) {
+            let Reconnection { node, at, graceful, agents, back, last } = of;
+            let how = if *graceful { "began shutting down" } else { "died" };
             let (secs, agents) = (super::print::seconds(*at), pluralize(*agents, "agent"));
             put(text, format_args!("{node} {how} at {secs:.1} s with {agents}: "));
             match last {
@@ -153,9 +156,9 @@ impl Summary {
                 Some(_) | None => put(text, format_args!("{back} reconnected\n")),
             }
         }
-        if let Some(more) = self.returns.len().checked_sub(SHOWN).filter(|more| *more > 0) {
-            let slowest = |of: &Return| of.last.map(|last| last.since(of.at));
-            let slowest = self.returns.iter().filter_map(slowest).max().unwrap_or_default();
+        if let Some(more) = self.reconnections.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+            let slowest = |of: &Reconnection| of.last.map(|last| last.since(of.at));
+            let slowest = self.reconnections.iter().filter_map(slowest).max().unwrap_or_default();
             put(
                 text,
                 format_args!(
@@ -169,7 +172,7 @@ impl Summary {
 
     /// Appends the tunnel distribution at the end of the load, and the gossip statistics.
     fn put_cluster(&self, text: &mut String) {
-        let Census { nodes, agents, gossip, .. } = &self.census;
+        let ClusterStats { nodes, agents, gossip, .. } = &self.cluster_stats;
         if *agents > 0 && nodes.len() > 1 {
             let held: usize = nodes.iter().map(|(_, held)| held).sum();
             let spread = if nodes.len() <= SPREAD_MAX {
@@ -185,14 +188,15 @@ impl Summary {
                 format_args!("{} at the end of the load: {spread}\n", pluralize(held, "tunnel")),
             );
         }
-        let Some(Gossip { lives, suspicions, refuted, deaths, strange, bytes_s }) = gossip else {
+        let Some(GossipStats { starts, suspicions, refuted, deaths, strange, bytes_s }) = gossip
+        else {
             return;
         };
         let up = pluralize(nodes.len(), "node");
         put(
             text,
             format_args!(
-                "{up} at the end of the load, {lives} started in total; summed over all nodes: \
+                "{up} at the end of the load, {starts} started in total; summed over all nodes: \
                  {} raised, {refuted} refuted, {} declared\n\
                  {}; {bytes_s} bytes/s of gossip per node\n",
                 pluralize(*suspicions, "suspicion"),
@@ -245,24 +249,24 @@ impl Summary {
         let seconds = |percent| self.quantile(percent).map(|took| took.as_secs_f64());
         let [half, most, all] = [50, 99, 100].map(seconds);
         let nodes = self
-            .census
+            .cluster_stats
             .nodes
             .iter()
             .map(|(node, tunnels)| json!({ "node": node, "tunnels": tunnels }));
-        let returns = self.returns.iter().map(|of| {
+        let reconnections = self.reconnections.iter().map(|of| {
             json!({
                 "node": of.node,
                 "at_s": super::print::seconds(of.at),
-                "told": of.told,
+                "told": of.graceful,
                 "agents": of.agents,
                 "back": of.back,
                 "last_back_s": of.last.map(super::print::seconds),
             })
         });
-        let cluster = self.census.gossip.map(|gossip| {
+        let cluster = self.cluster_stats.gossip.map(|gossip| {
             json!({
-                "nodes": self.census.nodes.len(),
-                "lives": gossip.lives,
+                "nodes": self.cluster_stats.nodes.len(),
+                "lives": gossip.starts,
                 "suspicions": gossip.suspicions,
                 "refuted": gossip.refuted,
                 "deaths": gossip.deaths,
@@ -283,11 +287,11 @@ impl Summary {
             "faults": { "drawn": self.effective.1, "befell": self.effective.0 },
             "phases": self.phases.json(),
             "ended": {
-                "at_s": super::print::seconds(self.census.at),
+                "at_s": super::print::seconds(self.cluster_stats.at),
                 "nodes": nodes.collect::<Vec<_>>(),
-                "agents": self.census.agents,
+                "agents": self.cluster_stats.agents,
             },
-            "returns": returns.collect::<Vec<_>>(),
+            "returns": reconnections.collect::<Vec<_>>(),
             "cluster": cluster,
         })
     }

@@ -6,7 +6,7 @@ use super::print::Failure;
 use super::summary::pluralize;
 use super::{CommandError, Context, Verdict};
 use crate::case::Span;
-use crate::check::Broken;
+use crate::check::Violation;
 use crate::kernel::Trace;
 use crate::sometimes::{self, Point, Reached};
 use clap::Args;
@@ -63,7 +63,7 @@ struct SeedResult {
 
 /// The failure of a seed: an invariant violation or a panic.
 enum SeedFailure {
-    Broken(Box<Broken>),
+    Broken(Box<Violation>),
     Panics(Panic),
 }
 
@@ -89,7 +89,7 @@ struct Runner {
 #[derive(Default)]
 struct Totals {
     played: u64,
-    broken: u64,
+    violations: u64,
     panicked: u64,
     events: u64,
     faults: usize,
@@ -118,11 +118,11 @@ impl Swarm {
             ));
         }
         // After a failure, omit the coverage table so that the failure stays visible.
-        let whole = self.cover || totals.broken + totals.panicked == 0;
+        let whole = self.cover || totals.violations + totals.panicked == 0;
         let text = || totals.text(whole);
         context.print(text, || totals.json())?;
         let missed = self.cover && Point::ALL.iter().any(|point| totals.missed(*point));
-        Ok(if totals.broken + totals.panicked > 0 || missed {
+        Ok(if totals.violations + totals.panicked > 0 || missed {
             Verdict::Broken
         } else {
             Verdict::Held
@@ -163,11 +163,11 @@ impl Swarm {
                     progress.clear();
                     let failure = self.failure(played.seed, context.revision);
                     let text = || match fails {
-                        SeedFailure::Broken(broken) => format!("{}\n", failure.text(broken)),
+                        SeedFailure::Broken(violation) => format!("{}\n", failure.text(violation)),
                         SeedFailure::Panics(panic) => format!("{}\n", panic.text(&failure)),
                     };
                     let value = || match fails {
-                        SeedFailure::Broken(broken) => failure.json(broken),
+                        SeedFailure::Broken(violation) => failure.json(violation),
                         SeedFailure::Panics(panic) => panic.json(&failure),
                     };
                     context.print(text, value)?;
@@ -228,8 +228,9 @@ impl Runner {
         };
         let play = || sometimes::play(case, Trace::default());
         let (run, reached) = crash::run_or_recover(&failure, on_panic, play);
-        let fails = run.broken().map(|broken| SeedFailure::Broken(Box::new(broken.clone())));
-        let (events, effective) = (run.world.events(), run.befell().len());
+        let fails =
+            run.violation().map(|violation| SeedFailure::Broken(Box::new(violation.clone())));
+        let (events, effective) = (run.world.events(), run.triggered_faults().len());
         let trace = Some(run.world.trace().sum());
         let played = SeedResult { seed, fails, reached, trace, events, faults, effective };
         self.sender.send(Message::SeedResult(seed, Ok(Box::new(played)))).is_ok()
@@ -243,7 +244,7 @@ impl Totals {
         self.faults += played.faults;
         self.effective += played.effective;
         match &played.fails {
-            Some(SeedFailure::Broken(_)) => self.broken += 1,
+            Some(SeedFailure::Broken(_)) => self.violations += 1,
             Some(SeedFailure::Panics(_)) => self.panicked += 1,
             None => {}
         }
@@ -266,14 +267,14 @@ impl Totals {
             let mark = if count == 0 { "  <- never" } else { "" };
             lines.push(format!("{count:7}  {}{mark}", point.name()));
         }
-        let Self { played, broken, panicked, faults, effective, .. } = self;
+        let Self { played, violations, panicked, faults, effective, .. } = self;
         lines.push(format!("{effective} of {} took effect", pluralize(*faults, "generated fault")));
         let panicked = match panicked {
             0 => String::new(),
             count => format!(", {count} panicked"),
         };
         lines.push(format!(
-            "{} simulated{panicked}, {broken} with violations",
+            "{} simulated{panicked}, {violations} with violations",
             pluralize(*played, "seed")
         ));
         lines.join("\n")
@@ -289,7 +290,7 @@ impl Totals {
             .collect();
         json!({
             "played": self.played,
-            "broken": self.broken,
+            "broken": self.violations,
             "panicked": self.panicked,
             "events": self.events,
             "faults": { "drawn": self.faults, "befell": self.effective },
@@ -321,12 +322,12 @@ impl Progress {
         self.shown = now;
         let secs = now.since(Instant::ZERO).as_secs_f64();
         let all = self.seeds.end - self.seeds.start;
-        let Totals { played, broken, .. } = totals;
+        let Totals { played, violations, .. } = totals;
         // The rate is only displayed, so rounding does not matter.
         #[expect(clippy::cast_precision_loss, reason = "seed counts are far below 2^53")]
         let rate = *played as f64 / secs;
         let line =
-            format!("{played} of {all} seeds, {broken} with violations, {rate:.1} per second");
+            format!("{played} of {all} seeds, {violations} with violations, {rate:.1} per second");
         let [begin, end] = if self.terminal { ["\r\x1b[K", ""] } else { ["", "\n"] };
         // Ignore errors when writing progress.
         let _ = write!(io::stderr(), "{begin}{line}{end}");

@@ -1,47 +1,47 @@
 //! Explains a violation of a gossip invariant: which nodes started and died, which events the
 //! affected node logged, and which messages it last received and sent.
 
-use super::{LINES_MAX, Line, words};
+use super::{LINES_MAX, Line, describe};
 use crate::case::Role;
-use crate::check::Broken;
+use crate::check::Violation;
 use crate::gossip::Peer;
-use crate::kernel::SeatId;
-use crate::run::{Life, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Run};
 use pico_core::Instant;
 use pico_core::id::Boot;
 use std::collections::BTreeMap;
 
 /// Returns whether the violated invariant is one of the gossip invariants (1 to 5).
-pub(super) const fn concerns(broken: &Broken) -> bool {
-    broken.invariant.number <= 5
+pub(super) const fn concerns(violation: &Violation) -> bool {
+    violation.invariant.number <= 5
 }
 
 /// Builds the explanation of a gossip violation. Returns descriptions of the earlier faults that
 /// affected nodes, the event lines, and the number of lines omitted for brevity.
-pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) {
+pub(super) fn of(run: &Run, violation: &Violation) -> (Vec<String>, Vec<Line>, usize) {
     let hosts = run.case.shape.hosts();
     let nodes = || hosts.iter().filter(|host| host.role == Role::Node);
-    let among = |who: &str| nodes().any(|node| run.case.shape.means(who, *node));
-    let before = |at: Instant| at <= broken.at;
+    let among = |who: &str| nodes().any(|node| run.case.shape.selects(who, *node));
+    let before = |at: Instant| at <= violation.at;
     let faults = run.case.faults.iter().filter(|fault| {
         let begun = fault.at().is_none_or(|at| before(Instant::ZERO + at.0));
         begun && fault.names().into_iter().any(among)
     });
     let mut lines = Vec::new();
     let names = names(run);
-    for life in run.cast.of(Role::Node) {
-        let boot = boot(run, life).map(|boot| format!(" as {boot:?}")).unwrap_or_default();
-        let starts = if life.number == 0 { "starts" } else { "restarts" };
-        put(&mut lines, life.born, &life.name, format!("{starts}{boot}"));
-        let ends = [(life.told, "begins shutting down"), (life.ended, "exits")];
+    for instance in run.instances.of(Role::Node) {
+        let boot = boot(run, instance).map(|boot| format!(" as {boot:?}")).unwrap_or_default();
+        let starts = if instance.number == 0 { "starts" } else { "restarts" };
+        put(&mut lines, instance.started, &instance.name, format!("{starts}{boot}"));
+        let ends = [(instance.stop_requested, "begins shutting down"), (instance.ended, "exits")];
         for (at, what) in ends.into_iter().filter_map(|(at, what)| Some((at?, what))) {
-            put(&mut lines, at, &life.name, what.to_owned());
+            put(&mut lines, at, &instance.name, what.to_owned());
         }
     }
-    let seat = broken.seat.unwrap_or_default();
-    if let Some(life) = run.cast.whose(seat) {
-        add_log_events(run, life, &names, &mut lines);
-        add_gossip_messages(run, life, broken.at, &names, &mut lines);
+    let machine = violation.machine.unwrap_or_default();
+    if let Some(instance) = run.instances.owner_of(machine) {
+        add_log_events(run, instance, &names, &mut lines);
+        add_gossip_messages(run, instance, violation.at, &names, &mut lines);
     }
     lines.retain(|line| before(line.at));
     lines.sort_by_key(|line| line.at);
@@ -51,41 +51,46 @@ pub(super) fn of(run: &Run, broken: &Broken) -> (Vec<String>, Vec<Line>, usize) 
     if left_out > 0 {
         lines.drain(begin..begin + left_out);
     }
-    (faults.map(words::fault).collect(), lines, left_out)
+    (faults.map(describe::fault).collect(), lines, left_out)
 }
 
 fn put(lines: &mut Vec<Line>, at: Instant, who: &str, what: String) {
     lines.push(Line { at, until: at, who: who.to_owned(), what, because: None });
 }
 
-fn boot(run: &Run, life: &Life) -> Option<Boot> {
-    run.gossip(life).map(|gossip| gossip.me().boot)
+fn boot(run: &Run, instance: &Instance) -> Option<Boot> {
+    run.gossip(instance).map(|gossip| gossip.me().boot)
 }
 
 /// Maps each instance ID to its node's name.
 fn names(run: &Run) -> BTreeMap<Boot, String> {
-    let lives = run.cast.of(Role::Node);
-    lives.filter_map(|life| Some((boot(run, life)?, life.name.clone()))).collect()
+    let instances = run.instances.of(Role::Node);
+    instances.filter_map(|instance| Some((boot(run, instance)?, instance.name.clone()))).collect()
 }
 
 /// Adds the events that a node logged, including its membership changes.
-fn add_log_events(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines: &mut Vec<Line>) {
-    let seat = life.seats[0];
-    for (at, _, note) in run.world.notes().iter().filter(|(_, other, _)| *other == seat) {
-        if let Some(what) = words::note(note) {
-            put(lines, *at, &life.name, what);
+fn add_log_events(
+    run: &Run,
+    instance: &Instance,
+    names: &BTreeMap<Boot, String>,
+    lines: &mut Vec<Line>,
+) {
+    let machine = instance.machines[0];
+    for (at, _, note) in run.world.notes().iter().filter(|(_, other, _)| *other == machine) {
+        if let Some(what) = describe::note(note) {
+            put(lines, *at, &instance.name, what);
         }
     }
     if run.case.shape.gossip_only {
         // Convert from the node's local clock. Clock drift is too small to matter here.
-        let (now, local) = (run.world.now(), run.world.local(life.process));
-        for (at, told) in &run.world.host::<Peer>(seat).told {
+        let (now, local) = (run.world.now(), run.world.local(instance.process));
+        for (at, told) in &run.world.host::<Peer>(machine).told {
             let ago = local.since(*at);
             let at = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(ago);
             put(
                 lines,
                 at,
-                &life.name,
+                &instance.name,
                 format!("observes: {}", with_node_names(&format!("{told:?}"), names)),
             );
         }
@@ -95,14 +100,14 @@ fn add_log_events(run: &Run, life: &Life, names: &BTreeMap<Boot, String>, lines:
 /// Adds the last gossip messages that a node received and sent.
 fn add_gossip_messages(
     run: &Run,
-    life: &Life,
+    instance: &Instance,
     until: Instant,
     names: &BTreeMap<Boot, String>,
     lines: &mut Vec<Line>,
 ) {
-    let seats: &[SeatId] = &life.seats;
+    let machines: &[MachineId] = &instance.machines;
     let steps = run.world.trace().steps().iter().rev();
-    let steps = steps.filter(|step| step.at <= until && seats.contains(&step.seat));
+    let steps = steps.filter(|step| step.at <= until && machines.contains(&step.machine));
     let mut said: Vec<(Instant, String)> = Vec::new();
     for step in steps {
         for entry in step.inputs.iter().chain(&step.actions) {
@@ -115,7 +120,7 @@ fn add_gossip_messages(
         }
     }
     for (at, what) in said {
-        put(lines, at, &life.name, what);
+        put(lines, at, &instance.name, what);
     }
 }
 

@@ -11,20 +11,20 @@
 //! - For any other violation, it starts at the state machine that violated the invariant and
 //!   follows its inputs backward, cause by cause.
 
+mod causes;
 mod cluster;
-mod past;
-mod road;
-mod story;
-mod way;
-pub mod words;
+pub mod describe;
+mod hops;
+mod request_path;
+mod timeline;
 
-pub(crate) use way::call;
+pub(crate) use hops::call;
 
-use crate::check::Broken;
+use crate::check::Violation;
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
-use road::RequestPath;
+use request_path::RequestPath;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
@@ -77,49 +77,49 @@ impl Explanation {
     /// # Errors
     /// Fails if the request was never sent, or if there is neither a request nor a violation.
     pub fn of(run: &Run, request: Option<u64>) -> Result<Self, Unexplained> {
-        Self::about(run, run.broken(), request)
+        Self::about(run, run.violation(), request)
     }
 
     fn about(
         run: &Run,
-        broken: Option<&Broken>,
+        violation: Option<&Violation>,
         request: Option<u64>,
     ) -> Result<Self, Unexplained> {
-        let id = request.or_else(|| broken.and_then(|broken| concerned(run, broken)));
+        let id = request.or_else(|| violation.and_then(|violation| concerned(run, violation)));
         // A request that an invariant checker reports as missing may never have been sent because
         // an earlier request was stuck. Explain the latest earlier request in that case.
         let before = id.map(|id| request.unwrap_or(0)..=id).into_iter().flatten();
-        let road = before.rev().find_map(|id| Some((id, RequestPath::of(run, id)?)));
-        if let (Some(id), None) = (request, &road) {
+        let path = before.rev().find_map(|id| Some((id, RequestPath::of(run, id)?)));
+        if let (Some(id), None) = (request, &path) {
             return Err(Unexplained::NoRequest(id));
         }
-        let missed = id.filter(|id| road.as_ref().is_some_and(|(made, _)| made != id));
-        match (road, broken) {
-            (Some((id, road)), _) => {
+        let missed = id.filter(|id| path.as_ref().is_some_and(|(made, _)| made != id));
+        match (path, violation) {
+            (Some((id, path)), _) => {
                 // The title needs only the violation's headline, because the explanation's section
                 // on the request gives the details.
-                let title = match (broken.filter(|_| request.is_none()), missed) {
-                    (Some(broken), None) => broken.headline(),
-                    (Some(broken), Some(missed)) => format!(
+                let title = match (violation.filter(|_| request.is_none()), missed) {
+                    (Some(violation), None) => violation.headline(),
+                    (Some(violation), Some(missed)) => format!(
                         "{}\nrequest {missed} was never sent; the last request before it was {id}",
-                        broken.headline()
+                        violation.headline()
                     ),
                     (None, _) => format!("what happened to request {id}"),
                 };
-                let (lines, left_out) = story::path_events(run, &road);
-                let request = road::request(run, id, &road);
-                Ok(Self { title, request, faults: road.faults(run), lines, left_out })
+                let (lines, left_out) = timeline::path_events(run, &path);
+                let request = request_path::request(run, id, &path);
+                Ok(Self { title, request, faults: path.faults(run), lines, left_out })
             }
-            (None, Some(broken)) if cluster::concerns(broken) => {
-                let (faults, lines, left_out) = cluster::of(run, broken);
-                let (title, request) = (broken.to_string(), Vec::new());
+            (None, Some(violation)) if cluster::concerns(violation) => {
+                let (faults, lines, left_out) = cluster::of(run, violation);
+                let (title, request) = (violation.to_string(), Vec::new());
                 Ok(Self { title, request, faults, lines, left_out })
             }
-            (None, Some(broken)) => {
-                let (road, lines, left_out) = past::of(run, broken);
+            (None, Some(violation)) => {
+                let (path, lines, left_out) = causes::of(run, violation);
                 let request = Vec::new();
-                let title = broken.to_string();
-                Ok(Self { title, request, faults: road.faults(run), lines, left_out })
+                let title = violation.to_string();
+                Ok(Self { title, request, faults: path.faults(run), lines, left_out })
             }
             (None, None) => Err(Unexplained::Held),
         }
@@ -182,20 +182,20 @@ impl Explanation {
 }
 
 /// Returns the ID of the request that a violation concerns, if any.
-fn concerned(run: &Run, broken: &Broken) -> Option<u64> {
-    broken.request.or_else(|| {
+fn concerned(run: &Run, violation: &Violation) -> Option<u64> {
+    violation.request.or_else(|| {
         // If a client received unsolicited bytes, blame the request whose response preceded them.
-        let seat = broken.seat?;
-        let life = run.cast.whose(seat)?;
-        let strays = match life.member.role {
-            crate::case::Role::Client => run.world.host::<crate::actors::Client>(seat).strays(),
+        let machine = violation.machine?;
+        let instance = run.instances.owner_of(machine)?;
+        let strays = match instance.member.role {
+            crate::case::Role::Client => run.world.host::<crate::actors::Client>(machine).strays(),
             crate::case::Role::Node
             | crate::case::Role::Agent
             | crate::case::Role::Service
             | crate::case::Role::Balancer
             | crate::case::Role::Operator => &[],
         };
-        strays.iter().find(|stray| stray.at == broken.at).and_then(|stray| stray.behind)
+        strays.iter().find(|stray| stray.at == violation.at).and_then(|stray| stray.behind)
     })
 }
 
@@ -214,20 +214,20 @@ mod tests {
     fn violation_for_an_unsent_request_is_explained_by_the_previous_request() {
         let run = Run::play(Case::default(), Trace::recorded());
         let last = run.case.load.ids(true).last().unwrap();
-        let broken = Broken {
-            invariant: crate::check::judges()[5].invariant(),
+        let violation = Violation {
+            invariant: crate::check::checkers()[5].invariant(),
             at: run.world.now(),
-            seat: None,
+            machine: None,
             request: Some(last + 1),
             detail: "finished 0 times".into(),
             dump: Box::default(),
         };
-        let told = Explanation::about(&run, Some(&broken), None).unwrap();
+        let explanation = Explanation::about(&run, Some(&violation), None).unwrap();
         assert!(
-            told.title.ends_with(&format!("the last request before it was {last}"))
-                && !told.lines.is_empty(),
+            explanation.title.ends_with(&format!("the last request before it was {last}"))
+                && !explanation.lines.is_empty(),
             "{}",
-            told.text()
+            explanation.text()
         );
     }
 }

@@ -3,7 +3,7 @@
 
 use super::http1_text;
 use crate::actors::wire::{CLOSE_DELIMITED, Event, Reader};
-use crate::chain::{Answer, Chain, Played, Say, Speech, Transcript};
+use crate::chain::{Answer, Chain, Played, Say, Script, Transcript};
 use crate::choices::Choices;
 use crate::model::http::{Field, carried, requests};
 use core::time::Duration;
@@ -27,10 +27,10 @@ pub(super) fn play(data: &[u8]) {
     let seed = u64::from(choices.byte());
     let answers: Vec<Answer> =
         (0..choices.between(1, 4)).map(|at| answer(&mut choices, at)).collect();
-    let speech = request(&mut choices);
-    let sent: Vec<u8> = bytes(&speech);
+    let script = request(&mut choices);
+    let sent: Vec<u8> = bytes(&script);
     let mut chain = Chain::new(seed, limits());
-    let played = chain.play(speech, answers.clone(), LIFE, LIFE);
+    let played = chain.play(script, answers.clone(), LIFE, LIFE);
     let describe = || {
         let to: Vec<u8> = played.service.iter().flat_map(|one| &one.bytes).copied().collect();
         let [to, from] = [&to, &played.client.bytes].map(|bytes| bytes.escape_ascii());
@@ -152,8 +152,8 @@ fn compare(sent: &[u8], answers: &[Answer], played: &Played) -> Result<(), Strin
 
 /// Classifies a scripted response with a strict parser.
 fn classify(answer: &Answer, bodiless: bool) -> Verdict {
-    let sent = bytes(&answer.speech);
-    let finishes = answer.speech.iter().any(|(_, say)| matches!(say, Say::Finish));
+    let sent = bytes(&answer.script);
+    let finishes = answer.script.iter().any(|(_, say)| matches!(say, Say::Finish));
     let mut reader = Reader::responses();
     reader.expect_no_body(bodiless);
     reader.push(&sent);
@@ -175,8 +175,8 @@ fn classify(answer: &Answer, bodiless: bool) -> Verdict {
     }
 }
 
-fn bytes(speech: &Speech) -> Vec<u8> {
-    let sent = speech.iter().filter_map(|(_, say)| say.bytes());
+fn bytes(script: &Script) -> Vec<u8> {
+    let sent = script.iter().filter_map(|(_, say)| say.bytes());
     sent.collect::<Vec<_>>().concat()
 }
 
@@ -198,17 +198,17 @@ fn answer(choices: &mut Choices, at: usize) -> Answer {
     if choices.chance(1, 4) {
         text.truncate(choices.below(text.len() + 1));
     }
-    let mut speech = pieces(choices, &text);
+    let mut script = pieces(choices, &text);
     match choices.below(4) {
         0 | 1 => {}
-        2 => speech.push((pause(choices), Say::Finish)),
-        _ => speech.push((pause(choices), Say::Close)),
+        2 => script.push((pause(choices), Say::Finish)),
+        _ => script.push((pause(choices), Say::Close)),
     }
-    Answer { speech, patient: !choices.chance(1, 4) }
+    Answer { script, patient: !choices.chance(1, 4) }
 }
 
 /// Generates the client's script.
-fn request(choices: &mut Choices) -> Speech {
+fn request(choices: &mut Choices) -> Script {
     let mut text = Vec::new();
     for _ in 0..choices.between(1, 4) {
         text.extend(match choices.below(4) {
@@ -217,28 +217,28 @@ fn request(choices: &mut Choices) -> Speech {
             _ => choices.bytes(400).to_vec(),
         });
     }
-    let mut speech = pieces(choices, &text);
+    let mut script = pieces(choices, &text);
     match choices.below(4) {
         0 | 1 => {}
-        2 => speech.push((pause(choices), Say::Finish)),
-        _ => speech.push((pause(choices), Say::Close)),
+        2 => script.push((pause(choices), Say::Finish)),
+        _ => script.push((pause(choices), Say::Close)),
     }
-    speech.push((PATIENCE, Say::Close));
-    speech
+    script.push((PATIENCE, Say::Close));
+    script
 }
 
 /// Splits `text` into up to four writes with delays between them.
-fn pieces(choices: &mut Choices, text: &[u8]) -> Speech {
-    let mut speech = Vec::new();
+fn pieces(choices: &mut Choices, text: &[u8]) -> Script {
+    let mut script = Vec::new();
     let mut rest = text;
     for _ in 0..choices.below(4) {
         let (left, right) = rest.split_at(choices.below(rest.len() + 1));
-        speech.push((pause(choices), Say::Bytes(left.to_vec())));
+        script.push((pause(choices), Say::Bytes(left.to_vec())));
         rest = right;
     }
-    speech.push((pause(choices), Say::Bytes(rest.to_vec())));
-    speech.retain(|(_, say)| !matches!(say, Say::Bytes(bytes) if bytes.is_empty()));
-    speech
+    script.push((pause(choices), Say::Bytes(rest.to_vec())));
+    script.retain(|(_, say)| !matches!(say, Say::Bytes(bytes) if bytes.is_empty()));
+    script
 }
 
 fn pause(choices: &mut Choices) -> Duration {

@@ -2,7 +2,7 @@
 
 use super::peer::{HEADERS, Order, Peer, Told};
 use crate::case::{Case, Member, Role};
-use crate::kernel::{Place, SeatId, Trace, World};
+use crate::kernel::{MachineId, Place, Trace, World};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace, Settings, State};
@@ -17,7 +17,7 @@ pub struct Cluster {
     pub world: World,
     /// For each peer index, the ID of the state machine that was most recently started for that
     /// peer.
-    pub seats: BTreeMap<usize, SeatId>,
+    pub machines: BTreeMap<usize, MachineId>,
     /// The ground truth: the endpoints and weights that each peer process was configured to serve,
     /// by instance ID.
     pub truth: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
@@ -31,8 +31,8 @@ impl Cluster {
     /// Creates a cluster for `case` with no peers started.
     pub fn new(case: &Case, pace: Pace) -> Self {
         let world = World::new(case, Trace::default());
-        let (seats, truth, keys) = (BTreeMap::new(), BTreeMap::new(), gossip::Ring::default());
-        Self { world, seats, truth, pace, keys, starts: 0 }
+        let (machines, truth, keys) = (BTreeMap::new(), BTreeMap::new(), gossip::Ring::default());
+        Self { world, machines, truth, pace, keys, starts: 0 }
     }
 
     /// Starts all peers with the first three as seed nodes, and runs until membership converges.
@@ -56,8 +56,8 @@ impl Cluster {
     pub fn start_as(&mut self, at: usize, id: &str, seeds: &[usize], generation: u64) -> Boot {
         let member = Member { role: Role::Node, at };
         let process = self.world.process(member);
-        if self.seats.contains_key(&at) {
-            self.world.revive(process);
+        if self.machines.contains_key(&at) {
+            self.world.restart(process);
         }
         self.starts += 1;
         let boot = Boot(self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
@@ -74,14 +74,14 @@ impl Cluster {
         };
         let place = Place { process, address: Address::Node };
         let make = |seed: &_, now| Peer::new(gossip::Machine::new(now, settings, seed));
-        let seat = self.world.seat(place, id, make);
-        self.world.listen(addr, Port::Gossip, vec![seat]);
-        self.world.bind(addr, seat);
-        self.world.protect(seat, &self.keys, "test");
-        self.seats.insert(at, seat);
+        let machine = self.world.add_machine(place, id, make);
+        self.world.listen(addr, Port::Gossip, vec![machine]);
+        self.world.bind(addr, machine);
+        self.world.set_cluster_keys(machine, &self.keys, "test");
+        self.machines.insert(at, machine);
         self.truth.insert(boot, BTreeMap::new());
         let seeds = seeds.iter().map(|seed| door(*seed)).collect();
-        self.world.tell(seat, Order::Seeds(seeds));
+        self.world.send(machine, Order::Seeds(seeds));
         boot
     }
 
@@ -98,7 +98,7 @@ impl Cluster {
 
     /// Sends a command to a peer.
     pub fn order(&mut self, at: usize, order: Order) {
-        self.world.tell(self.seats[&at], order);
+        self.world.send(self.machines[&at], order);
     }
 
     /// Crashes a peer's process, so that it does not announce its departure.
@@ -109,7 +109,7 @@ impl Cluster {
 
     /// Returns the peer with index `at`.
     pub fn peer(&self, at: usize) -> &Peer {
-        self.world.host(self.seats[&at])
+        self.world.host(self.machines[&at])
     }
 
     /// Returns a peer's instance ID.
@@ -119,8 +119,8 @@ impl Cluster {
 
     /// Returns the indexes of the running peers.
     pub fn up(&self) -> Vec<usize> {
-        let up = |at: &&usize| !self.world.is_done(self.seats[*at]);
-        self.seats.keys().filter(up).copied().collect()
+        let up = |at: &&usize| !self.world.is_done(self.machines[*at]);
+        self.machines.keys().filter(up).copied().collect()
     }
 
     /// Runs the simulation for `span`.

@@ -62,7 +62,9 @@ impl WallClock {
     pub(super) fn read(&self, now: Instant) -> Wall {
         let wrong = self.0.iter().filter(|wrong| (wrong.from..wrong.to).contains(&now));
         let ahead = wrong.map(|wrong| wrong.ahead).sum();
-        Wall::from_unix((BEGINNING + now.as_nanos() / 1_000_000_000).saturating_add_signed(ahead))
+        Wall::from_unix(
+            (START_UNIX_SECS + now.as_nanos() / 1_000_000_000).saturating_add_signed(ahead),
+        )
     }
 }
 
@@ -72,7 +74,7 @@ fn narrow(wide: u128) -> u64 {
 
 const MILLION: u32 = 1_000_000;
 /// The wall-clock time at which every simulation starts, in seconds since the Unix epoch.
-pub const BEGINNING: u64 = 1_798_761_600;
+pub const START_UNIX_SECS: u64 = 1_798_761_600;
 
 #[cfg(test)]
 mod tests {

@@ -29,7 +29,7 @@ impl Cpu {
     }
 
     /// Returns the earliest time at or after `at` when the process is not paused.
-    pub(super) fn awake(&self, at: Instant) -> Instant {
+    pub(super) fn resumes_at(&self, at: Instant) -> Instant {
         let pause = self.pauses.iter().find(|(from, to)| (*from..*to).contains(&at));
         pause.map_or(at, |(_, end)| *end)
     }

@@ -1,6 +1,6 @@
 //! The simulated driver, which connects one state machine to its simulated sockets.
 
-use super::SeatId;
+use super::MachineId;
 use super::clock::{Clock, WallClock};
 use super::net::{Datagram, DialOutcome, Dialling, Incoming, Socket};
 use super::rng::Rng;
@@ -27,7 +27,7 @@ pub(super) struct Driver<H: Host> {
 
 /// The driver's state, separate from the state machine so that a turn can borrow both.
 pub(super) struct Sockets<L> {
-    pub(super) id: SeatId,
+    pub(super) id: MachineId,
     pub(super) instance: ProcessInstance,
     pub(super) name: String,
     pub(super) clock: Clock,
@@ -134,7 +134,7 @@ pub(super) trait AnyDriver {
 impl<H: Host> Driver<H> {
     pub(super) fn new(
         host: H,
-        id: SeatId,
+        id: MachineId,
         instance: ProcessInstance,
         name: &str,
         (clock, wall_clock): (Clock, WallClock),

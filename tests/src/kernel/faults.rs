@@ -115,11 +115,11 @@ impl Plan {
         let (mut pauses, mut slow) = (Vec::new(), Vec::new());
         for fault in &self.faults {
             if let Fault::Pause { who, at, lasts } = fault
-                && self.shape.means(who, member)
+                && self.shape.selects(who, member)
             {
                 pauses.push(self.span(*at, *lasts));
             } else if let Fault::Slow { who, at, lasts, times } = fault
-                && self.shape.means(who, member)
+                && self.shape.selects(who, member)
             {
                 let (from, to) = self.span(*at, *lasts);
                 slow.push((from, to, *times));
@@ -132,7 +132,7 @@ impl Plan {
     pub(super) fn drift(&self, member: Member) -> i64 {
         let ppm = self.faults.iter().filter_map(|fault| {
             let Fault::Drift { who, ppm } = fault else { return None };
-            self.shape.means(who, member).then_some(i64::from(*ppm))
+            self.shape.selects(who, member).then_some(i64::from(*ppm))
         });
         ppm.sum()
     }
@@ -144,7 +144,7 @@ impl Plan {
             let (from, to) = self.span(*at, *lasts);
             let by = i64::try_from(by.0.as_secs()).unwrap_or(i64::MAX);
             let ahead = if *back { -by } else { by };
-            self.shape.means(who, member).then_some(ClockError { from, to, ahead })
+            self.shape.selects(who, member).then_some(ClockError { from, to, ahead })
         });
         WallClock::new(wrong.collect())
     }
@@ -154,7 +154,7 @@ impl Plan {
             let Fault::Names { who, at, lasts, answer } = fault else { return None };
             let (from, to) = self.span(*at, *lasts);
             let (triggered, answer) = (Cell::new(false), *answer);
-            self.shape.means(who, member).then_some(DnsFault {
+            self.shape.selects(who, member).then_some(DnsFault {
                 fault_index,
                 triggered,
                 from,
@@ -170,7 +170,7 @@ impl Plan {
         let mut faults_by_dial: BTreeMap<u64, ConnFaults> = BTreeMap::new();
         for (fault_index, fault) in self.faults.iter().enumerate() {
             let Some((who, dial)) = targeted_dial(fault) else { continue };
-            if !self.shape.means(who, member) {
+            if !self.shape.selects(who, member) {
                 continue;
             }
             let conn_faults = faults_by_dial.entry(dial).or_default();
@@ -221,7 +221,7 @@ impl Plan {
             let (Fault::Cut { from, to, .. } | Fault::Weather { from, to, .. }) = fault else {
                 return None;
             };
-            let [from, to] = [from, to].map(|who| self.shape.means(who, member));
+            let [from, to] = [from, to].map(|who| self.shape.selects(who, member));
             Some(Sides { from, to })
         });
         all.collect()

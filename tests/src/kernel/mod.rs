@@ -9,7 +9,7 @@
 //! the faults. A running hash of all inputs and actions shows whether two runs were identical.
 //!
 //! The kernel itself injects clock, CPU, DNS and network faults. The caller injects process faults
-//! (crash, power loss, shutdown) with [`World::crash`], [`World::power_off`] and [`World::revive`],
+//! (crash, power loss, shutdown) with [`World::crash`], [`World::power_off`] and [`World::restart`],
 //! because only the caller can create new state machines after a restart.
 
 mod clock;
@@ -26,14 +26,14 @@ mod turn;
 mod walk;
 mod world;
 
-pub use clock::BEGINNING;
-pub use net::{Counts, Net, Overheard};
+pub use clock::START_UNIX_SECS;
+pub use net::{CapturedDatagram, Counts, Net};
 pub use trace::{Entry, Step, Trace};
 pub use world::{Place, World};
 
 /// Identifies one state machine in the simulation. IDs are assigned in order of creation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct SeatId(pub usize);
+pub struct MachineId(pub usize);
 
 /// Identifies a simulated process: state machines that share an IP address and can send each other
 /// messages. The ID stays the same across restarts.

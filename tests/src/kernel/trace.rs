@@ -1,7 +1,7 @@
 //! The trace of a run: a hash of all inputs and actions, and an optional step-by-step log.
 
-use super::{SeatId, walk};
-use crate::gossip::words;
+use super::{MachineId, walk};
+use crate::gossip::describe;
 use crate::hash::Hash;
 use core::fmt::{self, Debug, Write as _};
 use pico_core::Instant;
@@ -16,7 +16,7 @@ pub struct Trace {
     record: Option<Vec<Step>>,
     inputs: u64,
     turn: u64,
-    place: (Instant, SeatId),
+    place: (Instant, MachineId),
     begun: bool,
 }
 
@@ -28,7 +28,7 @@ pub struct Step {
     /// When the turn ran, in simulation time.
     pub at: Instant,
     /// The state machine that ran.
-    pub seat: SeatId,
+    pub machine: MachineId,
     /// The name of the state machine.
     pub name: String,
     /// The inputs that the state machine received.
@@ -84,9 +84,9 @@ impl Trace {
 
     /// Starts a driver turn and returns its number. Everything that the turn sends carries this
     /// number, so that the trace can link effects to causes.
-    pub(super) const fn begin(&mut self, now: Instant, seat: SeatId) -> u64 {
+    pub(super) const fn begin(&mut self, now: Instant, machine: MachineId) -> u64 {
         self.turn += 1;
-        self.place = (now, seat);
+        self.place = (now, machine);
         self.begun = false;
         self.turn
     }
@@ -99,12 +99,14 @@ impl Trace {
             let (conn, bytes) = about_input(input);
             let cause = Some(cause).filter(|cause| *cause > 0);
             let said = match input {
-                Input::Datagram { from, bytes } => words::said(bytes)
+                Input::Datagram { from, bytes } => describe::packet(bytes)
                     .map(|said| format!("Datagram {{ from: {from}, gossip: {said} }}")),
                 // Skip the four-byte length prefix that gossip-only nodes put before each sync
                 // message.
-                Input::Received { conn, bytes } => words::said(bytes.get(4..).unwrap_or_default())
-                    .map(|said| format!("Received {{ conn: {conn:?}, gossip: {said} }}")),
+                Input::Received { conn, bytes } => {
+                    describe::packet(bytes.get(4..).unwrap_or_default())
+                        .map(|said| format!("Received {{ conn: {conn:?}, gossip: {said} }}"))
+                }
                 Input::Accepted { .. }
                 | Input::Connected { .. }
                 | Input::Unreachable { .. }
@@ -130,7 +132,7 @@ impl Trace {
         if let Some(step) = self.record.as_mut().and_then(|record| record.last_mut()) {
             let conn = about_action(action);
             let said = match action {
-                Action::Datagram { to, bytes } => words::said(bytes)
+                Action::Datagram { to, bytes } => describe::packet(bytes)
                     .map(|said| format!("Datagram {{ to: {to}, gossip: {said} }}")),
                 Action::Dial { .. }
                 | Action::Resolve { .. }
@@ -153,12 +155,19 @@ impl Trace {
         if std::mem::replace(&mut self.begun, true) {
             return;
         }
-        let (at, seat) = self.place;
+        let (at, machine) = self.place;
         self.hash.number(at.as_nanos());
-        self.hash.number(seat.0 as u64);
+        self.hash.number(machine.0 as u64);
         if let Some(record) = &mut self.record {
             let (serial, name) = (self.turn, name.to_owned());
-            record.push(Step { serial, at, seat, name, inputs: Vec::new(), actions: Vec::new() });
+            record.push(Step {
+                serial,
+                at,
+                machine,
+                name,
+                inputs: Vec::new(),
+                actions: Vec::new(),
+            });
         }
     }
 }

@@ -8,7 +8,7 @@ use super::faults::Plan;
 use super::net::{Datagram, DialOutcome, Dialling, Landed, Net, Socket};
 use super::rng::Rng;
 use super::trace::Trace;
-use super::{ProcessId, SeatId};
+use super::{MachineId, ProcessId};
 use crate::case::{Case, Member};
 use crate::draw::Draw as _;
 use bytes::BytesMut;
@@ -23,17 +23,17 @@ use pico_core::{Instant, Seed};
 use pico_shell::wire::Wires;
 use std::collections::BTreeMap;
 
-mod look;
+mod accessors;
 
 /// A simulated world: the processes, the network between them, and simulation time.
 pub struct World {
     now: Instant,
     seed: Seed,
     plan: Plan,
-    seats: Vec<Seat>,
+    machines: Vec<MachineSlot>,
     processes: Vec<Process>,
     members: BTreeMap<Member, ProcessId>,
-    places: BTreeMap<(ProcessId, Address), SeatId>,
+    places: BTreeMap<(ProcessId, Address), MachineId>,
     out: Shared,
     handled: u64,
 }
@@ -51,22 +51,22 @@ pub struct Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ProcessInstance {
     pub(super) process: ProcessId,
-    life: u64,
+    restarts: u64,
 }
 
 struct Process {
     member: Member,
-    life: u64,
+    restarts: u64,
     running: bool,
     /// Whether the process's host has power.
     powered: bool,
     clock: Clock,
     cpu: Cpu,
     boots: u64,
-    seats: Vec<SeatId>,
+    machines: Vec<MachineId>,
 }
 
-struct Seat {
+struct MachineSlot {
     driver: Box<dyn AnyDriver>,
     process: ProcessId,
     alive: bool,
@@ -86,16 +86,16 @@ pub(super) struct Shared {
     pub(super) net: Net,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
-    pub(super) notes: Vec<(Instant, SeatId, Note)>,
+    pub(super) notes: Vec<(Instant, MachineId, Note)>,
     /// The events that hosts have reported. They are not part of the trace.
-    pub(super) host_events: Vec<(Instant, SeatId, pico_core::event::Event)>,
+    pub(super) host_events: Vec<(Instant, MachineId, pico_core::event::Event)>,
 }
 
 /// An entry in the simulation's event queue.
 pub(super) enum Event {
-    Turn(SeatId),
+    Turn(MachineId),
     /// A state machine's timer fires. Carries the deadline for which the timer was set.
-    Alarm(SeatId, Instant),
+    Alarm(MachineId, Instant),
     /// A segment sent by this socket arrives at the peer.
     Arrive(Socket),
     /// This socket may have become writable or failed, so its driver is woken.
@@ -110,7 +110,7 @@ pub(super) enum Event {
     Syn(Dialling),
     Refuse(Dialling),
     SynAck(Dialling, Socket),
-    Deliver(SeatId, Delivery),
+    Deliver(MachineId, Delivery),
     Datagram(Datagram),
     Post {
         instance: ProcessInstance,
@@ -130,7 +130,7 @@ impl World {
             now: Instant::ZERO,
             seed,
             plan,
-            seats: Vec::new(),
+            machines: Vec::new(),
             processes: Vec::new(),
             members: BTreeMap::new(),
             places: BTreeMap::new(),
@@ -156,45 +156,45 @@ impl World {
         self.out.net.host(&self.plan, member);
         self.processes.push(Process {
             member,
-            life: 0,
+            restarts: 0,
             running: true,
             powered: true,
             clock: self.clock(member, 0),
             cpu: self.plan.cpu(member),
             boots: 0,
-            seats: Vec::new(),
+            machines: Vec::new(),
         });
         id
     }
 
     /// Adds a state machine to a running process. The function `make` builds the state machine from
     /// a seed and the process's local time.
-    pub fn seat<H>(
+    pub fn add_machine<H>(
         &mut self,
         place: Place,
         name: &str,
         make: impl FnOnce(&Seed, Instant) -> H,
-    ) -> SeatId
+    ) -> MachineId
     where
         H: Host + 'static,
         H::Letter: Debug + 'static,
     {
-        let id = SeatId(self.seats.len());
+        let id = MachineId(self.machines.len());
         let process = &mut self.processes[place.process.0];
         assert!(process.running, "cannot add {name} to a process that has exited");
-        process.seats.push(id);
-        let (clock, life) = (process.clock, process.life);
-        let seed = self.seed.fork(&process.member.name()).fork_at(name, life);
+        process.machines.push(id);
+        let (clock, restarts) = (process.clock, process.restarts);
+        let seed = self.seed.fork(&process.member.name()).fork_at(name, restarts);
         let mut rng = Rng::new(seed.fork("driver").roll().long());
         let host = make(&seed.fork("machine"), clock.local(self.now));
-        let instance = ProcessInstance { process: place.process, life };
+        let instance = ProcessInstance { process: place.process, restarts };
         let clocks = (clock, self.plan.wall_clock(process.member));
         let mut driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
         if self.plan.has_production_order() {
             driver.use_production_order();
         }
         self.places.insert((place.process, place.address), id);
-        self.seats.push(Seat {
+        self.machines.push(MachineSlot {
             driver,
             process: place.process,
             alive: true,
@@ -209,32 +209,34 @@ impl World {
     }
 
     /// Opens a listener at `addr`. Each connection is accepted by one of the state machines in
-    /// `seats`, which must all belong to the same process.
-    pub fn listen(&mut self, addr: SocketAddr, port: Port, seats: Vec<SeatId>) {
-        let process = seats
+    /// `machines`, which must all belong to the same process.
+    pub fn listen(&mut self, addr: SocketAddr, port: Port, machines: Vec<MachineId>) {
+        let process = machines
             .first()
-            .map(|id| self.seats[id.0].process)
+            .map(|id| self.machines[id.0].process)
             .expect("a listener has at least one state machine");
-        self.out.net.listen(process, addr, port, seats);
+        self.out.net.listen(process, addr, port, machines);
     }
 
     /// Gives a state machine a UDP socket bound to `addr`.
-    pub fn bind(&mut self, addr: SocketAddr, seat: SeatId) {
-        self.seats[seat.0].driver.bind(addr);
-        self.out.net.bind(addr, seat);
+    pub fn bind(&mut self, addr: SocketAddr, machine: MachineId) {
+        self.machines[machine.0].driver.bind(addr);
+        self.out.net.bind(addr, machine);
     }
 
     /// Gives a state machine's driver the cluster keys that encrypt traffic to other nodes.
-    pub fn protect(&mut self, seat: SeatId, keys: &Ring, cluster: &str) {
-        let seed = self.seed.fork_at("wires", seat.0 as u64);
-        self.seats[seat.0].driver.update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
+    pub fn set_cluster_keys(&mut self, machine: MachineId, keys: &Ring, cluster: &str) {
+        let seed = self.seed.fork_at("wires", machine.0 as u64);
+        self.machines[machine.0]
+            .driver
+            .update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
     }
 
     /// Enables TLS in a state machine's driver. The function `change` must add TLS to the driver's
     /// transport configuration.
-    pub fn secure(&mut self, seat: SeatId, change: impl Fn(Wires) -> Wires) {
-        let mut dice = self.seed.fork_at("tls", seat.0 as u64).roll();
-        let driver = &mut self.seats[seat.0].driver;
+    pub fn enable_tls(&mut self, machine: MachineId, change: impl Fn(Wires) -> Wires) {
+        let mut dice = self.seed.fork_at("tls", machine.0 as u64).roll();
+        let driver = &mut self.machines[machine.0].driver;
         driver.update_wires(&mut |wires| change(wires));
         driver.set_tls_rng(Rng::new(dice.long()));
     }
@@ -245,19 +247,19 @@ impl World {
     }
 
     /// Sends a message to a state machine from outside the simulation.
-    pub fn tell<L: 'static>(&mut self, seat: SeatId, letter: L) {
+    pub fn send<L: 'static>(&mut self, machine: MachineId, letter: L) {
         let delivery = Delivery::Letter(Box::new(letter), 0);
-        self.out.events.add(self.now, Event::Deliver(seat, delivery));
+        self.out.events.add(self.now, Event::Deliver(machine, delivery));
     }
 
     /// Makes a state machine's driver pass a notice to it.
-    pub fn notify(&mut self, seat: SeatId, notice: Notice) {
-        self.out.events.add(self.now, Event::Deliver(seat, Delivery::Notice(notice)));
+    pub fn notify(&mut self, machine: MachineId, notice: Notice) {
+        self.out.events.add(self.now, Event::Deliver(machine, Delivery::Notice(notice)));
     }
 
     /// Starts capturing datagrams on the network.
-    pub fn overhear(&mut self) {
-        self.out.net.overhear();
+    pub fn start_capture(&mut self) {
+        self.out.net.start_capture();
     }
 
     /// Delivers a forged datagram to `to` with the source address `from`.
@@ -282,12 +284,12 @@ impl World {
 
     /// Restarts a process at the same address, crashing it first if it is still running. The caller
     /// must add its state machines and listeners again.
-    pub fn revive(&mut self, process: ProcessId) {
+    pub fn restart(&mut self, process: ProcessId) {
         if self.processes[process.0].running {
             self.crash(process);
         }
         let found = &mut self.processes[process.0];
-        found.life += 1;
+        found.restarts += 1;
         found.running = true;
         if !std::mem::replace(&mut found.powered, true) {
             found.boots += 1;
@@ -327,10 +329,10 @@ impl World {
 
     /// Returns a state machine for modification between events, and schedules a turn for it.
     /// Intended for scripted actors.
-    pub fn host_mut<H: Host + 'static>(&mut self, id: SeatId) -> &mut H {
+    pub fn host_mut<H: Host + 'static>(&mut self, id: MachineId) -> &mut H {
         self.wake(id);
-        let seat = self.seats[id.0].driver.any_mut().downcast_mut::<Driver<H>>();
-        &mut seat.expect("the state machine has the requested type").host
+        let machine = self.machines[id.0].driver.any_mut().downcast_mut::<Driver<H>>();
+        &mut machine.expect("the state machine has the requested type").host
     }
 
     fn clock(&self, member: Member, boots: u64) -> Clock {
@@ -348,7 +350,7 @@ impl World {
                 return true;
             }
             Event::Alarm(id, at) => {
-                let held = &mut self.seats[id.0];
+                let held = &mut self.machines[id.0];
                 if held.alarm.take_if(|alarm| *alarm == at).is_some() {
                     match held.wanted {
                         // The deadline was postponed after this timer was set, so set a new timer
@@ -392,7 +394,7 @@ impl World {
                 }
             }
             Event::Post { instance, to, letter, cause } => {
-                if self.processes[instance.process.0].life == instance.life
+                if self.processes[instance.process.0].restarts == instance.restarts
                     && let Some(id) = self.places.get(&(instance.process, to))
                 {
                     self.deliver(*id, Delivery::Letter(letter, cause));
@@ -402,8 +404,8 @@ impl World {
         false
     }
 
-    fn turn(&mut self, id: SeatId) {
-        let held = &mut self.seats[id.0];
+    fn turn(&mut self, id: MachineId) {
+        let held = &mut self.machines[id.0];
         held.turning = false;
         if !held.alive {
             return;
@@ -425,8 +427,8 @@ impl World {
         }
     }
 
-    fn set_alarm(&mut self, id: SeatId, at: Instant) {
-        let held = &mut self.seats[id.0];
+    fn set_alarm(&mut self, id: MachineId, at: Instant) {
+        let held = &mut self.machines[id.0];
         held.alarm = Some(at);
         // Real timers can fire late, but never early.
         let late = held.rng.delay();
@@ -435,26 +437,26 @@ impl World {
 
     fn dialled(&mut self, dialled: Option<DialOutcome>) {
         if let Some(dialled) = dialled {
-            let (DialOutcome::Connected { seat, .. } | DialOutcome::Unreachable { seat, .. }) =
+            let (DialOutcome::Connected { machine, .. } | DialOutcome::Unreachable { machine, .. }) =
                 &dialled;
-            self.deliver(*seat, Delivery::Dialled(dialled));
+            self.deliver(*machine, Delivery::Dialled(dialled));
         }
     }
 
-    fn deliver(&mut self, id: SeatId, delivery: Delivery) {
-        if self.seats[id.0].alive {
-            self.seats[id.0].driver.deliver(delivery);
+    fn deliver(&mut self, id: MachineId, delivery: Delivery) {
+        if self.machines[id.0].alive {
+            self.machines[id.0].driver.deliver(delivery);
             self.wake(id);
         }
     }
 
     /// Schedules a state machine's driver to run as soon as its previous turn has ended and its
     /// process is not paused.
-    fn wake(&mut self, id: SeatId) {
-        let held = &mut self.seats[id.0];
+    fn wake(&mut self, id: MachineId) {
+        let held = &mut self.machines[id.0];
         if held.alive && !std::mem::replace(&mut held.turning, true) {
             let soon = self.now + held.rng.delay() + WAKE;
-            let at = self.processes[held.process.0].cpu.awake(soon.max(held.busy));
+            let at = self.processes[held.process.0].cpu.resumes_at(soon.max(held.busy));
             self.out.events.add(at, Event::Turn(id));
         }
     }
@@ -462,8 +464,8 @@ impl World {
     fn end(&mut self, process: ProcessId) {
         let found = &mut self.processes[process.0];
         found.running = false;
-        for id in found.seats.drain(..) {
-            let held = &mut self.seats[id.0];
+        for id in found.machines.drain(..) {
+            let held = &mut self.machines[id.0];
             held.alive = false;
             held.driver.die();
         }

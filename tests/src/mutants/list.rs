@@ -133,7 +133,7 @@ impl Killers {
         match self {
             Self::Tests(tests) if tests.is_empty() => vec!["`killed-by` lists no tests".into()],
             Self::Tests(tests) => {
-                let missing = tests.iter().filter(|tests| !tests.are_there(root));
+                let missing = tests.iter().filter(|tests| !tests.exist(root));
                 missing.map(|tests| format!("no test module matches {}", tests.0)).collect()
             }
             Self::Seeds(seeds) if seeds.count == 0 => {
@@ -146,7 +146,7 @@ impl Killers {
 
 impl Tests {
     /// Returns whether the module that these tests refer to exists in the source tree at `root`.
-    pub fn are_there(&self, root: &Path) -> bool {
+    pub fn exist(&self, root: &Path) -> bool {
         let mut names = self.0.split("::");
         let (program, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
         let folder = root.join("tests/tests").join(program);

@@ -4,12 +4,12 @@
 //! binary applies them one at a time to a copy of the source tree and expects those tests to fail.
 //! `mutants --list` checks that the list still matches the source.
 
-mod judge;
 mod killer;
 mod list;
+mod runner;
 mod tree;
 
-pub use judge::{Judged, Judges, Verdict};
 pub use killer::Limits;
 pub use list::{Killers, ListError, Mutant, Seeds, Tests, flaws, load, root};
+pub use runner::{MutantResult, Runner, Verdict};
 pub use tree::Tree;

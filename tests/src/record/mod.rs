@@ -5,10 +5,10 @@
 //! normalizes a recording to the parts that must not depend on how the driver splits bytes and
 //! time.
 
+mod decode;
 mod view;
-mod wires;
 
-pub use view::{Names, Spoken, seen};
+pub use view::{Names, Normalize, seen};
 
 use core::fmt::Debug;
 use pico_core::host::{Action, Host, Input};

@@ -1,6 +1,6 @@
 //! Normalizes a recording to the parts that must be identical on every driver.
 
-use super::{Step, wires};
+use super::{Step, decode};
 use crate::laws::Seen;
 use core::fmt::Debug;
 use core::time::Duration;
@@ -16,10 +16,10 @@ use std::net::SocketAddr;
 pub type Names = Vec<(SocketAddr, &'static str)>;
 
 /// A message type that can be added to a normalized recording.
-pub trait Spoken {
+pub trait Normalize {
     /// Adds the message to the normalized recording. `lane` names the event sequence to append to,
     /// or is the prefix of that name.
-    fn spoken(&self, lane: &str, view: &mut View<'_>);
+    fn normalize(&self, lane: &str, view: &mut View<'_>);
 }
 
 /// Normalizes a recording so that it does not depend on how the bytes were chunked.
@@ -35,7 +35,7 @@ pub trait Spoken {
 /// - round-trip times in events, request durations, and ping payloads;
 /// - addresses assigned by the operating system, and connection slots, which depend on when a
 ///   driver frees them.
-pub fn seen<L: Spoken>(steps: &[Step<L>], names: &Names) -> Seen {
+pub fn seen<L: Normalize>(steps: &[Step<L>], names: &Names) -> Seen {
     let mut view =
         View { names, conns: BTreeMap::new(), counts: BTreeMap::new(), seen: Seen::default() };
     for step in steps {
@@ -88,7 +88,7 @@ impl View<'_> {
         name
     }
 
-    fn input<L: Spoken>(&mut self, input: &Input<L>) {
+    fn input<L: Normalize>(&mut self, input: &Input<L>) {
         match input {
             Input::Accepted { conn, port, .. } => {
                 let name = self.name(*conn, &format!("{port:?}"), *port == Port::Upstream);
@@ -107,11 +107,11 @@ impl View<'_> {
             Input::Unlistened(port) => self.event("ports", &("closed", port)),
             Input::Resolved { result, .. } => self.event("look-ups", result),
             Input::Datagram { from, bytes } => self.event("datagrams", &(from, bytes)),
-            Input::Letter(letter) => letter.spoken("from", self),
+            Input::Letter(letter) => letter.normalize("from", self),
         }
     }
 
-    fn action<L: Spoken>(&mut self, action: &Action<L>) {
+    fn action<L: Normalize>(&mut self, action: &Action<L>) {
         match action {
             Action::Dial { conn, to, .. } => {
                 let named = self.names.iter().find(|(address, _)| address == to);
@@ -124,7 +124,7 @@ impl View<'_> {
             Action::Write(_) | Action::Read(_) => {}
             Action::Resolve { host, port, .. } => self.event("look-ups", &(host, port)),
             Action::Unlisten(port) => self.event("ports", &("close", port)),
-            Action::Letter { to, letter } => letter.spoken(&format!("to {to:?}"), self),
+            Action::Letter { to, letter } => letter.normalize(&format!("to {to:?}"), self),
             Action::Datagram { to, bytes } => self.event("datagrams", &(to, bytes)),
             Action::Note(note) => self.event("notes", &normalize_note(note)),
             Action::Done => self.event("life", &"done"),
@@ -157,9 +157,9 @@ impl View<'_> {
         if bytes.is_empty() {
             // There are no bytes to record.
         } else if tunnel {
-            wires::tunnel(lane, &bytes, &mut self.seen);
+            decode::tunnel(lane, &bytes, &mut self.seen);
         } else {
-            self.seen.bytes(lane, "text", &wires::unchunked(&bytes));
+            self.seen.bytes(lane, "text", &decode::unchunked(&bytes));
         }
     }
 
@@ -204,20 +204,20 @@ fn normalize_note(note: &Note) -> Note {
     note
 }
 
-impl Spoken for pico_core::internal::agent::Message {
-    fn spoken(&self, lane: &str, view: &mut View<'_>) {
+impl Normalize for pico_core::internal::agent::Message {
+    fn normalize(&self, lane: &str, view: &mut View<'_>) {
         view.event(lane, self);
     }
 }
 
-impl Spoken for agent::Letter {
-    fn spoken(&self, lane: &str, view: &mut View<'_>) {
+impl Normalize for agent::Letter {
+    fn normalize(&self, lane: &str, view: &mut View<'_>) {
         view.event(lane, self);
     }
 }
 
-impl Spoken for server::Letter {
-    fn spoken(&self, lane: &str, view: &mut View<'_>) {
+impl Normalize for server::Letter {
+    fn normalize(&self, lane: &str, view: &mut View<'_>) {
         match self {
             Self::Ask { call, word, .. }
             | Self::Relay { call, word, .. }

@@ -3,7 +3,7 @@
 use super::{Lanes, secs};
 use crate::actors::{Client, Service};
 use crate::case::Role;
-use crate::kernel::{Entry, SeatId, Step};
+use crate::kernel::{Entry, MachineId, Step};
 use crate::run::Run;
 use pico_core::Instant;
 use pico_core::id::ConnId;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// For each connection, the time ranges in which it carried a request, with the request's ID.
-type Uses = BTreeMap<(SeatId, ConnId), Vec<(Instant, Instant, u64)>>;
+type Uses = BTreeMap<(MachineId, ConnId), Vec<(Instant, Instant, u64)>>;
 
 /// Returns the messages as `[sent, from, received, to, bytes, kind, request]`, and the number of
 /// messages omitted because of the size limit.
@@ -22,11 +22,11 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
     let mut turns: BTreeMap<u64, u64> = BTreeMap::new();
     let (mut messages, mut dropped) = (Vec::new(), 0);
     let mut calls = Calls::default();
-    let mut before: BTreeMap<SeatId, u64> = BTreeMap::new();
+    let mut before: BTreeMap<MachineId, u64> = BTreeMap::new();
     for step in steps {
         // A trace step that only reports sent bytes belongs to the same request as the state
         // machine's previous step, which read that data.
-        let last = before.insert(step.seat, step.serial);
+        let last = before.insert(step.machine, step.serial);
         let moves = |entry: &&Entry| entry.text.starts_with("Sent");
         if step.inputs.iter().all(|entry| moves(&entry))
             && let Some(request) = last.and_then(|last| turns.get(&last)).copied()
@@ -47,7 +47,7 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
                 turns.entry(step.serial).or_insert(request);
             }
             let Some(kind) = kind(entry) else { continue };
-            let far = entry.conn.and_then(|conn| run.world.net().other_end(step.seat, conn));
+            let far = entry.conn.and_then(|conn| run.world.net().other_end(step.machine, conn));
             let Some((peer, _)) = far else { continue };
             let Ok(place) = steps.binary_search_by_key(&cause, |step| step.serial) else {
                 continue;
@@ -60,7 +60,7 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
                 secs(steps[place].at),
                 lanes.lane(peer),
                 secs(step.at),
-                lanes.lane(step.seat),
+                lanes.lane(step.machine),
                 entry.bytes,
                 kind,
                 request,
@@ -72,7 +72,7 @@ pub(super) fn of(run: &Run, lanes: &Lanes) -> (Vec<Value>, usize) {
 
 /// Maps the call IDs that a node's workers use to request IDs.
 #[derive(Default)]
-struct Calls(BTreeMap<(SeatId, String), u64>);
+struct Calls(BTreeMap<(MachineId, String), u64>);
 
 impl Calls {
     /// Returns the ID of the request that a message between workers concerns.
@@ -81,7 +81,7 @@ impl Calls {
             return None;
         }
         let call = crate::explain::call(&entry.text)?;
-        let key = (run.cast.whose(step.seat)?.seats[0], call.to_owned());
+        let key = (run.instances.owner_of(step.machine)?.machines[0], call.to_owned());
         let target = entry.text.split_once(" /r/").and_then(|(_, rest)| rest.split_once('?'));
         if let Some(id) = target.and_then(|(id, _)| id.parse().ok()) {
             self.0.insert(key, id);
@@ -93,23 +93,23 @@ impl Calls {
 
 fn uses(run: &Run) -> Uses {
     let mut uses = Uses::new();
-    let mut put = |seat, conn, from, to, id| {
-        let far = run.world.net().other_end(seat, conn);
-        for end in [Some((seat, conn)), far].into_iter().flatten() {
+    let mut put = |machine, conn, from, to, id| {
+        let far = run.world.net().other_end(machine, conn);
+        for end in [Some((machine, conn)), far].into_iter().flatten() {
             uses.entry(end).or_default().push((from, to, id));
         }
     };
-    for life in run.cast.of(Role::Client) {
-        let seat = life.seats[0];
-        for record in run.world.host::<Client>(seat).records() {
-            put(seat, record.conn, record.began, record.ended, record.id);
+    for instance in run.instances.of(Role::Client) {
+        let machine = instance.machines[0];
+        for record in run.world.host::<Client>(machine).records() {
+            put(machine, record.conn, record.began, record.ended, record.id);
         }
     }
-    for life in run.cast.of(Role::Service) {
-        let seat = life.seats[0];
-        for arrival in run.world.host::<Service>(seat).arrivals() {
+    for instance in run.instances.of(Role::Service) {
+        let machine = instance.machines[0];
+        for arrival in run.world.host::<Service>(machine).arrivals() {
             let ended = arrival.ended.unwrap_or(run.world.now());
-            put(seat, arrival.conn, arrival.began, ended, arrival.id);
+            put(machine, arrival.conn, arrival.began, ended, arrival.id);
         }
     }
     uses
@@ -117,7 +117,7 @@ fn uses(run: &Run) -> Uses {
 
 /// Returns the ID of the request that was using a trace entry's connection at the time of its step.
 fn own(uses: &Uses, step: &Step, entry: &Entry) -> Option<u64> {
-    let spans = uses.get(&(step.seat, entry.conn?))?;
+    let spans = uses.get(&(step.machine, entry.conn?))?;
     let mut on = spans.iter().filter(|(from, to, _)| (*from..=*to).contains(&step.at));
     on.next_back().map(|(_, _, id)| *id)
 }

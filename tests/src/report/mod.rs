@@ -4,9 +4,9 @@ mod messages;
 
 use crate::actors::{Client, Outcome, Record, Service};
 use crate::case::{Fault, Role};
-use crate::explain::words;
-use crate::kernel::SeatId;
-use crate::run::{Life, Run};
+use crate::explain::describe;
+use crate::kernel::MachineId;
+use crate::run::{Instance, Run};
 use pico_core::Instant;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub fn page(run: &Run, revision: &str) -> String {
 /// lane of each state machine.
 struct Lanes {
     names: Vec<(String, Role)>,
-    of: BTreeMap<SeatId, usize>,
+    of: BTreeMap<MachineId, usize>,
 }
 
 impl Lanes {
@@ -46,15 +46,16 @@ impl Lanes {
         for (_, host) in sorted {
             let lane = lanes.names.len();
             lanes.names.push((host.name(), host.role));
-            for life in run.cast.of(host.role).filter(|life| life.member == *host) {
-                lanes.of.extend(life.seats.iter().map(|seat| (*seat, lane)));
+            for instance in run.instances.of(host.role).filter(|instance| instance.member == *host)
+            {
+                lanes.of.extend(instance.machines.iter().map(|machine| (*machine, lane)));
             }
         }
         lanes
     }
 
-    fn lane(&self, seat: SeatId) -> usize {
-        self.of.get(&seat).copied().unwrap_or_default()
+    fn lane(&self, machine: MachineId) -> usize {
+        self.of.get(&machine).copied().unwrap_or_default()
     }
 }
 
@@ -63,25 +64,26 @@ fn data(run: &Run, revision: &str) -> Value {
     let requests = requests(run, &lanes);
     let (messages, dropped) = messages::of(run, &lanes);
     let described = lanes.names.iter().enumerate().map(|(at, (name, role))| {
-        let lives = run.cast.of(*role).filter(|life| lanes.lane(life.seats[0]) == at);
+        let instances =
+            run.instances.of(*role).filter(|instance| lanes.lane(instance.machines[0]) == at);
         json!({
             "name": name,
             "role": role.name(),
-            "lives": lives.map(life).collect::<Vec<_>>(),
+            "lives": instances.map(instance).collect::<Vec<_>>(),
         })
     });
-    let notes = run.world.notes().iter().filter_map(|(at, seat, note)| {
-        let what = words::note(note)?;
-        Some(json!({ "at": secs(*at), "lane": lanes.lane(*seat), "what": what }))
+    let notes = run.world.notes().iter().filter_map(|(at, machine, note)| {
+        let what = describe::note(note)?;
+        Some(json!({ "at": secs(*at), "lane": lanes.lane(*machine), "what": what }))
     });
     json!({
         "seed": run.case.seed,
         "revision": revision,
         "trace": format!("{:016x}", run.world.trace().sum()),
-        "broken": run.broken().map(|broken| json!({
-            "text": broken.to_string(),
-            "at": secs(broken.at),
-            "request": broken.request,
+        "broken": run.violation().map(|violation| json!({
+            "text": violation.to_string(),
+            "at": secs(violation.at),
+            "request": violation.request,
         })),
         "case": run.case.text(),
         "heal": secs(Instant::ZERO + run.case.heal.0),
@@ -95,12 +97,12 @@ fn data(run: &Run, revision: &str) -> Value {
     })
 }
 
-fn life(life: &Life) -> Value {
+fn instance(instance: &Instance) -> Value {
     json!({
-        "name": life.name,
-        "born": secs(life.born),
-        "told": life.told.map(secs),
-        "ended": life.ended.map(secs),
+        "name": instance.name,
+        "born": secs(instance.started),
+        "told": instance.stop_requested.map(secs),
+        "ended": instance.ended.map(secs),
     })
 }
 
@@ -112,14 +114,14 @@ fn faults(run: &Run, lanes: &Lanes) -> Vec<Value> {
         let names = fault.names();
         let hit = |lane: usize| {
             let host = hosts.iter().find(|host| host.name() == lanes.names[lane].0);
-            host.is_some_and(|host| names.iter().any(|who| shape.means(who, *host)))
+            host.is_some_and(|host| names.iter().any(|who| shape.selects(who, *host)))
         };
         let touched: Vec<usize> = (0..lanes.names.len()).filter(|lane| hit(*lane)).collect();
         let at = fault.at().map(|at| Instant::ZERO + at.0);
         let lasts = fault.lasts().or_else(|| fault.back());
         let end = at.zip(lasts).map(|(at, lasts)| (at + lasts.0).min(heal));
         json!({
-            "what": words::fault(fault),
+            "what": describe::fault(fault),
             "from": at.map(secs),
             "to": end.map(secs),
             "lanes": touched,
@@ -130,24 +132,24 @@ fn faults(run: &Run, lanes: &Lanes) -> Vec<Value> {
 
 fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
     let mut arrivals: BTreeMap<u64, Vec<Value>> = BTreeMap::new();
-    for life in run.cast.of(Role::Service) {
-        let seat = life.seats[0];
-        for arrival in run.world.host::<Service>(seat).arrivals() {
-            let served = run.world.host::<Service>(seat).served().to_string();
+    for instance in run.instances.of(Role::Service) {
+        let machine = instance.machines[0];
+        for arrival in run.world.host::<Service>(machine).arrivals() {
+            let served = run.world.host::<Service>(machine).served().to_string();
             arrivals.entry(arrival.id).or_default().push(json!({
-                "lane": lanes.lane(seat),
+                "lane": lanes.lane(machine),
                 "from": secs(arrival.began),
                 "to": arrival.ended.map(secs),
-                "what": words::arrived(&served, arrival),
+                "what": describe::arrived(&served, arrival),
             }));
         }
     }
     let mut all = Vec::new();
-    for life in run.cast.of(Role::Client) {
-        let seat = life.seats[0];
-        for record in run.world.host::<Client>(seat).records() {
+    for instance in run.instances.of(Role::Client) {
+        let machine = instance.machines[0];
+        for record in run.world.host::<Client>(machine).records() {
             let came = arrivals.remove(&record.id).unwrap_or_default();
-            all.push(request(run, record, lanes.lane(seat), &came));
+            all.push(request(run, record, lanes.lane(machine), &came));
         }
     }
     // Add the requests that reached a service but never finished at the client.
@@ -164,7 +166,7 @@ fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
             "method": plan.method,
             "endpoint": run.work.endpoints[plan.endpoint],
             "the request never finished at the client": "its client never saw it end",
-            "plan": words::plan(&plan, &run.work.endpoints[plan.endpoint]),
+            "plan": describe::plan(&plan, &run.work.endpoints[plan.endpoint]),
             "arrivals": came,
         }));
     }
@@ -195,8 +197,8 @@ fn request(run: &Run, record: &Record, lane: usize, arrivals: &[Value]) -> Value
         "status": record.status,
         "method": plan.method,
         "endpoint": endpoint,
-        "how": words::ended(record),
-        "plan": words::plan(&plan, endpoint),
+        "how": describe::ended(record),
+        "plan": describe::plan(&plan, endpoint),
         "arrivals": arrivals,
     })
 }

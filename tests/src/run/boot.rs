@@ -1,12 +1,13 @@
 //! Starts the simulated processes of a run.
 
 use super::tcp::TCP_SERVICE;
-use super::{Life, Run, nodes};
+use super::{Instance, Run, nodes};
 use crate::actors::{
-    Backend, Balancer, Client, HEALTH_PATH, Operator, Orders, Served, Service, Target, Watch,
+    ActorClock, Backend, Balancer, Client, ClientConfig, HEALTH_PATH, Operator, Service, ServiceId,
+    Target,
 };
 use crate::case::{Fault, Member, Role};
-use crate::kernel::{Place, ProcessId, SeatId};
+use crate::kernel::{MachineId, Place, ProcessId};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::agent;
@@ -62,7 +63,7 @@ impl Run {
 
     /// Starts the process of a simulated host that is not running.
     pub(super) fn boot(&mut self, member: Member, start_as: StartAs) {
-        let number = self.cast.lives(member);
+        let number = self.instances.start_count(member);
         let name = match start_as {
             StartAs::Own | StartAs::Foreign => member.name(),
             StartAs::Renamed => format!("{}-{number}", member.name()),
@@ -71,23 +72,33 @@ impl Run {
         let foreign = start_as == StartAs::Foreign;
         let process = self.world.process(member);
         if number > 0 {
-            self.world.revive(process);
+            self.world.restart(process);
         }
-        let seats = match member.role {
-            Role::Node => self.node_seats(member, process, &name, foreign),
-            Role::Agent => vec![self.agent_seat(member, process, &name)],
-            Role::Service => vec![self.service_seat(member, process, &name, number)],
-            Role::Balancer => vec![self.balancer_seat(member, process, &name)],
-            Role::Operator => vec![self.operator_seat(member, process, &name)],
+        let machines = match member.role {
+            Role::Node => self.add_node(member, process, &name, foreign),
+            Role::Agent => vec![self.add_agent(member, process, &name)],
+            Role::Service => vec![self.add_service(member, process, &name, number)],
+            Role::Balancer => vec![self.add_balancer(member, process, &name)],
+            Role::Operator => vec![self.add_operator(member, process, &name)],
             Role::Client => return,
         };
         let name = if member.role == Role::Node { self.node_name(&name) } else { name };
-        let born = self.world.now();
-        let (told, ended) = (None, None);
-        self.cast.begin(Life { member, number, name, foreign, process, seats, born, told, ended });
+        let started = self.world.now();
+        let (stop_requested, ended) = (None, None);
+        self.instances.begin(Instance {
+            member,
+            number,
+            name,
+            foreign,
+            process,
+            machines,
+            started,
+            stop_requested,
+            ended,
+        });
     }
 
-    fn agent_seat(&mut self, member: Member, process: ProcessId, name: &str) -> SeatId {
+    fn add_agent(&mut self, member: Member, process: ProcessId, name: &str) -> MachineId {
         let service = Member { role: Role::Service, at: member.at };
         let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
         let mut listener = ListenerOptions::new(
@@ -109,46 +120,50 @@ impl Run {
         let mut options = Options::new(server, me, vec![listener]);
         (options.tunnels, options.wire) = (tunnels, wire);
         (options.fresh_tokens, options.token) = (token.is_some(), token.map(Token));
-        let instance = (member.at as u64) << 32 | (self.cast.lives(member) as u64) << 1;
-        options.instance = self.case.shape.history.then_some(instance);
+        let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
+        options.instance = self.case.shape.history.then_some(agent_id);
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
-        let seat = self.world.seat(place, name, |seed, now| {
+        let machine = self.world.add_machine(place, name, |seed, now| {
             Agent::new(now, options, seed.clone(), limits).expect("the agent settings are valid")
         });
-        self.enable_tls_client(seat)
+        self.enable_tls_client(machine)
     }
 
-    fn service_seat(
+    fn add_service(
         &mut self,
         member: Member,
         process: ProcessId,
         name: &str,
-        life: usize,
-    ) -> SeatId {
+        restarts: usize,
+    ) -> MachineId {
         let place = Place { process, address: Address::Node };
         let work = self.work.clone();
         let endpoint = member.at % work.endpoints.len();
-        let life = u32::try_from(life).expect("the restart count fits in a u32");
-        let (served, born) = (Served { name: name.to_owned(), life }, self.world.now());
+        let restarts = u32::try_from(restarts).expect("the restart count fits in a u32");
+        let (served, started) = (ServiceId { name: name.to_owned(), restarts }, self.world.now());
         let sick = self.case.faults.iter().filter_map(|fault| {
             let Fault::Sick { who, at, lasts } = fault else { return None };
             let (from, until) = (at.0, (at.0 + lasts.0).min(self.case.heal.0));
-            self.case.shape.means(who, member).then(|| Instant::ZERO + from..Instant::ZERO + until)
+            self.case
+                .shape
+                .selects(who, member)
+                .then(|| Instant::ZERO + from..Instant::ZERO + until)
         });
         let sick = sick.collect();
         let make = |seed: &Seed, now| {
-            Service::new(Watch::new(now, born), seed, work, served, endpoint).sick_during(sick)
+            Service::new(ActorClock::new(now, started), seed, work, served, endpoint)
+                .sick_during(sick)
         };
-        let seat = self.world.seat(place, name, make);
-        self.world.listen(SocketAddr::new(member.ip(), SERVICE), Port::Proxy, vec![seat]);
+        let machine = self.world.add_machine(place, name, make);
+        self.world.listen(SocketAddr::new(member.ip(), SERVICE), Port::Proxy, vec![machine]);
         if self.case.shape.tcp {
             self.add_tcp_service(member, process);
         }
-        seat
+        machine
     }
 
-    fn balancer_seat(&mut self, member: Member, process: ProcessId, name: &str) -> SeatId {
+    fn add_balancer(&mut self, member: Member, process: ProcessId, name: &str) -> MachineId {
         let hosts = self.case.shape.hosts();
         let nodes = hosts.iter().filter(|host| host.role == Role::Node);
         let backend = |ip| {
@@ -156,71 +171,83 @@ impl Run {
             Backend { proxy, upstream, admin }
         };
         let backends = nodes.map(|node| backend(node.ip())).collect();
-        let (late, born) = (self.case.shape.retires_late.0, self.world.now());
+        let (late, started) = (self.case.shape.retires_late.0, self.world.now());
         let place = Place { process, address: Address::Node };
         let wire = self.wire();
-        let make =
-            |_: &Seed, now| Balancer::new(Watch::new(now, born), backends, late).asking(wire);
-        let seat = self.world.seat(place, name, make);
-        self.enable_tls_client(seat);
+        let make = |_: &Seed, now| {
+            Balancer::new(ActorClock::new(now, started), backends, late).with_transport(wire)
+        };
+        let machine = self.world.add_machine(place, name, make);
+        self.enable_tls_client(machine);
         for (port, number) in [PORTS[0], PORTS[1]] {
-            self.world.listen(SocketAddr::new(member.ip(), number), port, vec![seat]);
+            self.world.listen(SocketAddr::new(member.ip(), number), port, vec![machine]);
         }
-        seat
+        machine
     }
 
-    fn operator_seat(&mut self, _: Member, process: ProcessId, name: &str) -> SeatId {
+    fn add_operator(&mut self, _: Member, process: ProcessId, name: &str) -> MachineId {
         let hosts = self.case.shape.hosts();
         let nodes = hosts.iter().filter(|host| host.role == Role::Node);
         let admin = |node: &Member| SocketAddr::new(node.ip(), PORTS[2].1);
         let nodes: Vec<_> = nodes.map(|node| (admin(node), self.node_name(&node.name()))).collect();
-        let born = self.world.now();
+        let started = self.world.now();
         let until = Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL;
         let place = Place { process, address: Address::Node };
         let (wire, token) = (self.wire(), self.operator_token());
-        let seat = self.world.seat(place, name, |seed, now| {
-            let watch = Watch::new(now, born);
-            Operator::new(watch, seed, (nodes, wire), OPERATOR_INTERVAL, until).showing(token)
+        let machine = self.world.add_machine(place, name, |seed, now| {
+            let actor_clock = ActorClock::new(now, started);
+            Operator::new(actor_clock, seed, (nodes, wire), OPERATOR_INTERVAL, until)
+                .with_token(token)
         });
-        self.enable_tls_client(seat)
+        self.enable_tls_client(machine)
     }
 
     /// Starts the clients. They make the requests of the fault phase or, if `late` is set, the
     /// requests that follow recovery.
     pub(super) fn add_clients(&mut self, late: bool) {
-        if self.broken.is_some() {
+        if self.violation.is_some() {
             return;
         }
         let shape = self.case.shape.clone();
-        let born = self.world.now();
+        let started = self.world.now();
         let hosts = shape.hosts();
         for member in hosts.into_iter().filter(|host| host.role == Role::Client) {
-            let number = self.cast.lives(member);
+            let number = self.instances.start_count(member);
             let process = self.world.process(member);
             if number > 0 {
-                self.world.revive(process);
-                self.cast
-                    .now_mut(member)
+                self.world.restart(process);
+                self.instances
+                    .current_mut(member)
                     .expect("the client's previous instance is still running")
-                    .ended = Some(born);
+                    .ended = Some(started);
             }
             let place = Place { process, address: Address::Node };
             let to = Target::Name { host: NAME.into(), port: PORTS[0].1 };
             let share = (member.at, shape.clients);
-            let mut orders = Orders::new(self.work.clone(), late, share, shape.lanes, to);
+            let mut config = ClientConfig::new(self.work.clone(), late, share, shape.lanes, to);
             let name = member.name();
-            (orders.wire, orders.credentials) = (self.wire(), self.credentials(&name));
-            orders.http2 = shape.http2;
-            let seat = self
-                .world
-                .seat(place, &name, |seed, now| Client::new(Watch::new(now, born), seed, orders));
-            self.enable_tls_client(seat);
+            (config.wire, config.credentials) = (self.wire(), self.credentials(&name));
+            config.http2 = shape.http2;
+            let machine = self.world.add_machine(place, &name, |seed, now| {
+                Client::new(ActorClock::new(now, started), seed, config)
+            });
+            self.enable_tls_client(machine);
             if shape.tcp {
                 self.add_tcp_client(member, process, late);
             }
-            let (seats, foreign, told, ended) = (vec![seat], false, None, None);
-            let life = Life { member, number, name, foreign, process, seats, born, told, ended };
-            self.cast.begin(life);
+            let (machines, foreign, stop_requested, ended) = (vec![machine], false, None, None);
+            let instance = Instance {
+                member,
+                number,
+                name,
+                foreign,
+                process,
+                machines,
+                started,
+                stop_requested,
+                ended,
+            };
+            self.instances.begin(instance);
         }
     }
 

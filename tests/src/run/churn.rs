@@ -55,11 +55,14 @@ impl Run {
 
     fn serve(&mut self, member: Member, name: &str, upstreams: u32) {
         let name = nodes::pad(name, self.case.shape.name_bytes * 2);
-        let Some(life) = self.cast.now(member).filter(|life| !life.foreign) else { return };
-        let seat = life.seats[0];
-        if self.case.shape.gossip_only && !self.world.is_done(seat) {
+        let Some(instance) = self.instances.current(member).filter(|instance| !instance.foreign)
+        else {
+            return;
+        };
+        let machine = instance.machines[0];
+        if self.case.shape.gossip_only && !self.world.is_done(machine) {
             let endpoint = name.parse().expect("the generated name is valid");
-            self.world.tell(seat, Order::Serve(endpoint, upstreams));
+            self.world.send(machine, Order::Serve(endpoint, upstreams));
         }
     }
 }

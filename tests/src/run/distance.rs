@@ -7,7 +7,7 @@
 use super::Run;
 use super::boot::{NAME, PORTS, SERVICE};
 use crate::case::{Case, Link, Load, Member, Role, Shape, Span};
-use crate::kernel::{Place, SeatId, Trace};
+use crate::kernel::{MachineId, Place, Trace};
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -26,14 +26,14 @@ pub struct Distance {
     /// The TCP window: maximum bytes in flight or unread at the receiver.
     pub window: usize,
     /// Which side sends the body.
-    pub talks: Talks,
+    pub sender: Sender,
     /// Whether the tunnel or a node-to-node link spans the high-latency path between the zones.
     pub by: By,
 }
 
 /// The side of a call that sends the body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Talks {
+pub enum Sender {
     /// The client uploads a request body.
     Client,
     /// The service sends a response body.
@@ -51,7 +51,7 @@ pub enum By {
 
 /// Bytes delivered in the same duration with and without Pico.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Carried {
+pub struct Throughput {
     /// Bytes delivered over a direct connection between client and service.
     pub alone: u64,
     /// Bytes delivered through Pico.
@@ -61,8 +61,8 @@ pub struct Carried {
 impl Distance {
     /// Measures the bytes delivered in a period of length `lasts`, which starts after the stream
     /// has reached full speed.
-    pub fn carries(&self, lasts: Duration) -> Carried {
-        Carried { alone: self.measure(true, lasts), through: self.measure(false, lasts) }
+    pub fn throughput(&self, lasts: Duration) -> Throughput {
+        Throughput { alone: self.measure(true, lasts), through: self.measure(false, lasts) }
     }
 
     fn measure(&self, alone: bool, lasts: Duration) -> u64 {
@@ -72,19 +72,19 @@ impl Distance {
         run.warm_up();
         let member = Member { role: Role::Service, at: FAR };
         let service_addr = SocketAddr::new(member.ip(), SERVICE);
-        let service = run.add_end(member, End::new(ANSWER, self.talks == Talks::Service));
+        let service = run.add_end(member, End::new(ANSWER, self.sender == Sender::Service));
         run.world.listen(service_addr, Port::Proxy, vec![service]);
         let node = Member { role: Role::Node, at: 0 };
         let to = if alone { service_addr } else { SocketAddr::new(node.ip(), PORTS[0].1) };
-        let request = match self.talks {
-            Talks::Client => UPLOAD,
-            Talks::Service => DOWNLOAD,
+        let request = match self.sender {
+            Sender::Client => UPLOAD,
+            Sender::Service => DOWNLOAD,
         };
-        let end = End::new(request, self.talks == Talks::Client).dialling(to);
+        let end = End::new(request, self.sender == Sender::Client).dialling(to);
         let client = run.add_end(Member { role: Role::Client, at: 0 }, end);
-        let receiver = match self.talks {
-            Talks::Client => service,
-            Talks::Service => client,
+        let receiver = match self.sender {
+            Sender::Client => service,
+            Sender::Service => client,
         };
         let received = |run: &Run| run.world.host::<End>(receiver).received;
         run.advance_unchecked(if alone { SETTLE_ALONE } else { SETTLE });
@@ -118,10 +118,10 @@ impl Distance {
 }
 
 impl Run {
-    fn add_end(&mut self, member: Member, end: End) -> SeatId {
+    fn add_end(&mut self, member: Member, end: End) -> MachineId {
         let process = self.world.process(member);
         let place = Place { process, address: Address::Node };
-        self.world.seat(place, &format!("{}'s end", member.name()), |_, _| end)
+        self.world.add_machine(place, &format!("{}'s end", member.name()), |_, _| end)
     }
 
     fn advance_unchecked(&mut self, lasts: Duration) {
@@ -134,7 +134,7 @@ impl Run {
 #[derive(Debug)]
 struct End {
     head: &'static [u8],
-    talks: bool,
+    sends: bool,
     conns: ConnMap<(Outbox, Interest)>,
     /// Total bytes received on all connections.
     received: u64,
@@ -142,9 +142,9 @@ struct End {
 }
 
 impl End {
-    fn new(head: &'static [u8], talks: bool) -> Self {
+    fn new(head: &'static [u8], sends: bool) -> Self {
         let (conns, actions) = (ConnMap::default(), VecDeque::new());
-        Self { head, talks, conns, received: 0, actions }
+        Self { head, sends, conns, received: 0, actions }
     }
 
     fn dialling(mut self, to: SocketAddr) -> Self {
@@ -163,7 +163,7 @@ impl End {
 
     fn talk(&mut self, conn: ConnId) {
         let Some((outbox, interest)) = self.conns.get_mut(conn) else { return };
-        while self.talks && outbox.len() < AHEAD {
+        while self.sends && outbox.len() < AHEAD {
             outbox.push(BytesMut::zeroed(PIECE));
         }
         interest.tell(conn, Some(outbox), ROOM, &mut self.actions);
@@ -186,7 +186,7 @@ impl Machine for End {
                 // A service that sends the body starts its response when the first request bytes
                 // arrive. A service that receives the body never responds, because the request
                 // never ends.
-                if is_first && self.talks {
+                if is_first && self.sends {
                     self.begin(conn);
                 }
             }

@@ -1,7 +1,7 @@
 //! The receiver of the webhook, in a case whose nodes keep a history.
 
 use super::Run;
-use crate::kernel::{Place, ProcessId, SeatId};
+use crate::kernel::{MachineId, Place, ProcessId};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{self, App, Event, Io, Raw};
@@ -18,7 +18,7 @@ pub struct Attempt {
     /// When the request arrived.
     pub at: Instant,
     /// The control plane that sent the request.
-    pub seat: SeatId,
+    pub machine: MachineId,
     /// The request.
     pub delivery: Delivery,
     /// Whether the receiver accepted the event.
@@ -63,9 +63,10 @@ impl App for Outgoing {
 
 impl Run {
     /// Starts the sender of the webhook for the control plane `node`.
-    pub(super) fn start_webhook(&mut self, process: ProcessId, name: &str, node: SeatId) {
+    pub(super) fn start_webhook(&mut self, process: ProcessId, name: &str, node: MachineId) {
         let place = Place { process, address: Recipient::Webhook.address() };
-        let sender = self.world.seat(place, &format!("{name}/webhook"), |_, _| Outgoing::default());
+        let sender =
+            self.world.add_machine(place, &format!("{name}/webhook"), |_, _| Outgoing::default());
         self.webhook_senders.push((node, sender));
     }
 
@@ -77,22 +78,22 @@ impl Run {
     /// Answers the pending requests of all nodes. The receiver rejects a third of them, and its
     /// response to another third is lost.
     pub(super) fn receive_webhooks(&mut self) {
-        let cast = &self.cast;
+        let instances = &self.instances;
         self.webhook_senders
-            .retain(|(node, _)| cast.whose(*node).is_some_and(super::Life::is_alive));
-        for &(seat, sender) in &self.webhook_senders {
+            .retain(|(node, _)| instances.owner_of(*node).is_some_and(super::Instance::is_alive));
+        for &(machine, sender) in &self.webhook_senders {
             while let Some(delivery) = self.world.host_mut::<Outgoing>(sender).1.pop_front() {
                 let (at, endpoint) = (self.world.now(), delivery.endpoint.clone());
                 let outcome = fnv1a(format!("{} {at:?}", delivery.id).as_bytes()) % 3;
                 self.webhook_attempts.push(Attempt {
                     at,
-                    seat,
+                    machine,
                     delivery,
                     is_accepted: outcome > 0,
                 });
                 let outcome = if outcome == 2 { Outcome::Accepted } else { Outcome::Failed };
                 let result = Box::new(Input::Delivered(endpoint, outcome));
-                self.world.tell(seat, Message::Node(ToNode::History(result)));
+                self.world.send(machine, Message::Node(ToNode::History(result)));
             }
         }
     }

@@ -11,40 +11,40 @@
 //! The invariant checkers run throughout, and the first violation ends the run.
 
 mod boot;
-mod cast;
-mod census;
 mod churn;
-mod direct;
 pub mod distance;
 mod history;
-mod intrude;
+mod instances;
+mod intruder;
 mod nodes;
+mod schedule;
+mod stats;
 mod tcp;
 mod tls;
 mod tokens;
 mod tunnels;
 
-pub use cast::{Cast, Life};
-pub use census::{Census, Gossip, Return};
 pub use history::{Attempt, WEBHOOK_DELAY};
+pub use instances::{Instance, Instances};
+pub use stats::{ClusterStats, GossipStats, Reconnection};
 pub use tls::HANDSHAKES;
-pub use tokens::{Credentials, Ended};
+pub use tokens::{Credentials, RevocationRecord};
 pub use tunnels::Tunnels;
 
-use crate::actors::{Balancer, Client, Passage, Workload};
+use crate::actors::{Balancer, Client, ProxiedConn, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
-use crate::check::{self, Broken, Judge};
+use crate::check::{self, InvariantChecker, Violation};
 use crate::gossip::Peer;
-use crate::kernel::{SeatId, Trace, World};
+use crate::kernel::{MachineId, Trace, World};
 use core::time::Duration;
-use direct::Schedule;
-use intrude::Intruder;
+use intruder::Intruder;
 use pico_core::gossip;
 use pico_core::id::ConnId;
 use pico_core::internal::agent::Agent;
 use pico_core::internal::server::Node;
 use pico_core::{Instant, Seed};
 use pico_shell::tls::TlsPort;
+use schedule::Schedule;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -56,41 +56,41 @@ pub struct Run {
     /// The simulated processes, network and time.
     pub world: World,
     /// The records of all processes that have run so far, including those that have exited.
-    pub cast: Cast,
+    pub instances: Instances,
     /// The requests that the clients make.
     pub work: Workload,
     /// The current phase of the run.
-    pub moment: Moment,
+    pub phase: Phase,
     schedule: Schedule,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
     /// The state machines of TCP clients and services, which run beside the HTTP ones.
-    tcp_seats: Vec<(Member, SeatId)>,
+    tcp_machines: Vec<(Member, MachineId)>,
     /// When the agents' tokens are next renewed.
     tokens_due: Instant,
     /// The token revocations so far.
-    revocations: Vec<Ended>,
+    revocations: Vec<RevocationRecord>,
     webhook_attempts: Vec<Attempt>,
     /// The control plane of each running node, and the sender of its webhook.
-    webhook_senders: Vec<(SeatId, SeatId)>,
+    webhook_senders: Vec<(MachineId, MachineId)>,
     /// Number of endpoint changes processed so far, in a run whose nodes run only gossip.
     churned: u64,
     /// The cluster snapshot taken after the load ended.
-    census: Option<Census>,
-    checkers: Vec<Box<dyn Judge>>,
-    broken: Option<Broken>,
+    cluster_stats: Option<ClusterStats>,
+    checkers: Vec<Box<dyn InvariantChecker>>,
+    violation: Option<Violation>,
 }
 
 /// The phase of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Moment {
+pub enum Phase {
     /// Faults are being injected.
     Chaos,
     /// All faults have ended.
     Healed,
     /// All clients have finished or timed out, and the system is idle.
-    Rest,
+    Idle,
     /// All nodes and agents have been asked to shut down.
     Stopping,
     /// The time allowed for shutdown has passed.
@@ -104,7 +104,7 @@ impl Run {
             case.load.kinds.remove(&Kind::Unauthorized);
         }
         if case.shape.http2 {
-            case.load.kinds.retain(|kind| !kind.is_of_http1());
+            case.load.kinds.retain(|kind| !kind.is_http1_only());
         }
         let seed = Seed::from_u64(case.seed);
         let endpoints = (0..case.shape.endpoints).map(|at| format!("endpoint-{at}")).collect();
@@ -115,25 +115,25 @@ impl Run {
         let work = Workload::new(seed.fork("work"), endpoints, http);
         let mut run = Self {
             world: World::new(&case, trace),
-            cast: Cast::default(),
+            instances: Instances::default(),
             work,
-            moment: Moment::Chaos,
+            phase: Phase::Chaos,
             schedule: Schedule::of(&case),
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
-            tcp_seats: Vec::new(),
+            tcp_machines: Vec::new(),
             tokens_due: Instant::ZERO,
             revocations: Vec::new(),
             webhook_attempts: Vec::new(),
             webhook_senders: Vec::new(),
             churned: 0,
-            census: None,
-            checkers: check::judges(),
-            broken: None,
+            cluster_stats: None,
+            checkers: check::checkers(),
+            violation: None,
             case,
         };
         if run.case.faults.iter().any(|fault| matches!(fault, Fault::Intruder { .. })) {
-            run.world.overhear();
+            run.world.start_capture();
         }
         run.prepare();
         run
@@ -142,18 +142,18 @@ impl Run {
     /// Simulates `case` to its end, or to the first invariant violation.
     pub fn play(case: Case, trace: Trace) -> Self {
         let mut run = Self::new(case, trace);
-        run.live();
+        run.run_to_end();
         run
     }
 
     /// Returns the invariant violation that ended the run, if any.
-    pub fn broken(&self) -> Option<&Broken> {
-        self.broken.as_ref()
+    pub fn violation(&self) -> Option<&Violation> {
+        self.violation.as_ref()
     }
 
     /// Returns whether the case has no packet loss and no faults other than certificate renewals
     /// and overloads. Clients and services may still abort or fail requests on purpose.
-    pub fn is_calm(&self) -> bool {
+    pub fn is_fault_free(&self) -> bool {
         let harmless =
             |fault: &Fault| matches!(fault, Fault::Renewal { .. } | Fault::Overload { .. });
         self.case.faults.iter().all(harmless) && self.case.link.loss.millionths() == 0
@@ -170,7 +170,7 @@ impl Run {
     ///   16 nodes start together. The node must then advertise its endpoints.
     /// - An agent that the load balancer has rejected for 4 s may back off for three times as long,
     ///   12 s, before it reconnects.
-    pub fn is_cold(&self) -> bool {
+    pub fn has_short_warm_up(&self) -> bool {
         let shape = &self.case.shape;
         self.case.warm_up
             < match (shape.nodes, shape.balancer) {
@@ -182,10 +182,10 @@ impl Run {
     }
 
     /// Runs all phases of the simulation.
-    pub fn live(&mut self) {
-        self.disturb();
+    pub fn run_to_end(&mut self) {
+        self.run_fault_phase();
         self.heal();
-        self.moment = Moment::Healed;
+        self.phase = Phase::Healed;
         self.until(Span(self.case.heal.0 + RECOVERY));
         self.until_clients_are_done();
         self.add_clients(true);
@@ -197,17 +197,19 @@ impl Run {
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
         // it.
         let latest = self.world.now() + RETRANSMIT_MAX;
-        while self.broken.is_none() && self.world.net().sends_in_vain() && self.world.now() < latest
+        while self.violation.is_none()
+            && self.world.net().is_retransmitting()
+            && self.world.now() < latest
         {
             self.advance(RECOVERY);
         }
-        self.moment = Moment::Rest;
-        self.census = Some(self.count());
+        self.phase = Phase::Idle;
+        self.cluster_stats = Some(self.count());
         self.check_invariants();
-        self.moment = Moment::Stopping;
+        self.phase = Phase::Stopping;
         self.stop_all();
         self.advance(self.case.shape.drain_delay.0 + self.case.shape.grace_period.0 + DRAIN_SLACK);
-        self.moment = Moment::Over;
+        self.phase = Phase::Over;
         self.check_invariants();
     }
 
@@ -217,7 +219,7 @@ impl Run {
     }
 
     /// Runs the warm-up and the fault phase, and stops at the time when the faults end.
-    pub fn disturb(&mut self) {
+    pub fn run_fault_phase(&mut self) {
         self.warm_up();
         self.add_clients(false);
         self.until(self.case.heal);
@@ -225,21 +227,21 @@ impl Run {
 
     /// Returns whether all started clients have finished all their requests.
     fn clients_are_done(&self) -> bool {
-        let mut clients = self.cast.of(Role::Client).flat_map(|life| &life.seats);
-        clients.all(|seat| self.world.host::<Client>(*seat).is_over())
+        let mut clients = self.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+        clients.all(|machine| self.world.host::<Client>(*machine).is_over())
     }
 
     /// Returns the number of finished requests.
     fn finished_requests(&self) -> usize {
-        let clients = self.cast.of(Role::Client).flat_map(|life| &life.seats);
-        clients.map(|seat| self.world.host::<Client>(*seat).records().len()).sum()
+        let clients = self.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+        clients.map(|machine| self.world.host::<Client>(*machine).records().len()).sum()
     }
 
     /// Runs until the clients finish, or until no request has finished within the case's time limit
     /// (`patience`). If all nodes are down, each request takes minutes to fail.
     fn until_clients_are_done(&mut self) {
         let mut moved = (self.world.now(), self.finished_requests());
-        while self.broken.is_none()
+        while self.violation.is_none()
             && !self.clients_are_done()
             && self.world.now() < moved.0 + self.case.patience.0
         {
@@ -250,58 +252,62 @@ impl Run {
             }
         }
         // A TCP client gives up on each connection in time.
-        while self.broken.is_none() && self.tcp_peers(Role::Client).any(|(_, it)| !it.is_done()) {
+        while self.violation.is_none() && self.tcp_peers(Role::Client).any(|(_, it)| !it.is_done())
+        {
             self.advance(RECOVERY);
         }
     }
 
     /// Returns the control plane of a node process, or `None` for a gossip-only node.
-    pub fn node(&self, life: &Life) -> Option<&Node> {
-        let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
-        (!self.case.shape.gossip_only).then(|| self.world.host::<Node>(*seat))
+    pub fn node(&self, instance: &Instance) -> Option<&Node> {
+        let machine = instance.machines.first().filter(|_| instance.member.role == Role::Node)?;
+        (!self.case.shape.gossip_only).then(|| self.world.host::<Node>(*machine))
     }
 
-    /// Returns the state machine with ID `seat` if it is a node's control plane.
-    pub fn node_at(&self, seat: SeatId) -> Option<&Node> {
-        self.cast.whose(seat).filter(|life| life.seats[0] == seat).and_then(|life| self.node(life))
+    /// Returns the state machine with ID `machine` if it is a node's control plane.
+    pub fn node_at(&self, machine: MachineId) -> Option<&Node> {
+        self.instances
+            .owner_of(machine)
+            .filter(|instance| instance.machines[0] == machine)
+            .and_then(|instance| self.node(instance))
     }
 
     /// Returns the gossip state machine of a node process, or `None` for a standalone node.
-    pub fn gossip(&self, life: &Life) -> Option<&gossip::Machine> {
-        let seat = life.seats.first().filter(|_| life.member.role == Role::Node)?;
+    pub fn gossip(&self, instance: &Instance) -> Option<&gossip::Machine> {
+        let machine = instance.machines.first().filter(|_| instance.member.role == Role::Node)?;
         if self.case.shape.gossip_only {
-            return Some(&self.world.host::<Peer>(*seat).gossip);
+            return Some(&self.world.host::<Peer>(*machine).gossip);
         }
-        self.world.host::<Node>(*seat).gossip()
+        self.world.host::<Node>(*machine).gossip()
     }
 
     /// Returns the agent state machine if this process is an agent.
-    pub fn agent(&self, life: &Life) -> Option<&Agent> {
-        let seat = life.seats.first().filter(|_| life.member.role == Role::Agent)?;
-        Some(self.world.host::<Agent>(*seat))
+    pub fn agent(&self, instance: &Instance) -> Option<&Agent> {
+        let machine = instance.machines.first().filter(|_| instance.member.role == Role::Agent)?;
+        Some(self.world.host::<Agent>(*machine))
     }
 
     /// Returns the simulated host at the other end of a connection. If that is the load balancer,
     /// returns the host behind it.
-    pub fn peer(&self, seat: SeatId, conn: ConnId) -> Option<Member> {
-        let (far, other) = self.world.net().other_end(seat, conn)?;
-        let life = self.cast.whose(far)?;
-        if life.member.role != Role::Balancer {
-            return Some(life.member);
+    pub fn peer(&self, machine: MachineId, conn: ConnId) -> Option<Member> {
+        let (far, other) = self.world.net().other_end(machine, conn)?;
+        let instance = self.instances.owner_of(far)?;
+        if instance.member.role != Role::Balancer {
+            return Some(instance.member);
         }
-        let passages = self.world.host::<Balancer>(far).passages();
-        let through = |passage: &&Passage| {
-            passage.front == other || passage.dials.iter().any(|(_, back)| *back == other)
+        let proxied_conns = self.world.host::<Balancer>(far).proxied_conns();
+        let through = |proxied: &&ProxiedConn| {
+            proxied.front == other || proxied.dials.iter().any(|(_, back)| *back == other)
         };
-        let passage = passages.iter().find(through)?;
-        let last = passage.dials.last()?.1;
-        let onward = if passage.front == other { last } else { passage.front };
+        let proxied = proxied_conns.iter().find(through)?;
+        let last = proxied.dials.last()?.1;
+        let onward = if proxied.front == other { last } else { proxied.front };
         let (peer, _) = self.world.net().other_end(far, onward)?;
-        self.cast.whose(peer).map(|life| life.member)
+        self.instances.owner_of(peer).map(|instance| instance.member)
     }
 
     /// Returns the token revocations so far.
-    pub fn ended_tokens(&self) -> &[Ended] {
+    pub fn revocations(&self) -> &[RevocationRecord] {
         &self.revocations
     }
 
@@ -313,11 +319,11 @@ impl Run {
 
     /// Runs the invariant checkers and stores the first violation.
     fn check_invariants(&mut self) {
-        if self.broken.is_some() {
+        if self.violation.is_some() {
             return;
         }
         let mut checkers = core::mem::take(&mut self.checkers);
-        self.broken = checkers.iter_mut().find_map(|checker| checker.look(self).err());
+        self.violation = checkers.iter_mut().find_map(|checker| checker.check(self).err());
         self.checkers = checkers;
     }
 }

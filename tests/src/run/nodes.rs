@@ -4,7 +4,7 @@ use super::Run;
 use super::boot::PORTS;
 use crate::case::{Fault, Join, Member, Role};
 use crate::gossip::{GENERATION, Order, Peer};
-use crate::kernel::{Place, ProcessId, SeatId};
+use crate::kernel::{MachineId, Place, ProcessId};
 use core::net::SocketAddr;
 use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
@@ -18,15 +18,15 @@ use std::sync::Arc;
 pub(super) const NAME: &str = "nodes.pico.test";
 
 impl Run {
-    pub(super) fn node_seats(
+    pub(super) fn add_node(
         &mut self,
         member: Member,
         process: ProcessId,
         name: &str,
         foreign: bool,
-    ) -> Vec<SeatId> {
+    ) -> Vec<MachineId> {
         if self.case.shape.gossip_only {
-            return vec![self.peer_seat(member, process, name, foreign)];
+            return vec![self.add_gossip_peer(member, process, name, foreign)];
         }
         let tokens = self.verifier(process, name);
         let shape = &self.case.shape;
@@ -62,50 +62,50 @@ impl Run {
             render: Some(pico_shell::admin::render),
         };
         let make = |seed: &Seed, now| assembly.control_plane(now, seed);
-        let mut seats = vec![self.world.seat(place, name, make)];
+        let mut machines = vec![self.world.add_machine(place, name, make)];
         for id in (0..workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };
             let make = |seed: &Seed, now| assembly.worker(now, id, seed);
-            seats.push(self.world.seat(place, &format!("{name}/{}", id.0), make));
+            machines.push(self.world.add_machine(place, &format!("{name}/{}", id.0), make));
         }
         // A node of another cluster that reuses the address does not accept clients or agents.
         let opens = |port| !foreign && (port != Port::Upstream || shape.takes_agents(member));
         for (port, number) in PORTS.into_iter().filter(|(port, _)| opens(*port)) {
             let address = SocketAddr::new(member.ip(), number);
-            self.world.listen(address, port, seats[1..].to_vec());
+            self.world.listen(address, port, machines[1..].to_vec());
         }
         if settings.boot != Boot(0) {
-            self.world.listen(gossip_addr(member), Port::Gossip, seats[1..].to_vec());
-            self.world.bind(gossip_addr(member), seats[0]);
-            for seat in &seats {
-                self.world.protect(*seat, &self.keys(foreign), cluster(foreign));
+            self.world.listen(gossip_addr(member), Port::Gossip, machines[1..].to_vec());
+            self.world.bind(gossip_addr(member), machines[0]);
+            for machine in &machines {
+                self.world.set_cluster_keys(*machine, &self.keys(foreign), cluster(foreign));
             }
         }
-        self.secure(member, &seats[1..]);
+        self.install_certificates(member, &machines[1..]);
         if assembly.history.is_some() {
-            self.start_webhook(process, name, seats[0]);
+            self.start_webhook(process, name, machines[0]);
         }
-        seats
+        machines
     }
 
     /// Starts a gossip-only node.
-    fn peer_seat(
+    fn add_gossip_peer(
         &mut self,
         member: Member,
         process: ProcessId,
         name: &str,
         foreign: bool,
-    ) -> SeatId {
+    ) -> MachineId {
         let settings = self.gossip_settings(member, name, foreign);
         let place = Place { process, address: Address::Node };
         let make = |seed: &Seed, now| Peer::new(gossip::Machine::new(now, settings, seed));
-        let seat = self.world.seat(place, name, make);
-        self.world.listen(gossip_addr(member), Port::Gossip, vec![seat]);
-        self.world.bind(gossip_addr(member), seat);
-        self.world.protect(seat, &self.keys(foreign), cluster(foreign));
+        let machine = self.world.add_machine(place, name, make);
+        self.world.listen(gossip_addr(member), Port::Gossip, vec![machine]);
+        self.world.bind(gossip_addr(member), machine);
+        self.world.set_cluster_keys(machine, &self.keys(foreign), cluster(foreign));
         let seeds = self.seeds().into_iter().map(gossip_addr).collect();
-        self.world.tell(seat, Order::Seeds(seeds));
-        seat
+        self.world.send(machine, Order::Seeds(seeds));
+        machine
     }
 
     /// Returns the node ID for a node name, padded to the name length that the case specifies.
@@ -118,8 +118,8 @@ impl Run {
         if self.case.shape.nodes == 1 && !self.case.shape.gossip_only {
             return Boot(0);
         }
-        let life = self.cast.lives(member) as u64;
-        let seed = Seed::from_u64(self.case.seed).fork_at(&member.name(), life);
+        let starts = self.instances.start_count(member) as u64;
+        let seed = Seed::from_u64(self.case.seed).fork_at(&member.name(), starts);
         Boot(seed.fork("boot").roll().long().max(1))
     }
 
@@ -159,7 +159,7 @@ impl Run {
         let back = self.case.faults.iter().filter_map(|fault| {
             let Fault::ClockBack { who, at, by } = fault else { return None };
             let over = super::at(*at) <= self.world.now();
-            (over && self.case.shape.means(who, member)).then_some(by.as_nanos() / 1_000_000)
+            (over && self.case.shape.selects(who, member)).then_some(by.as_nanos() / 1_000_000)
         });
         (GENERATION + now).saturating_sub(back.sum())
     }
@@ -178,8 +178,10 @@ impl Run {
     /// Returns whether any seed node is running, so that a new node could join the cluster.
     pub fn can_be_joined(&self) -> bool {
         let seeds = self.seeds();
-        let mut lives = self.cast.of(Role::Node);
-        lives.any(|life| life.is_alive() && !life.foreign && seeds.contains(&life.member))
+        let mut instances = self.instances.of(Role::Node);
+        instances.any(|instance| {
+            instance.is_alive() && !instance.foreign && seeds.contains(&instance.member)
+        })
     }
 
     fn join(&self) -> Vec<(String, u16)> {

@@ -3,7 +3,7 @@
 use super::Run;
 use super::boot::PORTS;
 use crate::case::Member;
-use crate::kernel::{BEGINNING, SeatId};
+use crate::kernel::{MachineId, START_UNIX_SECS};
 use crate::tls::{self, Term};
 use pico_core::Wall;
 use pico_core::host::Wire;
@@ -18,21 +18,21 @@ impl Run {
     }
 
     /// Configures a state machine to connect with TLS and trust the nodes, if the case uses TLS.
-    pub(super) fn enable_tls_client(&mut self, seat: SeatId) -> SeatId {
+    pub(super) fn enable_tls_client(&mut self, machine: MachineId) -> MachineId {
         if self.case.shape.tls {
             let profile = DialProfile::Tls(Profile::ready(tls::client(), tls::name()));
-            self.world.secure(seat, |wires| wires.dialling([profile.clone()].into()));
+            self.world.enable_tls(machine, |wires| wires.dialling([profile.clone()].into()));
         }
-        seat
+        machine
     }
 
     /// Installs certificates on a node's ports, if the case uses TLS.
-    pub(super) fn secure(&mut self, member: Member, workers: &[SeatId]) {
+    pub(super) fn install_certificates(&mut self, member: Member, workers: &[MachineId]) {
         if self.case.shape.tls {
             let config = tls::server(self.term());
             let ports = PORTS.map(|(port, _)| TlsPort::ready(port, Arc::clone(&config)));
-            for seat in workers {
-                self.world.secure(*seat, |wires| wires.secured(ports.to_vec(), CONNECTIONS));
+            for machine in workers {
+                self.world.enable_tls(*machine, |wires| wires.secured(ports.to_vec(), CONNECTIONS));
             }
             self.tls_ports.insert(member, ports.to_vec());
         }
@@ -48,7 +48,7 @@ impl Run {
 
     /// Returns the validity period of a certificate issued now.
     fn term(&self) -> Term {
-        let now = BEGINNING + self.world.now().as_nanos() / 1_000_000_000;
+        let now = START_UNIX_SECS + self.world.now().as_nanos() / 1_000_000_000;
         let [from, until] = [now - DAY, now + 90 * DAY].map(Wall::from_unix);
         Term { from, until }
     }

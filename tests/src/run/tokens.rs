@@ -1,8 +1,8 @@
 //! Token authentication in a run: starts verifiers, and issues, renews and revokes tokens.
 
-use super::{Life, Run, at};
+use super::{Instance, Run, at};
 use crate::case::{Member, Role, Span};
-use crate::kernel::{BEGINNING, Place, ProcessId};
+use crate::kernel::{Place, ProcessId, START_UNIX_SECS};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::auth::{Revocation, Revoked, RevokedName};
@@ -17,7 +17,7 @@ use serde_json::json;
 
 /// A record of one revocation of an agent's tokens.
 #[derive(Clone, Debug)]
-pub struct Ended {
+pub struct RevocationRecord {
     /// The agent whose tokens were revoked.
     pub who: Member,
     /// When the tokens were revoked.
@@ -32,7 +32,7 @@ pub struct Credentials {
     /// A valid token for all endpoints.
     pub valid: Option<String>,
     /// Tokens that nodes must reject: forged, expired, or for another endpoint or port.
-    pub vain: Vec<String>,
+    pub invalid: Vec<String>,
 }
 
 impl Run {
@@ -51,7 +51,7 @@ impl Run {
         let workers = self.case.shape.workers;
         let place = Place { process, address: Address::Verifier };
         let make = |_: &_, now| Verifier::offline(now, ports.to_vec(), workers);
-        self.world.seat(place, &format!("{name}/verifier"), make);
+        self.world.add_machine(place, &format!("{name}/verifier"), make);
         PORTS.map(|(_, port)| port).into()
     }
 
@@ -77,13 +77,13 @@ impl Run {
         }
         let valid = self.token("proxy", name, "endpoint-*", LONG);
         let forged = valid.split_at(valid.len() - 8).0.to_owned() + "AAAAAAAA";
-        let vain = vec![
+        let invalid = vec![
             forged,
             self.token("proxy", name, "another", LONG),
             self.token("upstream", name, "*", LONG),
             self.token("proxy", name, "*", Duration::ZERO),
         ];
-        Credentials { valid: Some(valid), vain }
+        Credentials { valid: Some(valid), invalid }
     }
 
     /// Signs a token issued now. A lifetime of zero produces an expired token.
@@ -104,7 +104,7 @@ impl Run {
 
     /// Returns the true wall-clock time, in seconds since the Unix epoch.
     fn unix(&self) -> u64 {
-        BEGINNING + self.world.now().as_nanos() / 1_000_000_000
+        START_UNIX_SECS + self.world.now().as_nanos() / 1_000_000_000
     }
 
     /// Renews the tokens of agents that are not revoked, halfway through the token lifetime.
@@ -114,8 +114,8 @@ impl Run {
             return;
         }
         self.tokens_due = now + self.case.shape.token_lifetime.0 / 2;
-        let alive = self.cast.alive().filter(|life| life.member.role == Role::Agent);
-        let agents: Vec<Member> = alive.map(|life| life.member).collect();
+        let alive = self.instances.alive().filter(|instance| instance.member.role == Role::Agent);
+        let agents: Vec<Member> = alive.map(|instance| instance.member).collect();
         let revoked = |member: &Member| {
             self.revocations.iter().any(|ended| ended.who == *member && now < ended.until)
         };
@@ -130,18 +130,21 @@ impl Run {
         for ended in self.revocations.iter_mut().filter(|ended| ended.who == member) {
             ended.until = ended.until.min(now);
         }
-        let seat = self.cast.now(member).map(|life| life.seats[0]);
-        if let Some((seat, token)) = seat.zip(self.agent_token(member)) {
-            self.world.tell(seat, agent::Message::Token(agent::Token(token)));
+        let machine = self.instances.current(member).map(|instance| instance.machines[0]);
+        if let Some((machine, token)) = machine.zip(self.agent_token(member)) {
+            self.world.send(machine, agent::Message::Token(agent::Token(token)));
         }
     }
 
     /// Revokes an agent's tokens at the first available node. Returns `false` if there is no such
     /// node or the case does not use tokens.
     pub(super) fn revoke(&mut self, member: Member, back: Option<Span>) -> bool {
-        let can =
-            |life: &&Life| life.member.role == Role::Node && !life.foreign && life.told.is_none();
-        let node = self.cast.alive().find(can).map(|life| life.seats[0]);
+        let can = |instance: &&Instance| {
+            instance.member.role == Role::Node
+                && !instance.foreign
+                && instance.stop_requested.is_none()
+        };
+        let node = self.instances.alive().find(can).map(|instance| instance.machines[0]);
         let Some(node) = node.filter(|_| self.requires_tokens()) else { return false };
         let now = self.unix();
         let [at_unix, until] = [now, now + 86_400]
@@ -152,7 +155,7 @@ impl Run {
             name = name.with_issuer(&RevokedName::no_issuer());
         }
         let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
-        self.world.tell(node, Message::Node(ToNode::Revoked(revocation)));
+        self.world.send(node, Message::Node(ToNode::Revoked(revocation)));
         // Revocations also spread through the gossip directory. Add a record that can spread only
         // by replication, and that conflicts with those of other revocations.
         let record = Record {
@@ -162,10 +165,10 @@ impl Run {
             expires: NEVER,
             value: Some(member.name().as_bytes().into()),
         };
-        self.world.tell(node, Message::Node(ToNode::Restore(vec![record])));
+        self.world.send(node, Message::Node(ToNode::Restore(vec![record])));
         let (from, heal) = (self.world.now(), at(self.case.heal));
         let until = back.map_or(heal, |back| (from + back.0).min(heal));
-        self.revocations.push(Ended { who: member, at: from, until });
+        self.revocations.push(RevocationRecord { who: member, at: from, until });
         true
     }
 }

@@ -12,7 +12,7 @@ pub struct Tunnels(Vec<String>);
 impl Tunnels {
     /// Applies an event from the agent. Returns whether the set of tunnels changed.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events concern tunnels")]
-    pub fn hear(&mut self, note: &Note) -> bool {
+    pub fn apply(&mut self, note: &Note) -> bool {
         let before = self.0.clone();
         match note {
             Note::Online { node, .. } => self.0 = vec![node.clone()],

@@ -3,8 +3,8 @@
 use super::{Point, Reached};
 use crate::case::{Fault, Intrusion, Role, Traffic};
 use crate::gossip::{Peer, Told};
-use crate::kernel::SeatId;
-use crate::run::{Life, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;
@@ -16,27 +16,31 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the cluster-related coverage points that `run` reached.
 pub(super) fn observe(run: &Run, reached: &mut Reached) {
-    let lives: Vec<&Life> = run.cast.of(Role::Node).collect();
-    for life in &lives {
-        let Some(gossip) = run.gossip(life) else { continue };
+    let instances: Vec<&Instance> = run.instances.of(Role::Node).collect();
+    for instance in &instances {
+        let Some(gossip) = run.gossip(instance) else { continue };
         let counts = gossip.counts();
         add(reached, Point::Refuted, counts.refuted > 0);
         add(reached, Point::Strange, counts.strange > 0);
         let me = gossip.me();
-        let before = lives.iter().filter_map(|other| run.gossip(other)).any(|other| {
+        let before = instances.iter().filter_map(|other| run.gossip(other)).any(|other| {
             let other = other.me();
             other.id == me.id && other.boot != me.boot && other.generation + 1 == me.generation
         });
         let back = |fault: &Fault| matches!(fault, Fault::ClockBack { .. });
         add(reached, Point::Adopted, before && run.case.faults.iter().any(back));
         if run.case.shape.gossip_only {
-            add(reached, Point::CameBack, saw_revival(run.world.host::<Peer>(life.seats[0])));
+            add(
+                reached,
+                Point::CameBack,
+                saw_revival(run.world.host::<Peer>(instance.machines[0])),
+            );
         }
     }
     let replays = |fault: &Fault| matches!(fault, Fault::Intruder { how: Intrusion::Replay, .. });
     let replayed = run.case.faults.iter().any(replays) && run.intrusions() > 0;
     add(reached, Point::Replayed, replayed);
-    notes(run, &lives, reached);
+    notes(run, &instances, reached);
     add(reached, Point::Deaf, run.case.faults.iter().any(|fault| survived_udp_block(run, fault)));
 }
 
@@ -63,24 +67,24 @@ fn saw_revival(peer: &Peer) -> bool {
     })
 }
 
-fn notes(run: &Run, lives: &[&Life], reached: &mut Reached) {
-    let mut dead: BTreeMap<(SeatId, &str), Instant> = BTreeMap::new();
+fn notes(run: &Run, instances: &[&Instance], reached: &mut Reached) {
+    let mut dead: BTreeMap<(MachineId, &str), Instant> = BTreeMap::new();
     let is_splice = |event: &Event| matches!(event, Event::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
     add(
         reached,
         Point::Splice,
         run.world.host_events().iter().any(|(_, _, event)| is_splice(event)),
     );
-    for (at, seat, note) in run.world.notes() {
+    for (at, machine, note) in run.world.notes() {
         if let Note::NodeGone { node, why: Gone::Dead } = note {
-            dead.insert((*seat, node), *at);
+            dead.insert((*machine, node), *at);
         } else if let Note::NodeFound { node, .. } = note {
-            let since = dead.remove(&(*seat, node.as_str()));
-            let same = |life: &&Life| {
-                let before = since.is_some_and(|since| life.born < since);
-                life.name == *node && before && life.ended.is_none_or(|ended| ended > *at)
+            let since = dead.remove(&(*machine, node.as_str()));
+            let same = |instance: &&Instance| {
+                let before = since.is_some_and(|since| instance.started < since);
+                instance.name == *node && before && instance.ended.is_none_or(|ended| ended > *at)
             };
-            add(reached, Point::CameBack, lives.iter().any(same));
+            add(reached, Point::CameBack, instances.iter().any(same));
         }
         add(reached, Point::Unready, matches!(note, Note::Joined { complete: false, .. }));
         add(reached, Point::Namesake, matches!(note, Note::Namesake { .. }));
@@ -98,7 +102,7 @@ fn survived_udp_block(run: &Run, fault: &Fault) -> bool {
     let begins = Instant::ZERO + at.0;
     let ends = (begins + lasts.0).min(Instant::ZERO + run.case.heal.0);
     let nodes = from.starts_with("node") && to.starts_with("node");
-    let dead = |(at, _, note): &(Instant, SeatId, Note)| {
+    let dead = |(at, _, note): &(Instant, MachineId, Note)| {
         (begins..ends).contains(at) && matches!(note, Note::NodeGone { why: Gone::Dead, .. })
     };
     let others = run.case.shape.nodes > 1 && !run.case.shape.gossip_only;

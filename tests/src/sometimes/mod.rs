@@ -14,11 +14,11 @@ use core::cell::Cell;
 use core::fmt;
 
 macro_rules! points {
-    ($($point:ident: $name:literal, $sentence:literal;)*) => {
+    ($($point:ident: $name:literal, $description:literal;)*) => {
         /// A coverage point: a situation that some run must reach.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
         pub enum Point {
-            $(#[doc = $sentence] $point,)*
+            $(#[doc = $description] $point,)*
         }
 
         impl Point {
@@ -31,8 +31,8 @@ macro_rules! points {
             }
 
             /// Returns a one-line description of the point.
-            pub const fn sentence(self) -> &'static str {
-                match self { $(Self::$point => $sentence,)* }
+            pub const fn description(self) -> &'static str {
+                match self { $(Self::$point => $description,)* }
             }
         }
     };

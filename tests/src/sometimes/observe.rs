@@ -5,8 +5,8 @@ use crate::actors::{
     Answer as Told, Arrival, Balancer, Client, End, Operator, Outcome, Plan, Record, Service,
 };
 use crate::case::{Answer, Fault, Kind, Role};
-use crate::kernel::SeatId;
-use crate::run::{Life, Run};
+use crate::kernel::MachineId;
+use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::host::Fault as Failure;
 use pico_core::note::{Note, Why};
@@ -22,25 +22,25 @@ type Tunnels = BTreeMap<usize, Vec<(Instant, String)>>;
 /// Adds the coverage points that the records of `run` show.
 pub(super) fn observe(run: &Run, reached: &mut Reached) {
     let mut arrivals = Arrivals::new();
-    for life in run.cast.of(Role::Service) {
-        for seat in &life.seats {
-            for arrival in run.world.host::<Service>(*seat).arrivals() {
-                arrivals.entry(arrival.id).or_default().push((seat.0, arrival));
+    for instance in run.instances.of(Role::Service) {
+        for machine in &instance.machines {
+            for arrival in run.world.host::<Service>(*machine).arrivals() {
+                arrivals.entry(arrival.id).or_default().push((machine.0, arrival));
             }
         }
     }
     let mut tunnels = Tunnels::new();
-    for (at, seat, note) in run.world.notes() {
+    for (at, machine, note) in run.world.notes() {
         if let Note::Online { node, .. } = note
-            && let Some(agent) = run.cast.whose(*seat)
+            && let Some(agent) = run.instances.owner_of(*machine)
         {
             tunnels.entry(agent.member.at).or_default().push((*at, node.clone()));
         }
     }
-    let clients = run.cast.of(Role::Client).flat_map(|life| &life.seats);
-    for seat in clients {
+    let clients = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+    for machine in clients {
         let mut nameless = false;
-        for record in run.world.host::<Client>(*seat).records() {
+        for record in run.world.host::<Client>(*machine).records() {
             let came = arrivals.get(&record.id).map(Vec::as_slice).unwrap_or_default();
             let plan = run.work.plan(record.id);
             let tunnels = &tunnels;
@@ -65,11 +65,11 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
 
 /// Adds the coverage points for the responses that operators received.
 fn operators(run: &Run, reached: &mut Reached) {
-    for life in run.cast.of(Role::Operator) {
-        let questions = run.world.host::<Operator>(life.seats[0]).questions();
-        let across = questions.iter().filter(|one| one.about.is_some_and(|about| about != one.to));
-        for question in across {
-            match &question.answer {
+    for instance in run.instances.of(Role::Operator) {
+        let queries = run.world.host::<Operator>(instance.machines[0]).queries();
+        let across = queries.iter().filter(|one| one.about.is_some_and(|about| about != one.to));
+        for query in across {
+            match &query.answer {
                 Told::Said(200, _) => reached.add(Point::ToldAcross),
                 Told::Said(502 | 504, _) => reached.add(Point::ToldNothing),
                 Told::Said(..)
@@ -128,7 +128,7 @@ impl RequestObserver<'_> {
         self.add(Point::CreditStalled, plan.is(Kind::SlowReader) && slow);
         let long = record.head.is_some_and(|head| record.ended > head + Duration::from_secs(5));
         self.add(Point::Streamed, plan.is(Kind::Events) && long);
-        let services = self.came.iter().any(|(seat, _)| *seat != self.came[0].0);
+        let services = self.came.iter().any(|(machine, _)| *machine != self.came[0].0);
         self.add(Point::Elsewhere, services);
         let endpoint = &self.run.work.endpoints[plan.endpoint];
         let registered = |(at, _, note): &&(Instant, _, Note)| {
@@ -136,8 +136,9 @@ impl RequestObserver<'_> {
                 && matches!(note, Note::Registered { endpoint: other, .. } if other == endpoint)
         };
         let waited = self.run.world.notes().iter().find(registered).is_none();
-        self.add(Point::Waited, self.run.is_cold() && waited);
-        let forwarded = self.came.iter().any(|(seat, arrival)| self.hop(*seat, arrival).is_some());
+        self.add(Point::Waited, self.run.has_short_warm_up() && waited);
+        let forwarded =
+            self.came.iter().any(|(machine, arrival)| self.hop(*machine, arrival).is_some());
         self.add(Point::Forwarded, forwarded);
     }
 
@@ -180,26 +181,30 @@ impl RequestObserver<'_> {
             self.add(Point::PowerLost, matches!(fault, Fault::PowerLoss { .. }));
         }
         if self.plan.is_upgrade() && self.complete() {
-            let told = |life: &Life| {
-                let upgraded = record.head.is_some_and(|head| life.told.is_some_and(|t| head < t));
-                upgraded && life.told.is_some_and(within)
+            let stopping = |instance: &Instance| {
+                let upgraded = record
+                    .head
+                    .is_some_and(|head| instance.stop_requested.is_some_and(|t| head < t));
+                upgraded && instance.stop_requested.is_some_and(within)
             };
-            let nodes = run.cast.of(Role::Node).any(told);
-            self.add(Point::DrainUpgrade, nodes || run.cast.of(Role::Agent).any(told));
-            let on_its_way = |life: &Life| {
-                let through = |(seat, arrival): &(usize, &Arrival)| {
-                    self.hop(*seat, arrival).is_some_and(|nodes| nodes.contains(&life.name))
+            let nodes = run.instances.of(Role::Node).any(stopping);
+            self.add(Point::DrainUpgrade, nodes || run.instances.of(Role::Agent).any(stopping));
+            let on_its_way = |instance: &Instance| {
+                let through = |(machine, arrival): &(usize, &Arrival)| {
+                    self.hop(*machine, arrival).is_some_and(|nodes| nodes.contains(&instance.name))
                 };
-                told(life) && self.came.iter().any(through)
+                stopping(instance) && self.came.iter().any(through)
             };
-            self.add(Point::DrainForwarded, run.cast.of(Role::Node).any(on_its_way));
+            self.add(Point::DrainForwarded, run.instances.of(Role::Node).any(on_its_way));
         }
-        let lost = |(seat, arrival): &(usize, &Arrival)| {
-            let Some(nodes) = self.hop(*seat, arrival) else { return false };
-            let died = |life: &Life| {
-                life.told.is_none() && life.ended.is_some_and(within) && nodes.contains(&life.name)
+        let lost = |(machine, arrival): &(usize, &Arrival)| {
+            let Some(nodes) = self.hop(*machine, arrival) else { return false };
+            let died = |instance: &Instance| {
+                instance.stop_requested.is_none()
+                    && instance.ended.is_some_and(within)
+                    && nodes.contains(&instance.name)
             };
-            run.cast.of(Role::Node).any(died)
+            run.instances.of(Role::Node).any(died)
         };
         self.add(Point::LinkLost, self.came.iter().any(lost));
     }
@@ -209,7 +214,7 @@ impl RequestObserver<'_> {
     fn hop(&self, service: usize, arrival: &Arrival) -> Option<[String; 2]> {
         let words = arrival.via.iter().flat_map(|via| via.split([' ', ',']));
         let first = words.into_iter().find(|word| word.starts_with("node-"))?;
-        let service = self.run.cast.whose(SeatId(service))?.member.at;
+        let service = self.run.instances.owner_of(MachineId(service))?.member.at;
         let tunnels = self.tunnels.get(&service)?;
         let before = tunnels.iter().rev().find(|(at, _)| *at <= arrival.began);
         let (_, second) = before?;
@@ -222,7 +227,7 @@ impl RequestObserver<'_> {
 fn notes(run: &Run, reached: &mut Reached) {
     let mut down: BTreeMap<usize, Point> = BTreeMap::new();
     let mut calls: BTreeMap<usize, usize> = BTreeMap::new();
-    for (at, seat, note) in run.world.notes() {
+    for (at, machine, note) in run.world.notes() {
         match note {
             Note::Offline { why, .. } => {
                 let point = match why {
@@ -231,34 +236,34 @@ fn notes(run: &Run, reached: &mut Reached) {
                     Why::Fault(_) | Why::Reason(_) | Why::Status(_) => None,
                 };
                 if let Some(point) = point {
-                    down.insert(seat.0, point);
+                    down.insert(machine.0, point);
                 }
             }
             Note::Online { .. } => {
-                if let Some(point) = down.remove(&seat.0) {
+                if let Some(point) = down.remove(&machine.0) {
                     reached.add(point);
                 }
-                let life = run.cast.whose(*seat);
-                if life.is_some_and(|life| names_fail(run, life, *at)) {
+                let instance = run.instances.owner_of(*machine);
+                if instance.is_some_and(|instance| names_fail(run, instance, *at)) {
                     reached.add(Point::NameKept);
                 }
-                if let Some(life) = life.filter(|life| life.number > 0) {
+                if let Some(instance) = instance.filter(|instance| instance.number > 0) {
                     reached.add(Point::Returned);
-                    if life.name != life.member.name() {
+                    if instance.name != instance.member.name() {
                         reached.add(Point::Renamed);
                     }
                 }
             }
             Note::Registered { .. }
-                if run.cast.whose(*seat).is_some_and(|life| life.number > 0) =>
+                if run.instances.owner_of(*machine).is_some_and(|instance| instance.number > 0) =>
             {
                 reached.add(Point::NodeReturned);
             }
             Note::Draining { calls: under_way } => {
-                calls.insert(seat.0, *under_way);
+                calls.insert(machine.0, *under_way);
             }
             Note::Drained { cut: 0 }
-                if calls.get(&seat.0).is_some_and(|under_way| *under_way > 0) =>
+                if calls.get(&machine.0).is_some_and(|under_way| *under_way > 0) =>
             {
                 reached.add(Point::Drained);
             }
@@ -268,7 +273,7 @@ fn notes(run: &Run, reached: &mut Reached) {
 }
 
 /// Returns whether DNS lookups fail for this host at time `now`.
-fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
+fn names_fail(run: &Run, instance: &Instance, now: Instant) -> bool {
     let heal = Instant::ZERO + run.case.heal.0;
     let fails = |fault: &Fault| {
         let Fault::Names { who, at, lasts, answer } = fault else { return false };
@@ -280,7 +285,7 @@ fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
         failing
             && began
             && now < (from + lasts.0).min(heal)
-            && run.case.shape.means(who, life.member)
+            && run.case.shape.selects(who, instance.member)
     };
     run.case.faults.iter().any(fails)
 }
@@ -288,20 +293,20 @@ fn names_fail(run: &Run, life: &Life, now: Instant) -> bool {
 /// Adds the coverage point for a load balancer that routed a connection to a node that had already
 /// exited or started to shut down.
 fn balancers(run: &Run, reached: &mut Reached) {
-    for balancer in run.cast.of(Role::Balancer) {
-        for passage in run.world.host::<Balancer>(balancer.seats[0]).passages() {
-            for (node, _) in &passage.dials {
-                let left = |life: &Life| {
-                    let told = life.told.is_some_and(|told| told < passage.at);
-                    let next = run.cast.of(Role::Node).any(|other| {
-                        other.member == life.member
-                            && other.number > life.number
-                            && other.born < passage.at
+    for balancer in run.instances.of(Role::Balancer) {
+        for proxied in run.world.host::<Balancer>(balancer.machines[0]).proxied_conns() {
+            for (node, _) in &proxied.dials {
+                let left = |instance: &Instance| {
+                    let stopping = instance.stop_requested.is_some_and(|stop| stop < proxied.at);
+                    let next = run.instances.of(Role::Node).any(|other| {
+                        other.member == instance.member
+                            && other.number > instance.number
+                            && other.started < proxied.at
                     });
-                    let ended = life.ended.is_some_and(|ended| ended < passage.at);
-                    life.member.at == *node && (told || ended) && !next
+                    let ended = instance.ended.is_some_and(|ended| ended < proxied.at);
+                    instance.member.at == *node && (stopping || ended) && !next
                 };
-                if run.cast.of(Role::Node).any(left) {
+                if run.instances.of(Role::Node).any(left) {
                     reached.add(Point::LeftNode);
                 }
             }

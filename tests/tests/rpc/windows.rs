@@ -4,7 +4,7 @@
 use core::time::Duration;
 use pico_sim::case::Span;
 use pico_sim::effort;
-use pico_sim::run::distance::{By, Distance, Talks};
+use pico_sim::run::distance::{By, Distance, Sender};
 
 #[test]
 fn stream_over_a_high_latency_tunnel_reaches_90_percent_of_tcp_throughput() {
@@ -20,10 +20,10 @@ fn carry(by: By) {
     // The gigabit cases take ten times as long to simulate, so they run only at full effort.
     let ways = [(MBIT_100, LARGE), (GBIT_1, SMALL), (GBIT_1, LARGE)];
     let ways = &ways[..effort::of(1, ways.len())];
-    for talks in [Talks::Client, Talks::Service] {
+    for sender in [Sender::Client, Sender::Service] {
         for &(rate, window) in ways {
-            let way = Distance { round_trip: Span::millis(100), rate, window, talks, by };
-            let carried = way.carries(Duration::from_secs(1));
+            let way = Distance { round_trip: Span::millis(100), rate, window, sender, by };
+            let carried = way.throughput(Duration::from_secs(1));
             assert!(carried.through * 10 >= carried.alone * 9, "{way:?}: {carried:?}");
             println!("{way:?}: {carried:?}");
         }

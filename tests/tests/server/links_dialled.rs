@@ -30,13 +30,13 @@ fn played(lasts: Duration) -> Run {
     let cut = Fault::Cut { from, to, both: true, only, at, lasts: Span(lasts), flaps: None };
     let mut run = Run::new(Case { faults: vec![cut], ..told.clone() }, Trace::default());
     run.case = told;
-    run.live();
+    run.run_to_end();
     run
 }
 
 fn records(run: &Run) -> Vec<&Record> {
-    let clients = run.cast.of(Role::Client).map(|life| life.seats[0]);
-    clients.flat_map(|seat| run.world.host::<Client>(seat).records()).collect()
+    let clients = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
+    clients.flat_map(|machine| run.world.host::<Client>(machine).records()).collect()
 }
 
 /// Returns the duration of the slowest request.
@@ -50,7 +50,7 @@ fn lost_syn_to_the_only_serving_node_delays_requests_but_fails_none() {
     // TCP would not retransmit the SYN until the moment when the link times out.
     let limit = Limits::default().link_timeout;
     let run = played(limit * 9 / 10);
-    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
+    assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     let all = records(&run);
     assert_eq!(all.len(), 40);
     assert!(all.iter().all(|record| matches!(record.outcome, Outcome::Complete { .. })));
@@ -62,10 +62,10 @@ fn lost_syn_to_the_only_serving_node_delays_requests_but_fails_none() {
 fn unreachable_node_gives_502_after_two_dial_timeouts() {
     let limit = Limits::default().link_timeout;
     let run = played(limit * 5);
-    let broken = run.broken().expect("a violation, because the checks expect no fault");
-    assert!(broken.detail.contains("got the error 502"), "{broken}");
+    let violation = run.violation().expect("a violation, because the checks expect no fault");
+    assert!(violation.detail.contains("got the error 502"), "{violation}");
     // The first request starts at once, and fails after two consecutive dials have timed out.
-    let after = broken.at.since(Instant::ZERO + run.case.warm_up.0);
+    let after = violation.at.since(Instant::ZERO + run.case.warm_up.0);
     assert!(after >= limit * 2 && after < limit * 5 / 2, "{after:?}");
 }
 
@@ -100,8 +100,8 @@ fn encrypted_links_open_despite_high_latency() {
         ..Case::default()
     };
     let mut run = Run::new(case, Trace::default());
-    run.live();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
+    run.run_to_end();
+    assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     let all = records(&run);
     assert_eq!(all.len(), 20);
     assert!(all.iter().all(|record| matches!(record.outcome, Outcome::Complete { .. })));

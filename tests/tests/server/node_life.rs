@@ -87,7 +87,7 @@ fn graceful_leave_reaches_peers_when_udp_is_blocked() {
         ..Case::default()
     };
     let run = Run::play(case, Trace::default());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
+    assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     // Each of the other four nodes must report that the node left gracefully.
     let gone = |note: &Note| matches!(note, Note::NodeGone { node, .. } if node == "node-1");
     let told: Vec<_> = run.world.notes().iter().filter(|(.., note)| gone(note)).collect();

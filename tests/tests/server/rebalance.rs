@@ -15,15 +15,15 @@ fn returning_node() -> Case {
 
 /// Returns the number of tunnels on each node.
 fn held(run: &Run) -> Vec<usize> {
-    let nodes = run.cast.alive().filter(|life| life.member.role == Role::Node);
+    let nodes = run.instances.alive().filter(|instance| instance.member.role == Role::Node);
     let mut nodes: Vec<_> = nodes.collect();
-    nodes.sort_by_key(|life| life.member);
-    let count = |seat| {
-        let routes = run.world.host::<Node>(seat).routes();
+    nodes.sort_by_key(|instance| instance.member);
+    let count = |machine| {
+        let routes = run.world.host::<Node>(machine).routes();
         let upstreams = routes.iter().flat_map(|(_, upstreams)| upstreams);
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
     };
-    nodes.into_iter().map(|life| count(life.seats[0])).collect()
+    nodes.into_iter().map(|instance| count(instance.machines[0])).collect()
 }
 
 #[test]
@@ -31,8 +31,8 @@ fn restarted_node_regains_its_share_of_agents() {
     let case = returning_node();
     let tunnels = case.shape.agents * case.shape.tunnels;
     let mut run = Run::new(case, Trace::default());
-    run.disturb();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("a violation"));
+    run.run_fault_phase();
+    assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     let held = held(&run);
     let all: usize = held.iter().sum();
     assert!(
@@ -49,7 +49,7 @@ fn restarted_node_regains_its_share_of_agents() {
         .notes()
         .iter()
         .filter(|(_, _, note)| who(note))
-        .map(|(_, seat, _)| seat)
+        .map(|(_, machine, _)| machine)
         .collect();
     assert_eq!(said.len(), 2, "both other nodes asked agents to move");
 }
@@ -59,7 +59,7 @@ fn balanced_cluster_moves_no_agents() {
     let mut case = returning_node();
     case.faults.clear();
     let mut run = Run::new(case, Trace::default());
-    run.disturb();
+    run.run_fault_phase();
     let moved =
         run.world.notes().iter().any(|(_, _, note)| matches!(note, Note::Rebalancing { .. }));
     assert!(!moved, "{:?}", held(&run));

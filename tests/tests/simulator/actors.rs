@@ -4,7 +4,7 @@ mod scene;
 
 use core::time::Duration;
 use pico_core::Seed;
-use pico_sim::actors::{Defect, End, Orders, Outcome, Plan, Target, Workload};
+use pico_sim::actors::{ClientConfig, Defect, End, Outcome, Plan, Target, Workload};
 use pico_sim::case::{Kind, Load, Span};
 use scene::Weather::{Calm, Rough};
 use scene::{Play, Scene, is_planned};
@@ -22,7 +22,7 @@ fn only(kinds: &[Kind]) -> Load {
 
 /// Asserts that every request finished exactly once and as planned, and that no service received
 /// wrong data.
-fn judge_calm(number: u64, play: &Play) {
+fn check_without_faults(number: u64, play: &Play) {
     let mut ended: BTreeMap<u64, usize> = BTreeMap::new();
     for record in play.records() {
         *ended.entry(record.id).or_default() += 1;
@@ -49,7 +49,7 @@ fn judge_calm(number: u64, play: &Play) {
 
 /// Asserts that every request finished exactly once, and that no wrong data arrived unless it was
 /// planned.
-fn judge_rough(number: u64, play: &Play) {
+fn check_with_faults(number: u64, play: &Play) {
     let ended: BTreeSet<u64> = play.records().iter().map(|record| record.id).collect();
     assert_eq!(play.records().len() as u64, REQUESTS, "seed {number}");
     assert_eq!(ended.len() as u64, REQUESTS, "seed {number}");
@@ -70,7 +70,7 @@ fn all_request_kinds_end_as_planned_without_faults() {
     let (mut seen, mut unlucky) = (BTreeSet::new(), 0);
     for number in 0..100 {
         let play = Scene::new(load(), Calm).play(number);
-        judge_calm(number, &play);
+        check_without_faults(number, &play);
         assert_eq!(play.world.net().open(), 0, "seed {number}");
         for record in play.records() {
             seen.extend(play.work.plan(record.id).kinds.iter().copied());
@@ -86,7 +86,7 @@ fn each_request_kind_ends_as_planned_in_isolation() {
     for (number, kind) in (0..).zip(Kind::ALL) {
         let load = Load { requests: 300, ..only(&[kind]) };
         let play = Scene::new(load, Calm).play(number);
-        judge_calm(number, &play);
+        check_without_faults(number, &play);
         let met = play.records().iter().filter(|r| play.work.plan(r.id).is(kind)).count();
         assert!(met > 0, "{kind:?}");
     }
@@ -98,7 +98,7 @@ fn open_loop_requests_start_on_schedule() {
         let every = Duration::from_millis(20);
         let load = Load { every: Span(every), ..load() };
         let play = Scene::new(load, Calm).play(number);
-        judge_calm(number, &play);
+        check_without_faults(number, &play);
         for record in play.records() {
             let due = pico_core::Instant::ZERO
                 + every * u32::try_from(record.id).expect("the request ID fits in a u32");
@@ -115,7 +115,7 @@ fn requests_finish_without_corruption_under_faults() {
         let named = number % 2 == 0;
         let play = Scene { named, ..Scene::new(load(), Rough(6)) }.play(number);
         hits += play.world.net().counts().hits;
-        judge_rough(number, &play);
+        check_with_faults(number, &play);
         let name =
             |outcome: &Outcome| format!("{outcome:?}").split([' ', '(']).next().map(str::to_owned);
         outcomes.extend(play.records().iter().filter_map(|record| name(&record.outcome)));
@@ -129,10 +129,10 @@ fn requests_end_as_planned_through_a_load_balancer() {
     for number in 0..100 {
         let scene = Scene { balanced: true, ..Scene::new(load(), Calm) };
         let play = scene.play(number);
-        judge_calm(number, &play);
-        let passages = play.balancer().passages();
-        assert!(passages.iter().all(|passage| passage.made && passage.dials.len() == 1));
-        let nodes: BTreeSet<usize> = passages.iter().map(|p| p.dials[0].0).collect();
+        check_without_faults(number, &play);
+        let proxied_conns = play.balancer().proxied_conns();
+        assert!(proxied_conns.iter().all(|proxied| proxied.made && proxied.dials.len() == 1));
+        let nodes: BTreeSet<usize> = proxied_conns.iter().map(|p| p.dials[0].0).collect();
         assert_eq!(nodes.len(), 2, "seed {number}: connections are assigned round-robin");
     }
 }
@@ -141,7 +141,7 @@ fn requests_end_as_planned_through_a_load_balancer() {
 fn requests_through_a_load_balancer_finish_without_corruption_under_faults() {
     for number in 0..200 {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(10)) }.play(number);
-        judge_rough(number, &play);
+        check_with_faults(number, &play);
     }
 }
 
@@ -155,14 +155,14 @@ fn load_balancer_removes_an_unready_node_after_a_delay_and_restores_it() {
     };
     assert_eq!(after(&mut play, 0), [true, true]);
     let door = play.doors[1];
-    play.world.tell(door, true);
+    play.world.send(door, true);
     assert_eq!(
         after(&mut play, 2_500),
         [true, true],
         "the load balancer removes a node only after a delay"
     );
     assert_eq!(after(&mut play, 3_000), [true, false]);
-    play.world.tell(door, false);
+    play.world.send(door, false);
     assert_eq!(after(&mut play, 1_500), [true, true]);
 }
 
@@ -171,8 +171,8 @@ fn load_balancer_tries_another_node_after_a_failed_connect() {
     let mut again = 0;
     for number in 0..60 {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(40)) }.play(number);
-        let passages = play.balancer().passages().iter();
-        again += passages.filter(|passage| passage.dials.len() == 2 && passage.made).count();
+        let proxied_conns = play.balancer().proxied_conns().iter();
+        again += proxied_conns.filter(|proxied| proxied.dials.len() == 2 && proxied.made).count();
     }
     assert!(again > 5, "{again} connections were made at the second node");
 }
@@ -223,7 +223,7 @@ fn disabling_a_request_kind_does_not_change_other_plans() {
 fn dropping_a_request_does_not_reassign_other_requests() {
     let ids = |load: &Load, share| {
         let work = Workload::new(Seed::from_u64(1), vec!["one".into()], load.clone());
-        Orders::new(work, false, (share, 3), 2, Target::Addresses(Vec::new())).ids
+        ClientConfig::new(work, false, (share, 3), 2, Target::Addresses(Vec::new())).ids
     };
     let dropped = Load { only: (0..REQUESTS).filter(|id| *id != 7).collect(), ..load() };
     for share in 0..3 {

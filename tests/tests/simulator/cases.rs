@@ -5,7 +5,7 @@ use pico_sim::case::{Case, Fault, Member, Shape, Span, Swarm};
 #[test]
 fn case_round_trips_through_yaml() {
     for seed in 0..300 {
-        let case = Case::swarm(seed, &Swarm::rough());
+        let case = Case::swarm(seed, &Swarm::with_faults());
         let text = case.text();
         let read =
             Case::parse(&text).unwrap_or_else(|error| panic!("seed {seed}: {error}\n{text}"));
@@ -15,7 +15,7 @@ fn case_round_trips_through_yaml() {
 
 #[test]
 fn generated_case_is_determined_by_its_seed() {
-    let draw = |seed| Case::swarm(seed, &Swarm::rough());
+    let draw = |seed| Case::swarm(seed, &Swarm::with_faults());
     assert_eq!(draw(7), draw(7));
     assert_ne!(Case { seed: 0, ..draw(7) }, Case { seed: 0, ..draw(8) });
 }
@@ -24,7 +24,7 @@ fn generated_case_is_determined_by_its_seed() {
 fn swarm_generates_every_kind_of_fault() {
     let mut drawn = std::collections::BTreeSet::new();
     for seed in 0..500 {
-        for fault in Case::swarm(seed, &Swarm::rough()).faults {
+        for fault in Case::swarm(seed, &Swarm::with_faults()).faults {
             drawn.insert(format!("{fault:?}").split(' ').next().unwrap_or_default().to_owned());
         }
     }
@@ -75,7 +75,7 @@ fn invalid_case_is_rejected_with_the_reason() {
 fn selectors_match_single_hosts_and_groups() {
     let shape = Shape { zones: 2, balancer: true, ..Shape::default() };
     let of = |who: &str| {
-        let hosts = shape.hosts().into_iter().filter(|host| shape.means(who, *host));
+        let hosts = shape.hosts().into_iter().filter(|host| shape.selects(who, *host));
         hosts.map(Member::name).collect::<Vec<_>>().join(" ")
     };
     assert_eq!(of("agent-1"), "agent-1");
@@ -89,7 +89,7 @@ fn selectors_match_single_hosts_and_groups() {
 fn most_generated_faults_start_after_the_warm_up() {
     let (mut before, mut behind) = (0, 0);
     for seed in 0..500 {
-        let case = Case::swarm(seed, &Swarm::rough());
+        let case = Case::swarm(seed, &Swarm::with_faults());
         for at in case.faults.iter().filter_map(Fault::at) {
             assert!(at < case.heal, "seed {seed}");
             *(if at < case.warm_up { &mut before } else { &mut behind }) += 1;

@@ -27,7 +27,7 @@ fn json(output: &Output) -> Vec<Value> {
 }
 
 /// Returns the path of a temporary file. `name` must be unique among these tests.
-fn place(name: &str) -> PathBuf {
+fn temp_file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("sim-command-{name}"))
 }
 
@@ -37,8 +37,8 @@ fn as_text(path: &Path) -> &str {
 
 /// Writes a case that always violates an invariant, because its network is too slow to deliver
 /// request headers within the timeout. Returns the file's path.
-fn hopeless(name: &str) -> PathBuf {
-    let path = place(name);
+fn failing_case(name: &str) -> PathBuf {
+    let path = temp_file(name);
     let case = "seed: 5\nshape: { agents: 2, endpoints: 1, clients: 1 }\n\
                 load: { requests: 9, late: 3, kinds: [] }\nheal: 5s\n\
                 link: { rate: 20 }\n\
@@ -53,8 +53,8 @@ fn hopeless(name: &str) -> PathBuf {
 fn run_without_violations_prints_a_summary_and_exits_with_0() {
     let output = sim(&["run", "--scenario", "calm", "--for", "3s"]);
     assert_eq!(code(&output), 0, "{output:?}");
-    let said = text(&output.stdout);
-    assert!(said.contains("all invariants held") && said.contains("complete"), "{said}");
+    let stdout = text(&output.stdout);
+    assert!(stdout.contains("all invariants held") && stdout.contains("complete"), "{stdout}");
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn run_with_json_prints_one_object() {
 
 #[test]
 fn a_saved_case_replays_to_the_same_hash() {
-    let file = place("saved.yaml");
+    let file = temp_file("saved.yaml");
     let drawn =
         sim(&["run", "--seed", "4", "--set", "link.loss=0.02", "-o", as_text(&file), "--json"]);
     let replayed = sim(&["replay", as_text(&file), "--json"]);
@@ -90,19 +90,19 @@ fn a_saved_case_replays_to_the_same_hash() {
 
 #[test]
 fn violation_exits_with_1_and_prints_the_replay_command() {
-    let file = hopeless("broken.yaml");
+    let file = failing_case("broken.yaml");
     let output = sim(&["replay", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
-    let said = text(&output.stdout);
+    let stdout = text(&output.stdout);
     let replay = format!("replay:  pico-sim replay {}", as_text(&file));
     for part in ["seed 5", "revision ", "invariant 6 (answered) violated at ", &replay] {
-        assert!(said.contains(part), "{part:?} is missing in: {said}");
+        assert!(stdout.contains(part), "{part:?} is missing in: {stdout}");
     }
 }
 
 #[test]
 fn shrunk_case_violates_the_same_invariant() {
-    let (file, small) = (hopeless("large.yaml"), place("small.yaml"));
+    let (file, small) = (failing_case("large.yaml"), temp_file("small.yaml"));
     let output =
         sim(&["shrink", as_text(&file), "-o", as_text(&small), "--budget", "90", "--json"]);
     assert_eq!(code(&output), 1, "{output:?}");
@@ -135,10 +135,10 @@ fn swarm_stops_at_the_first_violation_and_prints_its_seed() {
     let arguments = ["swarm", "--seeds", "7..9999", "--set", "link.rate=20", "--jobs", "2"];
     let output = sim(&[&arguments[..], &["--faults", "off"]].concat());
     assert_eq!(code(&output), 1, "{output:?}");
-    let said = text(&output.stdout);
-    assert!(said.contains("pico-sim run --seed "), "{said}");
-    assert!(said.contains("--faults off --set link.rate=20"), "{said}");
-    assert!(said.trim_end().ends_with(", 1 with violations"), "{said}");
+    let stdout = text(&output.stdout);
+    assert!(stdout.contains("pico-sim run --seed "), "{stdout}");
+    assert!(stdout.contains("--faults off --set link.rate=20"), "{stdout}");
+    assert!(stdout.trim_end().ends_with(", 1 with violations"), "{stdout}");
 }
 
 #[test]
@@ -146,30 +146,33 @@ fn explain_traces_a_request_concisely() {
     let story = ["explain", "--scenario", "calm", "--for", "3s", "--request", "2"];
     let output = sim(&story);
     assert_eq!(code(&output), 0, "{output:?}");
-    let said = text(&output.stdout);
-    assert!(said.contains("what happened to request 2"), "{said}");
+    let stdout = text(&output.stdout);
+    assert!(stdout.contains("what happened to request 2"), "{stdout}");
     // The output follows the request from client to node, agent and service, with each line's
     // cause.
     for part in ["client-", "node-0", "agent-", "service-", "HTTP/1.1\"", "  ["] {
-        assert!(said.contains(part), "{part:?} is missing in: {said}");
+        assert!(stdout.contains(part), "{part:?} is missing in: {stdout}");
     }
-    assert!(said.lines().count() < 90, "{said}");
+    assert!(stdout.lines().count() < 90, "{stdout}");
     let object = &json(&sim(&[&story[..], &["--json"]].concat()))[0];
     assert!(object["lines"].as_array().is_some_and(|lines| lines.len() > 8), "{object}");
 }
 
 #[test]
 fn explain_traces_the_request_of_a_violation() {
-    let file = hopeless("told.yaml");
+    let file = failing_case("told.yaml");
     let output = sim(&["explain", as_text(&file)]);
     assert_eq!(code(&output), 1, "{output:?}");
-    let said = text(&output.stdout);
-    assert!(said.contains("invariant 6 (answered)") && said.contains("\nrequest\n"), "{said}");
+    let stdout = text(&output.stdout);
+    assert!(
+        stdout.contains("invariant 6 (answered)") && stdout.contains("\nrequest\n"),
+        "{stdout}"
+    );
 }
 
 #[test]
 fn report_is_a_self_contained_html_page() {
-    let page = place("report.html");
+    let page = temp_file("report.html");
     let output = sim(&["report", "--seed", "6", "-o", as_text(&page), "--json"]);
     assert_eq!(json(&output)[0]["seed"], 6);
     let html = std::fs::read_to_string(&page).expect("the report was written");
@@ -275,7 +278,7 @@ fn scenarios_command_lists_the_built_in_scenarios() {
 
 #[test]
 fn usage_error_prints_one_line_and_exits_with_2() {
-    let bad = place("bad.yaml");
+    let bad = temp_file("bad.yaml");
     std::fs::write(&bad, "seed: 1\nfaults:\n  - fault: flood\n")
         .expect("the case file can be written");
     let bad = as_text(&bad);
@@ -307,30 +310,34 @@ fn usage_error_prints_one_line_and_exits_with_2() {
         let output = sim(arguments);
         assert_eq!(code(&output), 2, "{arguments:?}: {output:?}");
         // Ignore the progress lines that a slow run prints.
-        let said = text(&output.stderr);
-        let said = said.lines().filter(|line| !line.ends_with(" per second")).collect::<Vec<_>>();
-        let said = said.join("\n");
-        assert_eq!(said.lines().count(), 1, "{arguments:?}: {said}");
-        assert!(said.starts_with("pico-sim: ") && said.contains(why), "{arguments:?}: {said}");
+        let stdout = text(&output.stderr);
+        let stdout =
+            stdout.lines().filter(|line| !line.ends_with(" per second")).collect::<Vec<_>>();
+        let stdout = stdout.join("\n");
+        assert_eq!(stdout.lines().count(), 1, "{arguments:?}: {stdout}");
+        assert!(
+            stdout.starts_with("pico-sim: ") && stdout.contains(why),
+            "{arguments:?}: {stdout}"
+        );
         assert!(output.stdout.is_empty(), "{arguments:?}: {output:?}");
     }
 }
 
 /// Runs a command twice and returns its text output and its `--json` output.
 fn both(arguments: &[&str]) -> (String, Value) {
-    let said = text(&sim(arguments).stdout);
+    let stdout = text(&sim(arguments).stdout);
     let object = json(&sim(&[arguments, &["--json"]].concat())).remove(0);
-    (said, object)
+    (stdout, object)
 }
 
 #[test]
 fn summary_reports_requests_before_during_and_after_a_zone_loss() {
-    let (said, object) = both(&["run", "--scenario", "zone-loss"]);
+    let (stdout, object) = both(&["run", "--scenario", "zone-loss"]);
     for part in ["before the faults", "during the faults", "after the faults", "over 1 s"] {
-        assert!(said.contains(part), "{part:?} is missing in: {said}");
+        assert!(stdout.contains(part), "{part:?} is missing in: {stdout}");
     }
-    assert!(said.contains("faults from 30.0 s to 90.0 s"), "{said}");
-    assert!(said.contains("agent or node: zone-1 "), "{said}");
+    assert!(stdout.contains("faults from 30.0 s to 90.0 s"), "{stdout}");
+    assert!(stdout.contains("agent or node: zone-1 "), "{stdout}");
     let phases = object["phases"].as_array().expect("a list");
     let [before, during, after] = &phases[..] else { panic!("{object}") };
     let longest = |phase: &Value| phase["took_s"]["longest"].as_f64().expect("a number");
@@ -344,11 +351,11 @@ fn summary_reports_requests_before_during_and_after_a_zone_loss() {
 
 #[test]
 fn summary_reports_reconnection_time_and_tunnel_distribution() {
-    let (said, object) = both(&["run", "--scenario", "node-loss"]);
-    assert!(said.contains("node-1 died at 40.0 s with "), "{said}");
+    let (stdout, object) = both(&["run", "--scenario", "node-loss"]);
+    assert!(stdout.contains("node-1 died at 40.0 s with "), "{stdout}");
     assert!(
-        said.contains("the last reconnected ") && said.contains("5 nodes at the end"),
-        "{said}"
+        stdout.contains("the last reconnected ") && stdout.contains("5 nodes at the end"),
+        "{stdout}"
     );
     let [gone] = &object["returns"].as_array().expect("a list")[..] else { panic!("{object}") };
     assert_eq!((&gone["node"], &gone["told"]), (&"node-1".into(), &false.into()));
@@ -372,8 +379,8 @@ fn rolling_restart_covers_all_nodes_of_a_resized_cluster() {
 
 #[test]
 fn summary_omits_latencies_if_there_are_no_requests() {
-    let (said, object) = both(&["run", "--scenario", "bad-link", "--gossip"]);
-    assert!(said.starts_with("0 requests ") && !said.contains(" ms"), "{said}");
+    let (stdout, object) = both(&["run", "--scenario", "bad-link", "--gossip"]);
+    assert!(stdout.starts_with("0 requests ") && !stdout.contains(" ms"), "{stdout}");
     assert_eq!(object["took_s"]["median"], Value::Null);
 }
 
@@ -382,12 +389,16 @@ fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     let explain = ["explain", "--scenario", "zone-loss", "--request"];
     // Find a request that was sent just after the zone failed and was retried.
     let again = (330..400).map(|number: u32| number.to_string()).find(|number| {
-        let said = sim(&[&explain[..], &[number]].concat()).stdout;
-        let said = String::from_utf8_lossy(&said);
-        said.matches(" forwarded it to ").count() == 2 && said.contains("response from service-0/0")
+        let stdout = sim(&[&explain[..], &[number]].concat()).stdout;
+        let stdout = String::from_utf8_lossy(&stdout);
+        stdout.matches(" forwarded it to ").count() == 2
+            && stdout.contains("response from service-0/0")
     });
-    let (said, object) = both(&[&explain[..], &[&again.expect("the value exists")]].concat());
-    assert!(said.contains("zone-1 loses power") && said.contains("closed the tunnel"), "{said}");
+    let (stdout, object) = both(&[&explain[..], &[&again.expect("the value exists")]].concat());
+    assert!(
+        stdout.contains("zone-1 loses power") && stdout.contains("closed the tunnel"),
+        "{stdout}"
+    );
     let lines = object["lines"].as_array().expect("a list");
     let last = lines
         .iter()
@@ -403,17 +414,17 @@ fn explanation_shows_the_hops_faults_and_causes_of_a_request() {
     for who in ["agent-0", "service-0", "node-0/"] {
         assert!(
             whos.iter().any(|one| one.starts_with(who)),
-            "{who} is not on the way back {whos:?}: {said}"
+            "{who} is not on the way back {whos:?}: {stdout}"
         );
     }
 }
 
 #[test]
 fn violation_includes_debug_output_only_with_trace() {
-    let file = hopeless("words.yaml");
-    let (said, object) = both(&["replay", as_text(&file)]);
+    let file = failing_case("words.yaml");
+    let (stdout, object) = both(&["replay", as_text(&file)]);
     let detail = object["broken"]["detail"].as_str().expect("text");
-    for text in [said.as_str(), detail] {
+    for text in [stdout.as_str(), detail] {
         assert!(text.contains("got ") && text.contains("planned: "), "{text}");
         assert!(!text.contains(" { ") && !text.contains("Plan"), "{text}");
     }
@@ -430,7 +441,7 @@ fn set_option_accepts_yaml_lists() {
 
 #[test]
 fn case_file_error_names_the_key_and_no_rust_types() {
-    let bad = place("key.yaml");
+    let bad = temp_file("key.yaml");
     for (case, key) in [
         ("load: { requests: many }\n", "load.requests: "),
         ("shape: 3\n", "shape: "),
@@ -442,11 +453,11 @@ fn case_file_error_names_the_key_and_no_rust_types() {
     ] {
         std::fs::write(&bad, case).expect("the case file can be written");
         let output = sim(&["replay", as_text(&bad)]);
-        let said = text(&output.stderr);
-        assert_eq!((code(&output), said.lines().count()), (2, 1), "{said}");
-        assert!(said.contains(key), "{key}: {said}");
+        let stdout = text(&output.stderr);
+        assert_eq!((code(&output), stdout.lines().count()), (2, 1), "{stdout}");
+        assert!(stdout.contains(key), "{key}: {stdout}");
         for word in ["u64", "struct", " { ", "Crash"] {
-            assert!(!said.contains(word), "{word}: {said}");
+            assert!(!stdout.contains(word), "{word}: {stdout}");
         }
     }
 }

@@ -14,7 +14,7 @@ fn swarm_reaches_every_coverage_point_without_violations() {
     // another node. The `rolling-nodes` scenario always does, so run it first.
     let rolling = scenario::find(Path::new("rolling-nodes")).expect("the scenario exists");
     let (run, all) = sometimes::play(rolling, Trace::default());
-    assert!(run.broken().is_none() && all.has(Point::DrainForwarded), "{all:?}");
+    assert!(run.violation().is_none() && all.has(Point::DrainForwarded), "{all:?}");
     let all = Mutex::new(all);
     let missed = || {
         let all = all.lock().expect("no other thread has panicked");
@@ -22,11 +22,12 @@ fn swarm_reaches_every_coverage_point_without_violations() {
     };
     let seeds = RARE.into_iter().chain(SEEDS.filter(|seed| !RARE.contains(seed)));
     effort::on_all_cores(seeds.take_while(|_| effort::is_full() || !missed().is_empty()), |seed| {
-        let (run, reached) = sometimes::play(Case::swarm(seed, &Swarm::rough()), Trace::default());
+        let (run, reached) =
+            sometimes::play(Case::swarm(seed, &Swarm::with_faults()), Trace::default());
         assert!(
-            run.broken().is_none(),
+            run.violation().is_none(),
             "seed {seed}: {}",
-            run.broken().expect("an invariant was violated")
+            run.violation().expect("an invariant was violated")
         );
         reached
             .points()
@@ -38,7 +39,7 @@ fn swarm_reaches_every_coverage_point_without_violations() {
 #[test]
 fn coverage_points_do_not_leak_between_runs() {
     sometimes::note(Point::NotStarted);
-    let calm = || Case::swarm(0, &Swarm::calm());
+    let calm = || Case::swarm(0, &Swarm::without_faults());
     let (_, one) = sometimes::play(calm(), Trace::default());
     let (_, two) = sometimes::play(calm(), Trace::default());
     assert_eq!(one, two);

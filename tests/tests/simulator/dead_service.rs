@@ -18,9 +18,9 @@ fn few_requests_fail_while_one_of_two_services_is_down() {
         let warm_up = Span::secs(11);
         let case = Case { seed, shape, load, warm_up, faults: vec![gone], ..Case::default() };
         let mut run = Run::new(case, Trace::default());
-        run.live();
-        let clients = run.cast.of(Role::Client).map(|life| life.seats[0]);
-        let records = clients.flat_map(|seat| run.world.host::<Client>(seat).records());
+        run.run_to_end();
+        let clients = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
+        let records = clients.flat_map(|machine| run.world.host::<Client>(machine).records());
         let refused = |outcome: &Outcome| matches!(outcome, Outcome::Error { code, .. } if code == "service_unreachable");
         failed += records.filter(|record| refused(&record.outcome)).count();
     }

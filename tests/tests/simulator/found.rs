@@ -18,9 +18,9 @@ fn invariants_hold_in_every_regression_case() {
         let case = Case::load(&path).unwrap_or_else(|error| panic!("{error}"));
         let run = Run::play(case, Trace::default());
         assert!(
-            run.broken().is_none(),
+            run.violation().is_none(),
             "{path:?}: {}",
-            run.broken().expect("an invariant was violated")
+            run.violation().expect("an invariant was violated")
         );
     });
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 
 fn play(case: Case) -> Run {
     let run = Run::play(case, Trace::default());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
+    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
     run
 }
 
@@ -22,12 +22,14 @@ fn scenario(name: &str) -> Case {
 #[test]
 fn outages_are_explained_and_reported_although_every_node_dies_in_turn() {
     let run = play(scenario("webhook"));
-    let life = run.cast.of(Role::Node).last().expect("the run has nodes");
-    let history = run.node(life).and_then(|node| node.history()).expect("the node keeps a history");
+    let instance = run.instances.of(Role::Node).last().expect("the run has nodes");
+    let history =
+        run.node(instance).and_then(|node| node.history()).expect("the node keeps a history");
     let reasons = ["agent_killed", "network_lost", "shutdown", "agent_killed"];
     for (index, reason) in reasons.into_iter().enumerate() {
         let id = format!("endpoint-{index}").parse().expect("the name is valid");
-        let found = json!(history.endpoint(run.world.local(life.process), &id, Window::default()));
+        let found =
+            json!(history.endpoint(run.world.local(instance.process), &id, Window::default()));
         let items = found["items"].as_array().expect("a list").iter().rev();
         let mut items = items.filter(|item| item["event"] == "disconnected");
         assert_eq!(items.next().map(|item| &item["reason"]), Some(&json!(reason)), "{found:#}");
@@ -47,7 +49,8 @@ fn outages_are_explained_and_reported_although_every_node_dies_in_turn() {
         // The last agent is back before the delay has passed.
         assert_eq!(events.collect::<Vec<_>>(), expected[..if index < 3 { 2 } else { 0 }]);
     }
-    let senders: BTreeSet<_> = run.webhook_attempts().iter().map(|attempt| attempt.seat).collect();
+    let senders: BTreeSet<_> =
+        run.webhook_attempts().iter().map(|attempt| attempt.machine).collect();
     assert!(senders.len() >= 2, "another node has taken over");
 }
 

@@ -8,14 +8,14 @@ use pico_sim::run::Run;
 /// Runs a case and asserts that no invariant is violated.
 pub(crate) fn play(case: Case) -> Run {
     let run = Run::play(case, Trace::recorded());
-    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
+    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
     run
 }
 
 /// Returns the clients' records of all requests in a run.
 pub(crate) fn records(run: &Run) -> Vec<&Record> {
-    let seats = run.cast.of(Role::Client).map(|life| life.seats[0]);
-    seats.flat_map(|seat| run.world.host::<Client>(seat).records()).collect()
+    let machines = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
+    machines.flat_map(|machine| run.world.host::<Client>(machine).records()).collect()
 }
 
 /// Returns whether a request received a complete response.

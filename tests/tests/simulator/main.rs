@@ -3,13 +3,13 @@
 mod acme;
 mod actors;
 mod cases;
+mod checkers;
 mod command;
 mod coverage;
 mod dead_service;
 mod found;
 mod history;
 mod installation;
-mod judges;
 mod kernel;
 mod kit;
 mod production_order;

@@ -7,7 +7,7 @@ use pico_sim::run::Run;
 use pico_sim::{effort, scenario};
 
 fn case(seed: u64) -> Case {
-    let mut swarm = Swarm::rough();
+    let mut swarm = Swarm::with_faults();
     swarm.most.production_order = true;
     Case::swarm(seed, &swarm)
 }
@@ -15,8 +15,8 @@ fn case(seed: u64) -> Case {
 #[test]
 fn all_invariants_hold_in_the_production_order() {
     effort::on_all_cores(0..effort::of(5, 100), |seed| {
-        if let Some(broken) = Run::play(case(seed), Trace::default()).broken() {
-            panic!("seed {seed}: {broken}");
+        if let Some(violation) = Run::play(case(seed), Trace::default()).violation() {
+            panic!("seed {seed}: {violation}");
         }
     });
 }

@@ -14,10 +14,10 @@ fn every_invariant_holds_in_every_scenario() {
     effort::on_all_cores(scenario::ALL.iter(), |scenario| {
         let run = Run::play(scenario.case(), Trace::default());
         assert!(
-            run.broken().is_none(),
+            run.violation().is_none(),
             "{}: {}",
             scenario.name,
-            run.broken().expect("an invariant was violated")
+            run.violation().expect("an invariant was violated")
         );
     });
 }
@@ -40,7 +40,7 @@ fn every_scenario_file_is_a_built_in_scenario() {
 /// by time.
 fn span(case: &Case, fault: &Fault) -> Option<(Duration, Duration)> {
     let hosts = case.shape.hosts();
-    let meant = |who: &str, host: &Member| case.shape.means(who, *host);
+    let meant = |who: &str, host: &Member| case.shape.selects(who, *host);
     let count = |who: &&str| hosts.iter().filter(|host| meant(who, host)).count();
     let last = fault.last_at(fault.names().iter().map(count).max().unwrap_or_default())?;
     let lasts = fault.lasts().or_else(|| fault.back()).unwrap_or_default();

@@ -5,7 +5,7 @@ use pico_sim::shrink::shrink;
 
 #[test]
 fn shrinking_keeps_only_what_the_failure_requires() {
-    let mut case = Case::swarm(3, &Swarm::rough());
+    let mut case = Case::swarm(3, &Swarm::with_faults());
     case.shape.agents = 3;
     case.shape.clients = 2;
     case.load.kinds = Kind::ALL.into_iter().collect();
@@ -45,7 +45,7 @@ fn shrinking_keeps_only_what_the_failure_requires() {
 
 #[test]
 fn shrinking_stops_at_its_budget() {
-    let case = Case::swarm(3, &Swarm::rough());
+    let case = Case::swarm(3, &Swarm::with_faults());
     let mut calls = 0;
     let shrunk = shrink(case, 7, |_| {
         calls += 1;

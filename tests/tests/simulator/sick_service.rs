@@ -18,8 +18,8 @@ fn scenario(name: &str) -> Case {
 
 fn live(case: Case) -> Run {
     let mut run = Run::new(case, Trace::default());
-    run.live();
-    assert!(run.broken().is_none(), "{}", run.broken().expect("an invariant was violated"));
+    run.run_to_end();
+    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
     run
 }
 

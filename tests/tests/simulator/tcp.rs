@@ -15,7 +15,7 @@ fn count(run: &Run, ids: impl Fn(u64) -> bool, outcome: &TcpOutcome) -> usize {
 #[test]
 fn bytes_arrive_complete_and_in_order_or_the_connection_is_reset() {
     effort::on_all_cores(0..effort::of(8_u64, 400), |seed| {
-        let swarm = if seed % 4 == 0 { Swarm::calm() } else { Swarm::rough() };
+        let swarm = if seed % 4 == 0 { Swarm::without_faults() } else { Swarm::with_faults() };
         let mut case = Case::swarm(
             seed,
             &swarm.of(1 + usize::try_from(seed % 3).expect("the value fits in a usize")),
@@ -28,9 +28,9 @@ fn bytes_arrive_complete_and_in_order_or_the_connection_is_reset() {
         let planned = case.load.requests + case.load.late;
         let run = Run::play(case, Trace::default());
         assert!(
-            run.broken().is_none(),
+            run.violation().is_none(),
             "seed {seed}: {}",
-            run.broken().expect("an invariant was violated")
+            run.violation().expect("an invariant was violated")
         );
         let clients = run.tcp_peers(Role::Client);
         assert_eq!(clients.map(|(_, it)| it.records().len() as u64).sum::<u64>(), planned);

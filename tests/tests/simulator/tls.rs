@@ -64,8 +64,8 @@ fn handshakes_above_the_port_limit_are_queued() {
     assert!(records(&play(case.clone())).into_iter().all(complete));
     case.heal = Span::secs(2);
     let mut run = Run::new(case, Trace::default());
-    let worker = run.cast.of(Role::Node).next().expect("the value exists").workers()[0];
-    run.disturb();
+    let worker = run.instances.of(Role::Node).next().expect("the value exists").workers()[0];
+    run.run_fault_phase();
     assert_eq!(run.world.handshakes(worker, Port::Proxy), HANDSHAKES);
 }
 

@@ -1,21 +1,21 @@
 //! An HTTP/1.1 client with several connections, each carrying sequential or pipelined requests.
 
+mod connection;
 mod dial;
-mod talk;
-mod visit;
+mod response;
 
 use super::addresses::Addresses;
 use super::client::GIVE_UP;
 use super::exchange::Exchange;
-use super::record::{Outcome, Record, Stray, Watch};
-use super::workload::Orders;
+use super::record::{ActorClock, Outcome, Record, Stray};
+use super::workload::ClientConfig;
 use crate::draw::Draw as _;
+use connection::{Connection, Exit};
 use core::time::Duration;
 use pico_core::host::{Action, App, Event, Input, Io, Raw};
 use pico_core::id::{AskId, ConnId};
 use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, VecDeque};
-use visit::{Exit, Visit};
 
 /// A simulated HTTP/1.1 client.
 ///
@@ -23,9 +23,9 @@ use visit::{Exit, Visit};
 /// on purpose, it closes gracefully: it sends a FIN and waits briefly for the peer's FIN.
 #[derive(Debug)]
 pub struct Http1Client {
-    orders: Orders,
+    config: ClientConfig,
     seed: Seed,
-    watch: Watch,
+    actor_clock: ActorClock,
     lanes: Vec<Lane>,
     /// Requests that wait for their scheduled start time. Used for open-loop load, in which
     /// requests start at a fixed rate.
@@ -63,25 +63,25 @@ pub enum Key {
 }
 
 impl Http1Client {
-    /// Creates a client that makes the requests in `orders`.
-    pub fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
-        let every = orders.work.load.every.0;
+    /// Creates a client that makes the requests in `config`.
+    pub fn new(actor_clock: ActorClock, seed: &Seed, config: ClientConfig) -> Self {
+        let every = config.work.load.every.0;
         let (mut lanes, mut due) = (Vec::new(), VecDeque::new());
         if every.is_zero() {
-            lanes.resize_with(orders.lanes, Lane::default);
-            for id in &orders.ids {
-                let place = orders.place(*id) % orders.lanes as u64;
+            lanes.resize_with(config.lanes, Lane::default);
+            for id in &config.ids {
+                let place = config.place(*id) % config.lanes as u64;
                 lanes[usize::try_from(place).expect("the value fits in a usize")]
                     .queue
                     .push_back(*id);
             }
         } else {
-            due.extend(&orders.ids);
+            due.extend(&config.ids);
         }
         let mut client = Self {
-            orders,
+            config,
             seed: seed.fork("client"),
-            watch,
+            actor_clock,
             lanes,
             due,
             waiting: VecDeque::new(),
@@ -91,7 +91,7 @@ impl Http1Client {
             records: Vec::new(),
             strays: Vec::new(),
         };
-        client.io.clock.advance(watch.local());
+        client.io.clock.advance(actor_clock.local());
         (0..client.lanes.len()).for_each(|lane| client.pause(lane));
         client.await_due();
         client
@@ -112,7 +112,7 @@ impl Http1Client {
         self.due.is_empty()
             && self.waiting.is_empty()
             && self.lanes.iter().all(|lane| lane.queue.is_empty())
-            && self.io.conns.iter().all(|(_, visit)| visit.in_flight.is_empty())
+            && self.io.conns.iter().all(|(_, connection)| connection.in_flight.is_empty())
     }
 
     /// Schedules the next request of a connection slot (lane) after a short random delay.
@@ -126,10 +126,10 @@ impl Http1Client {
 
     /// Sets the timer for the next request of a fixed-rate (open-loop) load.
     fn await_due(&mut self) {
-        let every = self.orders.work.load.every.0;
+        let every = self.config.work.load.every.0;
         if let Some(id) = self.due.front() {
-            let place = u32::try_from(self.orders.place(*id)).unwrap_or(u32::MAX);
-            let at = self.watch.local() + every.saturating_mul(place);
+            let place = u32::try_from(self.config.place(*id)).unwrap_or(u32::MAX);
+            let at = self.actor_clock.local() + every.saturating_mul(place);
             self.io.timers.set(Key::Due, at.max(self.io.clock.now()));
         } else {
             (0..self.lanes.len()).for_each(|lane| self.close_if_unneeded(lane));
@@ -162,11 +162,12 @@ impl Http1Client {
     /// Pipelines a request on a connection that allows it. Returns whether it was pipelined.
     fn try_pipeline(&mut self, id: u64, due: Instant) -> bool {
         let mut conns = self.lanes.iter().filter_map(|lane| lane.conn);
-        let can_pipeline =
-            |conn: &ConnId| self.io.conns.get(*conn).is_some_and(|visit| visit.can_pipeline());
+        let can_pipeline = |conn: &ConnId| {
+            self.io.conns.get(*conn).is_some_and(|connection| connection.can_pipeline())
+        };
         let Some(conn) = conns.find(can_pipeline) else { return false };
-        let plan = self.orders.work.plan(id);
-        if plan.is_tame() {
+        let plan = self.config.work.plan(id);
+        if plan.can_be_pipelined() {
             let now = self.io.clock.now();
             let dice = self.seed.fork_at("request", id).roll();
             self.enqueue(conn, Exchange::new(plan, dice, due, now));
@@ -183,7 +184,7 @@ impl Http1Client {
         if let Some((at, _)) = connected.or_else(|| lanes().next()) {
             return Some(at);
         }
-        if self.lanes.len() >= self.orders.lanes.max(OPEN_LOOP_LANES_MAX) {
+        if self.lanes.len() >= self.config.lanes.max(OPEN_LOOP_LANES_MAX) {
             return None;
         }
         self.lanes.push(Lane::default());
@@ -200,13 +201,13 @@ impl Http1Client {
     fn begin(&mut self, lane: usize, id: u64, due: Instant) {
         let now = self.io.clock.now();
         self.lanes[lane].busy = true;
-        let plan = self.orders.work.plan(id);
+        let plan = self.config.work.plan(id);
         let (follow, abort) = (plan.follow, plan.abort);
         let mut requests = vec![(id, plan)];
         while requests.len() <= follow
             && let Some(id) = self.lanes[lane].queue.front()
-            && let plan = self.orders.work.plan(*id)
-            && plan.is_tame()
+            && let plan = self.config.work.plan(*id)
+            && plan.can_be_pipelined()
         {
             requests.push((*id, plan));
             self.lanes[lane].queue.pop_front();
@@ -226,7 +227,7 @@ impl Http1Client {
     /// Marks a connection slot (lane) as idle and gives it the next request, if any.
     fn set_idle(&mut self, lane: usize) {
         self.lanes[lane].busy = false;
-        if self.orders.work.load.every.0.is_zero() {
+        if self.config.work.load.every.0.is_zero() {
             self.pause(lane);
         } else if let Some((id, due)) = self.waiting.pop_front() {
             self.begin(lane, id, due);
@@ -238,7 +239,7 @@ impl Http1Client {
 
 impl App for Http1Client {
     type Machine = Raw;
-    type Own = Visit;
+    type Own = Connection;
     type Key = Key;
     type Letter = ();
 
@@ -287,7 +288,7 @@ impl App for Http1Client {
     }
 
     fn room_for(&self, conn: ConnId) -> usize {
-        self.io.conns.get(conn).map_or(0, |visit| if visit.paused { 0 } else { ROOM })
+        self.io.conns.get(conn).map_or(0, |connection| if connection.paused { 0 } else { ROOM })
     }
 }
 

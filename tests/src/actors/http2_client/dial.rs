@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// The remote address of a connection, and the state of its connection attempts.
 #[derive(Debug, Default)]
-pub struct Way {
+pub struct Connection {
     /// Addresses that have not been tried yet.
     left: VecDeque<SocketAddr>,
     pub(super) tried: Vec<ConnId>,
@@ -23,8 +23,8 @@ pub struct Way {
 impl Http2Client {
     /// Starts a new connection.
     pub(super) fn connect(&mut self) {
-        let conn = self.reserve(Way::default());
-        match self.orders.to.clone() {
+        let conn = self.reserve(Connection::default());
+        match self.config.to.clone() {
             Target::Addresses(all) => self.dial_all(conn, all),
             Target::Name { host, port } => {
                 let ask = self.addresses.ask();
@@ -35,44 +35,44 @@ impl Http2Client {
         }
     }
 
-    fn reserve(&mut self, way: Way) -> ConnId {
+    fn reserve(&mut self, connection: Connection) -> ConnId {
         let http = http2::Machine::new(self.io.clock.now(), Arc::clone(&self.limits));
-        let conn = self.io.reserve(http, way);
+        let conn = self.io.reserve(http, connection);
         self.latest = Some(conn);
         conn
     }
 
     pub(super) fn dial_all(&mut self, conn: ConnId, all: Vec<SocketAddr>) {
         let left = self.addresses.order(self.io.clock.now(), all);
-        if let Some(way) = self.io.conns.get_mut(conn) {
-            way.left = left;
+        if let Some(connection) = self.io.conns.get_mut(conn) {
+            connection.left = left;
             self.dial(conn);
         }
     }
 
     fn dial(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
-        let Some(way) = self.io.conns.get_mut(conn) else { return };
-        let Some(to) = way.left.pop_front() else { return self.unreachable(conn) };
-        way.to = Some(to);
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let Some(to) = connection.left.pop_front() else { return self.unreachable(conn) };
+        connection.to = Some(to);
         let timeout = self.addresses.dial(now, to);
         self.io.timers.set(Key::Connect(conn), now + timeout);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: self.orders.wire });
+        self.io.actions.push_back(Action::Dial { conn, to, wire: self.config.wire });
     }
 
     /// Handles a failed connection attempt by trying the next address under a new connection ID.
     pub(super) fn unreachable(&mut self, conn: ConnId) {
         self.io.timers.clear(Key::Connect(conn));
         self.asks.retain(|_, asker| *asker != conn);
-        if self.io.conns.get(conn).is_some_and(|way| way.left.is_empty()) {
+        if self.io.conns.get(conn).is_some_and(|connection| connection.left.is_empty()) {
             for id in core::mem::take(&mut self.waiting) {
                 self.finish_request(id, Outcome::Unreachable);
             }
             self.io.forget(conn);
         } else if let Some(held) = self.io.forget(conn) {
-            let mut way = held.own;
-            way.tried.push(conn);
-            let conn = self.reserve(way);
+            let mut connection = held.own;
+            connection.tried.push(conn);
+            let conn = self.reserve(connection);
             self.dial(conn);
         }
     }

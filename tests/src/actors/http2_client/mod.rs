@@ -10,12 +10,12 @@ use super::addresses::Addresses;
 use super::body::Step;
 use super::client::GIVE_UP;
 use super::exchange::{ConnInfo, Exchange};
-use super::record::{Outcome, Record, Watch};
+use super::record::{ActorClock, Outcome, Record};
 use super::wire::Head;
-use super::workload::Orders;
+use super::workload::ClientConfig;
 use crate::draw::Draw as _;
 use core::time::Duration;
-use dial::Way;
+use dial::Connection;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, App, Input, Io};
 use pico_core::http2::{StreamId, client as http2};
@@ -30,9 +30,9 @@ use std::sync::Arc;
 /// responding. It retries requests that the node did not start processing.
 #[derive(Debug)]
 pub struct Http2Client {
-    orders: Orders,
+    config: ClientConfig,
     seed: Seed,
-    watch: Watch,
+    actor_clock: ActorClock,
     limits: Arc<Limits>,
     /// Requests that have not started yet.
     due: VecDeque<u64>,
@@ -72,8 +72,8 @@ pub enum Key {
 }
 
 impl Http2Client {
-    pub(super) fn new(watch: Watch, seed: &Seed, orders: Orders) -> Self {
-        let due = orders.ids.iter().copied().collect();
+    pub(super) fn new(actor_clock: ActorClock, seed: &Seed, config: ClientConfig) -> Self {
+        let due = config.ids.iter().copied().collect();
         let timeout = Duration::from_hours(1);
         // Make the protocol timeouts very long: the client has its own inactivity timeout.
         let limits = Arc::new(Limits {
@@ -84,9 +84,9 @@ impl Http2Client {
             ..Limits::default()
         });
         let mut client = Self {
-            orders,
+            config,
             seed: seed.fork("client"),
-            watch,
+            actor_clock,
             limits,
             due,
             waiting: VecDeque::new(),
@@ -98,7 +98,7 @@ impl Http2Client {
             latest: None,
             records: Vec::new(),
         };
-        client.io.clock.advance(watch.local());
+        client.io.clock.advance(actor_clock.local());
         client.await_due();
         client
     }
@@ -115,12 +115,12 @@ impl Http2Client {
     /// at its scheduled time. Otherwise it starts after a short random delay, once concurrency is
     /// below the limit.
     fn await_due(&mut self) {
-        let (now, every) = (self.io.clock.now(), self.orders.work.load.every.0);
+        let (now, every) = (self.io.clock.now(), self.config.work.load.every.0);
         let Some(id) = self.due.front().copied() else { return };
         let at = if !every.is_zero() {
-            let place = u32::try_from(self.orders.place(id)).unwrap_or(u32::MAX);
-            self.watch.local() + every.saturating_mul(place)
-        } else if self.calls.len() < self.orders.lanes * STREAMS_PER_LANE {
+            let place = u32::try_from(self.config.place(id)).unwrap_or(u32::MAX);
+            self.actor_clock.local() + every.saturating_mul(place)
+        } else if self.calls.len() < self.config.lanes * STREAMS_PER_LANE {
             let mut dice = self.seed.fork_at("pause", id).roll();
             let most = *dice.pick(&[0, 1, 100]);
             now + dice.span(Duration::ZERO, Duration::from_millis(most))
@@ -150,7 +150,7 @@ impl Http2Client {
 
     fn exchange(&self, id: u64, due: Instant, began: Instant) -> Exchange {
         let dice = self.seed.fork_at("request", id).roll();
-        Exchange::new(self.orders.work.plan(id), dice, due, began).with_http2()
+        Exchange::new(self.config.work.plan(id), dice, due, began).with_http2()
     }
 
     /// Assigns waiting requests to streams, opening a connection if none is usable.
@@ -173,8 +173,8 @@ impl Http2Client {
         let Some(call) = self.calls.get_mut(&id) else { return };
         call.at = Some((conn, stream));
         self.streams.insert((conn, stream), id);
-        let endpoint = self.orders.work.endpoint(&call.exchange.plan);
-        let head = call.exchange.http2_head(endpoint, &self.orders.credentials);
+        let endpoint = self.config.work.endpoint(&call.exchange.plan);
+        let head = call.exchange.http2_head(endpoint, &self.config.credentials);
         let (over, trailers) = (call.exchange.is_written(), call.exchange.trailers());
         let end = over && trailers.is_none();
         self.io.say(conn, http2::Input::Request { stream, head, end });
@@ -292,7 +292,7 @@ impl Http2Client {
 
     /// Records a request's outcome and releases its state.
     fn finish_request(&mut self, id: u64, outcome: Outcome) {
-        let (now, watch) = (self.io.clock.now(), self.watch);
+        let (now, actor_clock) = (self.io.clock.now(), self.actor_clock);
         let Some(mut call) = self.calls.remove(&id) else { return };
         for key in [Key::Write, Key::Read, Key::Abort, Key::GiveUp] {
             self.io.timers.clear(key(id));
@@ -304,17 +304,18 @@ impl Http2Client {
         let conn = call.at.map(|(conn, _)| conn).or(self.latest);
         let conn = conn.expect("starting a request creates a connection");
         call.exchange.shared = self.streams.keys().any(|(other, _)| *other == conn);
-        let way = self.io.conns.get_mut(conn);
-        let (tried, to) = way.map_or((Vec::new(), None), |way| (way.tried.clone(), way.to));
+        let connection = self.io.conns.get_mut(conn);
+        let (tried, to) = connection
+            .map_or((Vec::new(), None), |connection| (connection.tried.clone(), connection.to));
         let place = ConnInfo { conn, tried, to };
-        self.records.push(call.exchange.record(place, now, outcome, |at| watch.read(at)));
+        self.records.push(call.exchange.record(place, now, outcome, |at| actor_clock.read(at)));
         self.await_due();
     }
 }
 
 impl App for Http2Client {
     type Machine = http2::Machine;
-    type Own = Way;
+    type Own = Connection;
     type Key = Key;
     type Letter = ();
 
@@ -329,7 +330,7 @@ impl App for Http2Client {
     fn react(&mut self, input: Input<()>) {
         if let Input::Connected { conn, .. } = input {
             self.io.timers.clear(Key::Connect(conn));
-            if let Some(to) = self.io.conns.get(conn).and_then(|way| way.to) {
+            if let Some(to) = self.io.conns.get(conn).and_then(|connection| connection.to) {
                 self.addresses.mark_reachable(to);
             }
         } else if let Input::Unreachable { conn, .. } = input {
@@ -386,7 +387,7 @@ impl App for Http2Client {
         let id = match key {
             Key::Due => return self.begin(),
             Key::Connect(conn) => {
-                if let Some(to) = self.io.conns.get(conn).and_then(|way| way.to) {
+                if let Some(to) = self.io.conns.get(conn).and_then(|connection| connection.to) {
                     self.addresses.mark_timed_out(self.io.clock.now(), to);
                     self.io.actions.push_back(Action::Close(conn));
                 }

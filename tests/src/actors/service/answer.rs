@@ -28,7 +28,7 @@ impl Service {
 
     /// Starts sending the response, or fails on purpose, as the request's plan specifies.
     pub(super) fn answer(&mut self, conn: ConnId) {
-        let now = self.watch.read(self.io.clock.now());
+        let now = self.actor_clock.read(self.io.clock.now());
         let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job) else {
             return;
         };
@@ -38,8 +38,8 @@ impl Service {
             return;
         }
         if plan.is(Kind::ServiceCloses) {
-            let rude = plan.rude;
-            return self.abort_response(conn, rude);
+            let aborts_with_reset = plan.aborts_with_reset;
+            return self.abort_response(conn, aborts_with_reset);
         }
         self.arrivals[job.arrival].head = Some(now);
         if plan.is(Kind::ServiceBabbles) {
@@ -55,14 +55,14 @@ impl Service {
             // After an upgrade, the client keeps sending data, so the request is complete only when
             // the client's FIN arrives.
             job.complete = false;
-            if let Some(visit) = self.io.conns.get_mut(conn) {
-                visit.reader.upgrade();
+            if let Some(connection) = self.io.conns.get_mut(conn) {
+                connection.reader.upgrade();
             }
         }
         self.pump(conn);
         self.read(conn);
         // Process a FIN that arrived before the response started.
-        if self.io.conns.get(conn).is_some_and(|visit| visit.ended) {
+        if self.io.conns.get(conn).is_some_and(|connection| connection.ended) {
             self.eof(conn);
         }
     }
@@ -84,10 +84,10 @@ impl Service {
                 Step::Pause(pause) => self.io.timers.set(Key::Write(conn), now + pause),
                 // Delay the reset until the send buffer is empty, because a reset would discard
                 // unsent bytes.
-                Step::Cut if plan.rude && !outbox.is_empty() => break,
+                Step::Cut if plan.aborts_with_reset && !outbox.is_empty() => break,
                 Step::Cut => {
-                    let rude = plan.rude;
-                    return self.abort_response(conn, rude);
+                    let aborts_with_reset = plan.aborts_with_reset;
+                    return self.abort_response(conn, aborts_with_reset);
                 }
                 Step::Done => break,
             }
@@ -96,14 +96,16 @@ impl Service {
     }
 
     /// Aborts the response as planned, with a reset or a FIN.
-    fn abort_response(&mut self, conn: ConnId, rude: bool) {
+    fn abort_response(&mut self, conn: ConnId, aborts_with_reset: bool) {
         self.end(conn, End::Broke);
-        if rude { self.cut(conn) } else { self.leave(conn) }
+        if aborts_with_reset { self.cut(conn) } else { self.leave(conn) }
     }
 
     /// Handles the socket accepting `count` bytes.
     pub(super) fn sent(&mut self, conn: ConnId, count: usize) {
-        if let Some(job) = self.io.conns.get_mut(conn).and_then(|visit| visit.job.as_mut()) {
+        if let Some(job) =
+            self.io.conns.get_mut(conn).and_then(|connection| connection.job.as_mut())
+        {
             job.taken += count as u64;
             self.arrivals[job.arrival].sent = job.taken.min(job.put);
         }
@@ -113,11 +115,13 @@ impl Service {
     /// Finishes the current request if its response is fully sent, then starts the next one.
     pub(super) fn settle(&mut self, conn: ConnId) {
         self.tell(conn);
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        if visit.leaving && visit.ended {
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        if connection.leaving && connection.ended {
             return self.leave(conn);
         }
-        let Some(job) = visit.job.as_ref().filter(|job| job.is_written() && !visit.leaving) else {
+        let Some(job) =
+            connection.job.as_ref().filter(|job| job.is_written() && !connection.leaving)
+        else {
             return;
         };
         let (is_upgraded, complete, refused) = (job.is_upgraded(), job.complete, job.is_refused());
@@ -125,7 +129,8 @@ impl Service {
             // The service has sent all of its upgraded stream, so half-close.
             self.finish(conn);
         }
-        let sent = self.io.conns.get(conn).is_some_and(|visit| visit.machine.outbox.is_empty());
+        let sent =
+            self.io.conns.get(conn).is_some_and(|connection| connection.machine.outbox.is_empty());
         if sent && (complete || refused) {
             if self.defect == Defect::AnswersTwice && self.repeat(conn) {
                 return;
@@ -137,18 +142,23 @@ impl Service {
 
     /// Discards the finished request, then serves the next one or closes the connection.
     fn next(&mut self, conn: ConnId) {
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let Some(job) = visit.job.take() else { return };
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let Some(job) = connection.job.take() else { return };
         if job.is_upgraded() || job.plan.service_closes() || job.closes {
             return self.leave(conn);
         }
-        if let Some(held) = visit.held.take() {
-            visit.job = Some(held);
+        if let Some(held) = connection.held.take() {
+            connection.job = Some(held);
             return self.schedule_response(conn);
         }
         self.read(conn);
         // After the peer's FIN, no requests can follow those already buffered.
-        if self.io.conns.get(conn).is_some_and(|visit| visit.ended && visit.job.is_none()) {
+        if self
+            .io
+            .conns
+            .get(conn)
+            .is_some_and(|connection| connection.ended && connection.job.is_none())
+        {
             self.leave(conn);
         }
     }

@@ -21,7 +21,7 @@ impl Service {
     /// Responds immediately and closes the connection, if the request is a health check or the
     /// service is sick. Returns whether it has done so.
     pub(super) fn answer_by_health(&mut self, conn: ConnId, head: &Head) -> bool {
-        let now = self.watch.read(self.io.clock.now());
+        let now = self.actor_clock.read(self.io.clock.now());
         let (status, body) = if self.sick.iter().any(|period| period.contains(&now)) {
             ("503 Service Unavailable", format!("{{\"code\":\"{SICK}\"}}"))
         } else if head.target == HEALTH_PATH {
@@ -34,8 +34,8 @@ impl Service {
         let response = format!(
             "HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
         );
-        if let Some(visit) = self.io.conns.get_mut(conn) {
-            visit.machine.outbox.put(response.as_bytes());
+        if let Some(connection) = self.io.conns.get_mut(conn) {
+            connection.machine.outbox.put(response.as_bytes());
         }
         self.leave(conn);
         true

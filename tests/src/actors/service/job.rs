@@ -59,19 +59,19 @@ impl Job {
 
 impl Service {
     pub(super) fn received(&mut self, conn: ConnId, bytes: &[u8]) {
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        if !visit.leaving {
-            visit.reader.push(bytes);
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        if !connection.leaving {
+            connection.reader.push(bytes);
             self.read(conn);
         }
     }
 
     /// Processes the events that the parser has ready, up to the end of one request.
     pub(super) fn read(&mut self, conn: ConnId) {
-        while let Some(visit) = self.io.conns.get_mut(conn)
-            && !visit.leaving
-            && !visit.job.as_ref().is_some_and(|job| job.complete)
-            && let Some(event) = visit.reader.find()
+        while let Some(connection) = self.io.conns.get_mut(conn)
+            && !connection.leaving
+            && !connection.job.as_ref().is_some_and(|job| job.complete)
+            && let Some(event) = connection.reader.find()
         {
             match event {
                 Event::Head(head) if self.answer_by_health(conn, &head) => {}
@@ -93,12 +93,12 @@ impl Service {
         let id = id.and_then(|id| id.parse().ok()).unwrap_or(u64::MAX);
         let plan = self.work.plan(id);
         let arrival = self.arrivals.len();
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
         self.arrivals.push(Arrival {
             id,
             conn,
-            before: visit.served,
-            began: self.watch.read(now),
+            before: connection.served,
+            began: self.actor_clock.read(now),
             complete: None,
             head: None,
             ended: None,
@@ -115,12 +115,12 @@ impl Service {
             }),
             leaked: leaked(&head.fields, plan.is(Kind::Upgrade)),
         });
-        visit.served += 1;
+        connection.served += 1;
         let (early, expects) = (plan.is(Kind::Early), plan.is(Kind::Expects));
         let continue_at = now + plan.think;
         let mut flow = Flow::default();
         flow.wait(now);
-        visit.job = Some(Job {
+        connection.job = Some(Job {
             plan,
             dice: self.seed.fork_at("job", id).roll(),
             flow,
@@ -161,26 +161,26 @@ impl Service {
     /// Handles the end of a request message.
     fn complete(&mut self, conn: ConnId, trailers: &[(String, String)]) {
         let reorders = self.defect == Defect::Reorders;
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let Some(job) = visit.job.as_mut() else { return };
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let Some(job) = connection.job.as_mut() else { return };
         if job.plan.is_upgrade() {
             // An upgraded request is recorded as complete only when its FIN arrives.
             job.complete = true;
             return self.schedule_response(conn);
         }
         self.completed(conn, trailers);
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        if reorders && visit.held.is_none() && !visit.reader.rest().is_empty() {
-            visit.held = visit.job.take();
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        if reorders && connection.held.is_none() && !connection.reader.rest().is_empty() {
+            connection.held = connection.job.take();
             return;
         }
-        let early = visit.job.as_ref().is_some_and(|job| job.plan.is(Kind::Early));
+        let early = connection.job.as_ref().is_some_and(|job| job.plan.is(Kind::Early));
         if early { self.settle(conn) } else { self.schedule_response(conn) }
     }
 
     /// Records that the whole request arrived, and verifies its length and trailers.
     pub(super) fn completed(&mut self, conn: ConnId, trailers: &[(String, String)]) {
-        let at = self.watch.read(self.io.clock.now());
+        let at = self.actor_clock.read(self.io.clock.now());
         let Some(job) = self.io.conns.get_mut(conn).and_then(|v| v.job.as_mut()) else { return };
         job.complete = true;
         self.arrivals[job.arrival].complete = Some(at);
@@ -209,9 +209,9 @@ impl Service {
 
     /// Records the outcome of each request that is still in flight on a connection.
     pub(super) fn end(&mut self, conn: ConnId, end: End) {
-        let at = self.watch.read(self.io.clock.now());
-        let Some(visit) = self.io.conns.get(conn) else { return };
-        for job in visit.job.iter().chain(&visit.held) {
+        let at = self.actor_clock.read(self.io.clock.now());
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        for job in connection.job.iter().chain(&connection.held) {
             let arrival = &mut self.arrivals[job.arrival];
             if arrival.end == End::Open {
                 (arrival.end, arrival.ended) = (end, Some(at));
@@ -226,11 +226,11 @@ impl Service {
 
     /// Handles the peer's FIN.
     pub(super) fn eof(&mut self, conn: ConnId) {
-        let Some(visit) = self.io.conns.get(conn) else { return };
-        if visit.leaving {
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        if connection.leaving {
             return self.leave(conn);
         }
-        match &visit.job {
+        match &connection.job {
             None => self.leave(conn),
             Some(job) if job.is_upgraded() => {
                 self.completed(conn, &[]);
@@ -239,7 +239,7 @@ impl Service {
             // A half-close after a complete request is not an error. But if the service is scripted
             // never to respond, the FIN means that the peer gave up waiting.
             Some(job) if job.complete && !job.plan.is(Kind::ServiceHangs) => {}
-            Some(job) if job.is_written() && visit.machine.outbox.is_empty() => {
+            Some(job) if job.is_written() && connection.machine.outbox.is_empty() => {
                 self.end(conn, End::Answered);
                 self.leave(conn);
             }
@@ -280,7 +280,7 @@ fn head_mismatch(plan: &Plan, head: &Head) -> Option<String> {
 }
 
 /// Returns a connection's current request and send buffer, unless the connection is closing.
-pub(super) fn current_job(visit: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
-    let job = visit.own.job.as_mut().filter(|_| !visit.own.leaving)?;
-    Some((job, &mut visit.machine.outbox))
+pub(super) fn current_job(connection: &mut Held<Service>) -> Option<(&mut Job, &mut Outbox)> {
+    let job = connection.own.job.as_mut().filter(|_| !connection.own.leaving)?;
+    Some((job, &mut connection.machine.outbox))
 }

@@ -6,7 +6,7 @@ mod job;
 
 pub use health::{HEALTH_PATH, SICK};
 
-use super::record::{Arrival, Served, Watch};
+use super::record::{ActorClock, Arrival, ServiceId};
 use super::wire::Reader;
 use super::workload::Workload;
 use core::ops::Range;
@@ -19,14 +19,14 @@ use pico_core::{Instant, Seed};
 /// A simulated service that responds according to each request's plan and records every request.
 #[derive(Debug)]
 pub struct Service {
-    served: Served,
+    served: ServiceId,
     endpoint: usize,
     work: Workload,
     defect: Defect,
     /// The periods of simulation time in which the service fails all requests.
     sick: Vec<Range<Instant>>,
     seed: Seed,
-    watch: Watch,
+    actor_clock: ActorClock,
     io: Io<Self>,
     arrivals: Vec<Arrival>,
 }
@@ -49,7 +49,7 @@ pub enum Defect {
 
 /// The state of one connection to the service.
 #[derive(Debug)]
-pub struct Visit {
+pub struct Connection {
     reader: Reader,
     job: Option<Job>,
     /// Number of requests received on this connection.
@@ -72,9 +72,15 @@ pub enum Key {
 
 impl Service {
     /// Creates a service instance for the endpoint with index `endpoint`.
-    pub fn new(watch: Watch, seed: &Seed, work: Workload, served: Served, endpoint: usize) -> Self {
+    pub fn new(
+        actor_clock: ActorClock,
+        seed: &Seed,
+        work: Workload,
+        served: ServiceId,
+        endpoint: usize,
+    ) -> Self {
         let mut io = Io::default();
-        io.clock.advance(watch.local());
+        io.clock.advance(actor_clock.local());
         Self {
             served,
             endpoint,
@@ -82,7 +88,7 @@ impl Service {
             defect: Defect::None,
             sick: Vec::new(),
             seed: seed.fork("service"),
-            watch,
+            actor_clock,
             io,
             arrivals: Vec::new(),
         }
@@ -102,7 +108,7 @@ impl Service {
 
     /// Returns the name and restart count that identify this service process in the `X-Served`
     /// response header.
-    pub fn served(&self) -> &Served {
+    pub fn served(&self) -> &ServiceId {
         &self.served
     }
 
@@ -110,9 +116,9 @@ impl Service {
     fn leave(&mut self, conn: ConnId) {
         self.finish(conn);
         self.clear(conn);
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        visit.leaving = true;
-        if visit.ended && visit.machine.outbox.is_empty() {
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        connection.leaving = true;
+        if connection.ended && connection.machine.outbox.is_empty() {
             return self.cut(conn);
         }
         self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LINGER);
@@ -134,7 +140,7 @@ impl Service {
 
 impl App for Service {
     type Machine = Raw;
-    type Own = Visit;
+    type Own = Connection;
     type Key = Key;
     type Letter = ();
 
@@ -149,8 +155,9 @@ impl App for Service {
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
             let reader = Reader::requests();
-            let visit = Visit { reader, job: None, served: 0, leaving: false, held: None };
-            self.io.accept(conn, Raw::default(), visit);
+            let connection =
+                Connection { reader, job: None, served: 0, leaving: false, held: None };
+            self.io.accept(conn, Raw::default(), connection);
         }
     }
 

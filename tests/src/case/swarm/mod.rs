@@ -28,12 +28,12 @@ pub struct Swarm {
 
 impl Swarm {
     /// Returns bounds without injected faults. Clients and services can still misbehave.
-    pub fn calm() -> Self {
-        Self { faults: 0, ..Self::rough() }
+    pub fn without_faults() -> Self {
+        Self { faults: 0, ..Self::with_faults() }
     }
 
     /// Returns bounds that allow every kind of fault.
-    pub fn rough() -> Self {
+    pub fn with_faults() -> Self {
         let most =
             Shape { nodes: 16, workers: 3, endpoints: 3, lanes: 4, zones: 2, ..Shape::default() };
         Self { most, nodes: None, load: Load::default(), faults: 12, heal: Span::secs(60) }

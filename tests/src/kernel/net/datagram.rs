@@ -1,6 +1,6 @@
 //! Simulated UDP: each datagram can be lost, delayed, duplicated, reordered or corrupted.
 
-use super::{EventQueue, Net, SeatId};
+use super::{EventQueue, MachineId, Net};
 use crate::case::Traffic;
 use crate::draw::Draw as _;
 use crate::kernel::ProcessId;
@@ -31,7 +31,7 @@ pub(in crate::kernel) struct Datagram {
 
 /// A datagram captured from the simulated network.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Overheard {
+pub struct CapturedDatagram {
     /// The source address.
     pub from: SocketAddr,
     /// The destination address.
@@ -43,34 +43,34 @@ pub struct Overheard {
 impl Net {
     /// Starts capturing datagrams. Once the capture buffer is full, a sample of later datagrams
     /// replaces older entries.
-    pub(in crate::kernel) fn overhear(&mut self) {
-        self.overheard.get_or_insert_default();
+    pub(in crate::kernel) fn start_capture(&mut self) {
+        self.captured.get_or_insert_default();
     }
 
     /// Returns the captured datagrams.
-    pub fn overheard(&self) -> &[Overheard] {
-        self.overheard.as_deref().unwrap_or_default()
+    pub fn captured(&self) -> &[CapturedDatagram] {
+        self.captured.as_deref().unwrap_or_default()
     }
 
     fn capture(&mut self, datagram: &Datagram) {
         let count = usize::try_from(self.counts.datagrams).unwrap_or_default();
-        let Some(captured) = &mut self.overheard else { return };
+        let Some(captured) = &mut self.captured else { return };
         let Datagram { from, to, bytes, .. } = datagram;
-        let one = Overheard { from: *from, to: *to, bytes: Bytes::copy_from_slice(bytes) };
-        if captured.len() < OVERHEARD {
+        let one = CapturedDatagram { from: *from, to: *to, bytes: Bytes::copy_from_slice(bytes) };
+        if captured.len() < CAPTURED_MAX {
             captured.push(one);
-        } else if count.is_multiple_of(OVERHEARD_EVERY) {
-            captured[count / OVERHEARD_EVERY % OVERHEARD] = one;
+        } else if count.is_multiple_of(CAPTURE_EVERY) {
+            captured[count / CAPTURE_EVERY % CAPTURED_MAX] = one;
         }
     }
 
-    /// Binds a UDP socket, so that datagrams sent to `addr` reach the state machine with ID `seat`.
-    pub(in crate::kernel) fn bind(&mut self, addr: SocketAddr, seat: SeatId) {
-        self.bound.insert(addr, seat);
+    /// Binds a UDP socket, so that datagrams sent to `addr` reach the state machine with ID `machine`.
+    pub(in crate::kernel) fn bind(&mut self, addr: SocketAddr, machine: MachineId) {
+        self.bound.insert(addr, machine);
     }
 
     /// Returns the state machine that receives datagrams for `addr`.
-    pub(in crate::kernel) fn bound(&self, addr: SocketAddr) -> Option<SeatId> {
+    pub(in crate::kernel) fn bound(&self, addr: SocketAddr) -> Option<MachineId> {
         self.bound.get(&addr).copied()
     }
 
@@ -117,7 +117,7 @@ impl Net {
         let target = *self.ips.get(&datagram.to.ip())?;
         let way = self.path(process, target);
         let len = datagram.bytes.len();
-        let (wire, inside) = (*self.paths.wire(way, now), self.paths.is_inside(way));
+        let (wire, inside) = (*self.paths.wire(way, now), self.paths.is_loopback(way));
         let (mut rng, burst) = self.paths.datagram_rng(way);
         if inside {
             let land = self.paths.arrival(way, now, &mut rng);
@@ -146,6 +146,6 @@ impl Net {
 /// Maximum extra delay of a reordered datagram.
 const REORDER_MAX: Duration = Duration::from_millis(50);
 /// Maximum number of captured datagrams that are kept.
-const OVERHEARD: usize = 512;
+const CAPTURED_MAX: usize = 512;
 /// Once the capture buffer is full, one datagram in this many replaces an older entry.
-const OVERHEARD_EVERY: usize = 7;
+const CAPTURE_EVERY: usize = 7;

@@ -6,7 +6,7 @@ use super::path::PathId;
 use super::{ConnFaults, EventQueue, Key, Net, Rng, Socket};
 use crate::case::Way;
 use crate::kernel::world::Event;
-use crate::kernel::{ProcessId, SeatId};
+use crate::kernel::{MachineId, ProcessId};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
@@ -16,7 +16,7 @@ use pico_core::id::ConnId;
 /// A TCP connection attempt in progress.
 #[derive(Debug)]
 pub(super) struct Dial {
-    from: (SeatId, ConnId),
+    from: (MachineId, ConnId),
     process: ProcessId,
     peer: SocketAddr,
     to: SocketAddr,
@@ -40,8 +40,8 @@ pub(in crate::kernel) struct Dialling(Key);
 /// The result of a connection attempt.
 #[derive(Debug)]
 pub(in crate::kernel) enum DialOutcome {
-    Connected { seat: SeatId, conn: ConnId, socket: Socket, cause: u64 },
-    Unreachable { seat: SeatId, conn: ConnId, fault: Fault, cause: u64 },
+    Connected { machine: MachineId, conn: ConnId, socket: Socket, cause: u64 },
+    Unreachable { machine: MachineId, conn: ConnId, fault: Fault, cause: u64 },
 }
 
 impl Net {
@@ -49,7 +49,7 @@ impl Net {
     pub(in crate::kernel) fn dial(
         &mut self,
         now: Instant,
-        (process, from): (ProcessId, (SeatId, ConnId)),
+        (process, from): (ProcessId, (MachineId, ConnId)),
         to: SocketAddr,
         cause: u64,
         events: EventQueue<'_>,
@@ -171,13 +171,13 @@ impl Net {
             return None;
         };
         let found = self.links.get_mut(link.link)?;
-        let (seat, conn) = dial.from;
+        let (machine, conn) = dial.from;
         found.end_mut(Way::Up).owner = Some(dial.from);
         if dial.hit {
             self.hit(link.link);
         }
         self.complete(now, link, dial.cause, events);
-        Some(DialOutcome::Connected { seat, conn, socket: link, cause: dial.cause })
+        Some(DialOutcome::Connected { machine, conn, socket: link, cause: dial.cause })
     }
 
     /// Fails a connection attempt with "connection refused".
@@ -186,8 +186,8 @@ impl Net {
     }
 
     fn unreachable(&mut self, key: Key, fault: Fault) -> Option<DialOutcome> {
-        let Dial { from: (seat, conn), cause, .. } = self.dials.remove(key)?;
-        Some(DialOutcome::Unreachable { seat, conn, fault, cause })
+        let Dial { from: (machine, conn), cause, .. } = self.dials.remove(key)?;
+        Some(DialOutcome::Unreachable { machine, conn, fault, cause })
     }
 
     /// Returns the arrival time of a handshake packet sent now, or `None` if it is lost.

@@ -7,7 +7,7 @@ use crate::case::{Traffic, Way};
 use crate::draw::Draw as _;
 use crate::kernel::faults::ByteFault;
 use crate::kernel::world::Event;
-use crate::kernel::{ProcessId, SeatId};
+use crate::kernel::{MachineId, ProcessId};
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -40,7 +40,7 @@ pub(super) struct End {
     pub(super) process: ProcessId,
     /// The state machine that owns this socket. `None` before it is accepted and after it is
     /// closed.
-    pub(super) owner: Option<(SeatId, ConnId)>,
+    pub(super) owner: Option<(MachineId, ConnId)>,
     pub(super) open: bool,
     /// Whether the socket was closed abortively instead of with a FIN.
     pub(super) aborted: bool,
@@ -218,7 +218,7 @@ impl Link {
         self.hit
     }
 
-    pub(super) fn owners(&self) -> impl Iterator<Item = (SeatId, ConnId)> {
+    pub(super) fn owners(&self) -> impl Iterator<Item = (MachineId, ConnId)> {
         [self.dialler.owner, self.acceptor.owner].into_iter().flatten()
     }
 }

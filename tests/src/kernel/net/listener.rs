@@ -1,6 +1,6 @@
 //! Simulated listening sockets and their accept backlogs.
 
-use super::{Key, Net, SeatId, Socket};
+use super::{Key, MachineId, Net, Socket};
 use crate::draw::Draw as _;
 use crate::kernel::ProcessId;
 use crate::kernel::world::Event;
@@ -14,7 +14,7 @@ use pico_core::id::ConnId;
 pub(in crate::kernel) struct Listener {
     pub(super) process: ProcessId,
     port: Port,
-    seats: Vec<SeatId>,
+    machines: Vec<MachineId>,
     /// Number of connections in the backlog that have not been accepted yet.
     pub(super) waiting: usize,
 }
@@ -30,39 +30,42 @@ pub(in crate::kernel) struct Incoming {
 }
 
 impl Net {
-    /// Opens a listener at `addr`, shared by the state machines listed in `seats`.
+    /// Opens a listener at `addr`, shared by the state machines listed in `machines`.
     pub(in crate::kernel) fn listen(
         &mut self,
         process: ProcessId,
         addr: SocketAddr,
         port: Port,
-        seats: Vec<SeatId>,
+        machines: Vec<MachineId>,
     ) {
-        self.listeners.insert(addr, Listener { process, port, seats, waiting: 0 });
+        self.listeners.insert(addr, Listener { process, port, machines, waiting: 0 });
     }
 
     /// Stops a state machine from accepting on `port`, or on all ports if `port` is `None`.
-    pub(in crate::kernel) fn unlisten(&mut self, seat: SeatId, port: Option<Port>) {
+    pub(in crate::kernel) fn unlisten(&mut self, machine: MachineId, port: Option<Port>) {
         self.listeners.retain(|_, listener| {
             if port.is_none_or(|port| listener.port == port) {
-                listener.seats.retain(|other| *other != seat);
+                listener.machines.retain(|other| *other != machine);
             }
-            !listener.seats.is_empty()
+            !listener.machines.is_empty()
         });
     }
 
     /// Assigns an established connection to a random state machine among those sharing the
     /// listener.
-    pub(super) fn enqueue(&mut self, link: Key) -> Option<(SeatId, Incoming)> {
+    pub(super) fn enqueue(&mut self, link: Key) -> Option<(MachineId, Incoming)> {
         let found = self.links.get_mut(link)?;
         let listener = self.listeners.get(&found.to)?;
-        let seat = *found.up.rng.pick(&listener.seats);
+        let machine = *found.up.rng.pick(&listener.machines);
         let socket = Socket { link, way: crate::case::Way::Down };
-        Some((seat, Incoming { socket, peer: found.peer, port: listener.port, cause: found.cause }))
+        Some((
+            machine,
+            Incoming { socket, peer: found.peer, port: listener.port, cause: found.cause },
+        ))
     }
 
     /// Accepts a connection. `owner` is the accepting state machine and its ID for the connection.
-    pub(in crate::kernel) fn accept(&mut self, socket: Socket, owner: (SeatId, ConnId)) {
+    pub(in crate::kernel) fn accept(&mut self, socket: Socket, owner: (MachineId, ConnId)) {
         self.leave_queue(socket.link);
         let Some(link) = self.links.get_mut(socket.link) else { return };
         link.end_mut(socket.way).owner = Some(owner);

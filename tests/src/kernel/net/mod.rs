@@ -1,16 +1,16 @@
 //! The simulated network: paths with loss, latency and partitions, and TCP, UDP and DNS on top.
 
-mod alive;
+mod crash;
 mod datagram;
 mod dial;
-mod life;
+mod keepalive;
 mod link;
 mod listener;
 mod path;
 mod stream;
 
+pub use datagram::CapturedDatagram;
 pub(super) use datagram::Datagram;
-pub use datagram::Overheard;
 pub(super) use dial::{DialOutcome, Dialling};
 pub(super) use listener::{Incoming, Listener};
 pub(super) use stream::{Landed, Read, Socket};
@@ -20,7 +20,7 @@ use super::faults::{ConnFaults, DnsFault, Plan, Sides};
 use super::rng::Rng;
 use super::slab::{Key, Slab};
 use super::world::Event;
-use super::{ProcessId, SeatId};
+use super::{MachineId, ProcessId};
 use crate::case::{Answer, Case, Member};
 use crate::draw::Draw as _;
 use crate::hash::Table;
@@ -41,20 +41,20 @@ pub struct Net {
     links: Slab<Link>,
     dials: Slab<Dial>,
     listeners: BTreeMap<SocketAddr, Listener>,
-    bound: Table<SocketAddr, SeatId>,
+    bound: Table<SocketAddr, MachineId>,
     names: BTreeMap<String, Vec<IpAddr>>,
     /// The range of TCP window sizes, in bytes. Each direction of a connection gets a random size
     /// from this range.
     windows: (usize, usize),
     heal: Instant,
     rng: Rng,
-    hit: BTreeSet<(SeatId, ConnId)>,
+    hit: BTreeSet<(MachineId, ConnId)>,
     /// Indexes of the case's faults that have affected a connection or connection attempt.
     triggered_faults: BTreeSet<usize>,
-    peers: BTreeMap<(SeatId, ConnId), (SeatId, ConnId)>,
+    peers: BTreeMap<(MachineId, ConnId), (MachineId, ConnId)>,
     counts: Counts,
     /// Captured datagrams, or `None` if capture is off.
-    overheard: Option<Vec<Overheard>>,
+    captured: Option<Vec<CapturedDatagram>>,
 }
 
 /// Traffic and loss counters of the simulated network.
@@ -120,7 +120,7 @@ impl Net {
             triggered_faults: BTreeSet::new(),
             peers: BTreeMap::new(),
             counts: Counts::default(),
-            overheard: None,
+            captured: None,
         }
     }
 
@@ -183,12 +183,12 @@ impl Net {
     }
 
     /// Returns whether an injected fault or packet loss affected this connection.
-    pub fn was_hit(&self, seat: SeatId, conn: ConnId) -> bool {
-        self.hit.contains(&(seat, conn))
+    pub fn was_hit(&self, machine: MachineId, conn: ConnId) -> bool {
+        self.hit.contains(&(machine, conn))
     }
 
     /// Returns the indexes of the case's network and DNS faults that have had an effect.
-    pub fn felt(&self) -> BTreeSet<usize> {
+    pub fn triggered_faults(&self) -> BTreeSet<usize> {
         let dns_faults = self.hosts.iter().flat_map(|host| &host.dns_faults);
         let dns_faults = dns_faults
             .filter(|dns_fault| dns_fault.triggered.get())
@@ -202,13 +202,13 @@ impl Net {
     }
 
     /// Returns the peer's state machine and connection ID, if the connection was ever accepted.
-    pub fn other_end(&self, seat: SeatId, conn: ConnId) -> Option<(SeatId, ConnId)> {
-        self.peers.get(&(seat, conn)).copied()
+    pub fn other_end(&self, machine: MachineId, conn: ConnId) -> Option<(MachineId, ConnId)> {
+        self.peers.get(&(machine, conn)).copied()
     }
 
     /// Returns all connections of a state machine that were ever fully established and accepted.
-    pub fn conns_of(&self, seat: SeatId) -> impl Iterator<Item = ConnId> {
-        self.peers.keys().filter(move |(of, _)| *of == seat).map(|(_, conn)| *conn)
+    pub fn conns_of(&self, machine: MachineId) -> impl Iterator<Item = ConnId> {
+        self.peers.keys().filter(move |(of, _)| *of == machine).map(|(_, conn)| *conn)
     }
 
     /// Returns the traffic counters.

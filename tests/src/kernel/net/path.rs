@@ -335,7 +335,7 @@ impl Paths {
     }
 
     /// Returns whether this is a loopback path.
-    pub(super) fn is_inside(&self, id: PathId) -> bool {
+    pub(super) fn is_loopback(&self, id: PathId) -> bool {
         self.path(id).inside
     }
 }

@@ -8,7 +8,7 @@ use super::link::{Flight, RETRY_MAX, RETRY_TOTAL, Segment, ack_time, narrow};
 use super::{EventQueue, Incoming, Key, Net};
 use crate::case::Way;
 use crate::draw::Draw as _;
-use crate::kernel::SeatId;
+use crate::kernel::MachineId;
 use crate::kernel::faults::{ByteFault, StreamFault};
 use crate::kernel::world::Event;
 use bytes::BytesMut;
@@ -41,9 +41,9 @@ pub(in crate::kernel) enum Read {
 pub(in crate::kernel) enum Landed {
     Nothing,
     /// This connection has become readable.
-    Wake(SeatId, ConnId),
+    Wake(MachineId, ConnId),
     /// A new connection is ready to be accepted.
-    Accept(SeatId, Incoming),
+    Accept(MachineId, Incoming),
 }
 
 impl Net {
@@ -346,8 +346,8 @@ impl Net {
                 self.refuse_segment(now, socket, cause, events);
                 return landed;
             }
-            if open && let Some((seat, conn)) = owner {
-                landed = Landed::Wake(seat, conn);
+            if open && let Some((machine, conn)) = owner {
+                landed = Landed::Wake(machine, conn);
             }
             flow.cause = cause;
             flow.last_received = now;
@@ -382,8 +382,8 @@ impl Net {
         cause: u64,
         events: EventQueue<'_>,
     ) -> Landed {
-        if let Some((seat, incoming)) = self.enqueue(socket.link) {
-            return Landed::Accept(seat, incoming);
+        if let Some((machine, incoming)) = self.enqueue(socket.link) {
+            return Landed::Accept(machine, incoming);
         }
         self.reject(now, Socket { way: socket.way.other(), ..socket }, cause, events);
         Landed::Nothing
@@ -450,7 +450,7 @@ impl Net {
 
     /// Returns the state machine and connection ID to wake for a socket, or `None` if the socket is
     /// closed. Also marks the socket's scheduled wakeup as delivered.
-    pub(in crate::kernel) fn owner(&mut self, socket: Socket) -> Option<(SeatId, ConnId)> {
+    pub(in crate::kernel) fn owner(&mut self, socket: Socket) -> Option<(MachineId, ConnId)> {
         let link = self.links.get_mut(socket.link)?;
         link.flow_mut(socket.way).wake_pending = false;
         link.end(socket.way).owner

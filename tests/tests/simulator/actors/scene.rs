@@ -6,12 +6,12 @@ use pico_core::host::{Action, Address, Host, Input, Interest, Port};
 use pico_core::id::{ConnId, ConnMap};
 use pico_core::{Instant, Machine, Outbox, Seed};
 use pico_sim::actors::{
-    Arrival, Backend, Balancer, Client, Defect, Orders, Outcome, Plan, Record, Served, Service,
-    Stray, Target, Watch, Workload,
+    ActorClock, Arrival, Backend, Balancer, Client, ClientConfig, Defect, Outcome, Plan, Record,
+    Service, ServiceId, Stray, Target, Workload,
 };
 use pico_sim::case::{Case, Fault, Kind, Load, Member, Role, Shape, Span, Swarm, Way};
 use pico_sim::draw::Draw as _;
-use pico_sim::kernel::{Place, SeatId, Trace, World};
+use pico_sim::kernel::{MachineId, Place, Trace, World};
 use std::collections::VecDeque;
 
 /// The faults to inject into the simulation.
@@ -29,12 +29,12 @@ impl Weather {
         let Self::Rough(most) = self else {
             return Case { seed: number, shape, heal, ..Case::default() };
         };
-        let drawn = Case::swarm(number, &Swarm::rough());
+        let drawn = Case::swarm(number, &Swarm::with_faults());
         let here = |fault: &Fault| {
             fault
                 .names()
                 .iter()
-                .all(|name| shape.hosts().iter().any(|host| shape.means(name, *host)))
+                .all(|name| shape.hosts().iter().any(|host| shape.selects(name, *host)))
         };
         let mut faults: Vec<Fault> = drawn.faults.into_iter().filter(here).collect();
         let who = if shape.balancer { vec!["client-0", "balancer"] } else { vec!["client-0"] };
@@ -70,10 +70,10 @@ pub(crate) struct Scene {
 pub(crate) struct Play {
     pub(crate) world: World,
     pub(crate) work: Workload,
-    pub(crate) client: SeatId,
-    pub(crate) services: Vec<SeatId>,
-    pub(crate) balancer: Option<SeatId>,
-    pub(crate) doors: Vec<SeatId>,
+    pub(crate) client: MachineId,
+    pub(crate) services: Vec<MachineId>,
+    pub(crate) balancer: Option<MachineId>,
+    pub(crate) doors: Vec<MachineId>,
 }
 
 impl Scene {
@@ -90,7 +90,7 @@ impl Scene {
         let mut play = Play {
             world: World::new(&case, Trace::default()),
             work,
-            client: SeatId(0),
+            client: MachineId(0),
             services: Vec::new(),
             balancer: None,
             doors: Vec::new(),
@@ -103,10 +103,10 @@ impl Scene {
         } else {
             Target::Addresses(to)
         };
-        let orders = Orders::new(play.work.clone(), false, (0, 1), 3, to);
+        let config = ClientConfig::new(play.work.clone(), false, (0, 1), 3, to);
         let place = play.place(Role::Client, 0);
-        play.client = play.world.seat(place, "client", |seed, now| {
-            Client::new(Watch::new(now, Instant::ZERO), seed, orders)
+        play.client = play.world.add_machine(place, "client", |seed, now| {
+            Client::new(ActorClock::new(now, Instant::ZERO), seed, config)
         });
         play
     }
@@ -132,16 +132,16 @@ impl Play {
     fn add_service(&mut self, at: usize, scene: &Scene) -> SocketAddr {
         let place = self.place(Role::Service, at);
         let (work, defect) = (self.work.clone(), scene.defect);
-        let served = Served { name: format!("service-{at}"), life: 3 };
-        let seat = self.world.seat(place, "service", |seed, now| {
-            let watch = Watch::new(now, Instant::ZERO);
-            Service::new(watch, seed, work, served, 0).with(defect)
+        let served = ServiceId { name: format!("service-{at}"), restarts: 3 };
+        let machine = self.world.add_machine(place, "service", |seed, now| {
+            let actor_clock = ActorClock::new(now, Instant::ZERO);
+            Service::new(actor_clock, seed, work, served, 0).with(defect)
         });
         let to = address(Role::Service, at, 80);
-        self.world.listen(to, Port::Proxy, vec![seat]);
-        self.services.push(seat);
+        self.world.listen(to, Port::Proxy, vec![machine]);
+        self.services.push(machine);
         let place = self.place(Role::Node, at);
-        let door = self.world.seat(place, "door", |_, _| Door::default());
+        let door = self.world.add_machine(place, "door", |_, _| Door::default());
         self.world.listen(address(Role::Node, at, 8003), Port::Admin, vec![door]);
         self.doors.push(door);
         to
@@ -155,12 +155,12 @@ impl Play {
             admin: address(Role::Node, at, 8003),
         };
         let backends = vec![backend(0), backend(1)];
-        let seat = self.world.seat(place, "balancer", |_, now| {
-            Balancer::new(Watch::new(now, Instant::ZERO), backends, Duration::from_secs(3))
+        let machine = self.world.add_machine(place, "balancer", |_, now| {
+            Balancer::new(ActorClock::new(now, Instant::ZERO), backends, Duration::from_secs(3))
         });
         let to = address(Role::Balancer, 0, 80);
-        self.world.listen(to, Port::Proxy, vec![seat]);
-        self.balancer = Some(seat);
+        self.world.listen(to, Port::Proxy, vec![machine]);
+        self.balancer = Some(machine);
         // Give the balancer time to run its first health checks.
         self.world.run(self.world.now() + Duration::from_secs(2), |_| false);
         to
@@ -174,8 +174,8 @@ impl Play {
         self.world.host::<Client>(self.client).strays()
     }
 
-    pub(crate) fn arrivals(&self) -> impl Iterator<Item = (&Served, &Arrival)> {
-        let services = self.services.iter().map(|seat| self.world.host::<Service>(*seat));
+    pub(crate) fn arrivals(&self) -> impl Iterator<Item = (&ServiceId, &Arrival)> {
+        let services = self.services.iter().map(|machine| self.world.host::<Service>(*machine));
         services.flat_map(|s| s.arrivals().iter().map(|arrival| (s.served(), arrival)))
     }
 

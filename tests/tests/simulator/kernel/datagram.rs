@@ -1,6 +1,6 @@
 //! Tests of datagrams in the simulated network.
 
-use super::kit::{LEFT, RIGHT, Saw, Stage, bytes, calm, door};
+use super::kit::{LEFT, RIGHT, Saw, Stage, address_of, bytes, calm};
 use core::time::Duration;
 use pico_core::host::DATAGRAM_MAX;
 use pico_sim::case::{Case, Chance, Fault as Trouble, Link, Span, Traffic};
@@ -12,7 +12,7 @@ const MS: Duration = Duration::from_millis(1);
 fn arrive(count: u32, link: Link) -> (Vec<u32>, Stage) {
     let mut stage = Stage::new(&Case { link, ..calm() });
     for number in 0..count {
-        stage.left().cast(door(RIGHT), &number.to_be_bytes());
+        stage.left().send_datagram(address_of(RIGHT), &number.to_be_bytes());
         stage.pass(MS / 10);
     }
     stage.pass(Duration::from_secs(1));
@@ -31,7 +31,7 @@ fn percent(percent: u32) -> Chance {
 #[test]
 fn datagram_arrives_intact_after_the_link_latency() {
     let mut stage = Stage::new(&calm());
-    stage.left().cast(door(RIGHT), &bytes(DATAGRAM_MAX));
+    stage.left().send_datagram(address_of(RIGHT), &bytes(DATAGRAM_MAX));
     let at = stage.when(|stage| !stage.see(stage.right).saw.is_empty());
     assert!((MS..2 * MS).contains(&at), "{at:?}");
     assert!(stage.see(stage.right).has(&Saw::Datagram(bytes(DATAGRAM_MAX))));
@@ -41,7 +41,7 @@ fn datagram_arrives_intact_after_the_link_latency() {
 fn a_datagram_above_the_mtu_is_lost() {
     let mut stage = Stage::new(&Case { link: Link { mtu: 500, ..calm().link }, ..calm() });
     for len in [499, 500, 501, 1_000] {
-        stage.left().cast(door(RIGHT), &bytes(len));
+        stage.left().send_datagram(address_of(RIGHT), &bytes(len));
     }
     stage.pass(MS * 10);
     assert_eq!(stage.see(stage.right).saw.len(), 2);
@@ -52,7 +52,7 @@ fn a_datagram_above_the_mtu_is_lost() {
 #[test]
 fn driver_does_not_send_an_oversized_datagram() {
     let mut stage = Stage::new(&Case { link: Link { mtu: 9_000, ..calm().link }, ..calm() });
-    stage.left().cast(door(RIGHT), &bytes(DATAGRAM_MAX + 1));
+    stage.left().send_datagram(address_of(RIGHT), &bytes(DATAGRAM_MAX + 1));
     stage.pass(MS * 10);
     assert_eq!(stage.world.net().counts().datagrams, 0);
 }
@@ -96,7 +96,7 @@ fn a_corrupt_datagram_differs_in_one_byte() {
     let mut stage = Stage::new(&Case { link, ..calm() });
     let sent = bytes(1_000);
     for _ in 0..200 {
-        stage.left().cast(door(RIGHT), &sent);
+        stage.left().send_datagram(address_of(RIGHT), &sent);
         stage.pass(MS);
     }
     stage.pass(MS * 10);
@@ -115,7 +115,7 @@ fn rate_limited_link_queues_datagrams_and_drops_the_overflow() {
     let link = Link { rate: 100_000, queue: 10_000, ..calm().link };
     let mut stage = Stage::new(&Case { link, ..calm() });
     for _ in 0..100 {
-        stage.left().cast(door(RIGHT), &bytes(1_000));
+        stage.left().send_datagram(address_of(RIGHT), &bytes(1_000));
     }
     stage.pass(50 * MS);
     let came = |stage: &Stage| stage.see(stage.right).saw.len();
@@ -131,8 +131,8 @@ fn link_degradation_can_affect_one_direction() {
     let (at, lasts) = (Span::secs(0), Span::secs(60));
     let weather = Trouble::Weather { from, to, both, at, lasts, link };
     let mut stage = Stage::new(&Case { faults: vec![weather], ..calm() });
-    stage.left().cast(door(RIGHT), b"there");
-    stage.right().cast(door(LEFT), b"back");
+    stage.left().send_datagram(address_of(RIGHT), b"there");
+    stage.right().send_datagram(address_of(LEFT), b"back");
     stage.pass(MS * 10);
     assert!(stage.see(stage.right).saw.is_empty());
     assert!(stage.see(stage.left).has(&Saw::Datagram(b"back".to_vec())));
@@ -145,8 +145,8 @@ fn partition_can_block_only_datagrams_or_only_streams() {
         let (at, lasts) = (Span::secs(0), Span::secs(60));
         let cut = Trouble::Cut { from, to, both, only, at, lasts, flaps: None };
         let mut stage = Stage::new(&Case { faults: vec![cut], ..calm() });
-        stage.left().cast(door(RIGHT), b"hello");
-        let conn = stage.left().dial(door(RIGHT));
+        stage.left().send_datagram(address_of(RIGHT), b"hello");
+        let conn = stage.left().dial(address_of(RIGHT));
         stage.pass(Duration::from_secs(1));
         let datagram = stage.see(stage.right).has(&Saw::Datagram(b"hello".to_vec()));
         let stream = stage.see(stage.left).has(&Saw::Connected(conn));
@@ -167,14 +167,14 @@ fn datagrams_are_buffered_for_a_paused_host_and_lost_for_a_dead_host() {
     let pause = Trouble::Pause { who: RIGHT.name(), at, lasts };
     let mut stage = Stage::new(&Case { faults: vec![pause], ..calm() });
     for _ in 0..500 {
-        stage.left().cast(door(RIGHT), &bytes(1_000));
+        stage.left().send_datagram(address_of(RIGHT), &bytes(1_000));
     }
     stage.pass(Duration::from_secs(2));
     let came = stage.see(stage.right).saw.len();
     assert!((100..150).contains(&came), "{came}");
     let right = stage.process(RIGHT);
     stage.world.crash(right);
-    stage.left().cast(door(RIGHT), b"hello?");
+    stage.left().send_datagram(address_of(RIGHT), b"hello?");
     stage.pass(Duration::from_secs(1));
     assert_eq!(stage.see(stage.right).saw.len(), came);
 }

@@ -1,6 +1,8 @@
 //! Tests of simulated hosts: clocks, CPUs, messages, DNS lookups, crashes and restarts.
 
-use super::kit::{self, LEFT, RIGHT, Saw, Stage, bytes, calm, door, seat, seat_at, worker};
+use super::kit::{
+    self, LEFT, RIGHT, Saw, Stage, add_puppet, add_puppet_at, address_of, bytes, calm, worker,
+};
 use core::time::Duration;
 use pico_core::host::{Address, Fault};
 use pico_core::id::AskId;
@@ -51,7 +53,7 @@ fn clock_drift_shifts_a_timer_by_its_ppm() {
 #[test]
 fn state_machines_share_a_clock_only_within_a_host() {
     let mut stage = Stage::new(&calm());
-    let neighbour = seat_at(&mut stage.world, LEFT, worker(1), "neighbour");
+    let neighbour = add_puppet_at(&mut stage.world, LEFT, worker(1), "neighbour");
     let (left, right) = (stage.see(stage.left).now, stage.see(stage.right).now);
     assert_ne!(left, right);
     assert_eq!(stage.see(neighbour).now, left);
@@ -88,7 +90,7 @@ fn faults_end_at_the_heal_time() {
     let pause = Trouble::Pause { who: "all".into(), at: Span::secs(1), lasts };
     let mut stage = Stage::new(&Case { heal: Span::secs(3), ..with(vec![pause]) });
     stage.pass_until(2_000 * MS);
-    stage.left().dial(door(RIGHT));
+    stage.left().dial(address_of(RIGHT));
     let at = stage.when(|stage| !stage.see(stage.left).saw.is_empty());
     assert_eq!(at.as_secs(), 3);
 }
@@ -114,8 +116,8 @@ fn messages_are_ordered_only_per_sender() {
     let mut orders = BTreeSet::new();
     for seed in 0..20 {
         let mut stage = Stage::new(&Case { seed, ..calm() });
-        let other = seat_at(&mut stage.world, LEFT, worker(0), "other");
-        let reader = seat_at(&mut stage.world, LEFT, worker(1), "reader");
+        let other = add_puppet_at(&mut stage.world, LEFT, worker(0), "other");
+        let reader = add_puppet_at(&mut stage.world, LEFT, worker(1), "reader");
         for letter in 0..10 {
             stage.left().post(worker(1), letter);
             stage.world.host_mut::<kit::Puppet>(other).post(worker(1), 100 + letter);
@@ -140,7 +142,7 @@ fn messages_are_ordered_only_per_sender() {
 fn crash_resets_only_the_connections_of_the_crashed_process() {
     let mut stage = Stage::new(&calm());
     let (near, far) = stage.connect();
-    let waiting = stage.left().dial(door(RIGHT));
+    let waiting = stage.left().dial(address_of(RIGHT));
     stage.pass(MS + MS / 2);
     let right = stage.process(RIGHT);
     stage.world.crash(right);
@@ -155,7 +157,7 @@ fn crash_resets_only_the_connections_of_the_crashed_process() {
         !stage.see(stage.right).has(&Saw::Lost(far, Fault::Reset)),
         "a crashed process receives no input"
     );
-    let refused = stage.left().dial(door(RIGHT));
+    let refused = stage.left().dial(address_of(RIGHT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.left).has(&Saw::Unreachable(refused, Fault::Refused)));
 }
@@ -185,15 +187,15 @@ fn peers_do_not_notice_a_power_loss_until_the_host_reboots() {
     let (near, _) = stage.connect();
     let right = stage.process(RIGHT);
     stage.world.power_off(right);
-    let dial = stage.left().dial(door(RIGHT));
+    let dial = stage.left().dial(address_of(RIGHT));
     stage.left().say(near, b"hello?");
     stage.pass(Duration::from_secs(20));
     let left = stage.see(stage.left);
     assert_eq!(left.conns().len(), 3, "{:?}", left.saw);
     let before = stage.world.local(right);
-    stage.world.revive(right);
+    stage.world.restart(right);
     assert_ne!(stage.world.local(right), before, "a reboot restarts the clock");
-    stage.right = seat(&mut stage.world, RIGHT);
+    stage.right = add_puppet(&mut stage.world, RIGHT);
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Lost(near, Fault::Reset)));
     // The data is retransmitted after 0.2, 0.6, … 12.6 and 25.4 seconds.
     assert_eq!(at.as_secs(), 25);
@@ -220,13 +222,13 @@ fn restarted_process_keeps_its_address_and_gets_new_state_machines() {
     let (_, _) = stage.connect();
     let (left, old) = (stage.process(LEFT), stage.left);
     let clock = stage.world.local(left);
-    stage.world.tell(old, 7_u64);
+    stage.world.send(old, 7_u64);
     stage.left().post(Address::Node, 8);
-    stage.world.revive(left);
+    stage.world.restart(left);
     assert_eq!(stage.world.local(left), clock, "a process restart keeps the host's clock");
-    stage.left = seat(&mut stage.world, LEFT);
+    stage.left = add_puppet(&mut stage.world, LEFT);
     assert_ne!(stage.left, old);
-    let conn = stage.right().dial(door(LEFT));
+    let conn = stage.right().dial(address_of(LEFT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.right).has(&Saw::Connected(conn)));
     assert_eq!(stage.see(stage.left).count(|saw| matches!(saw, Saw::Accepted(_))), 1);
@@ -241,9 +243,9 @@ fn dial_index_continues_across_a_restart() {
     stage.connect();
     let left = stage.process(LEFT);
     stage.world.crash(left);
-    stage.world.revive(left);
-    stage.left = seat(&mut stage.world, LEFT);
-    let conn = stage.left().dial(door(RIGHT));
+    stage.world.restart(left);
+    stage.left = add_puppet(&mut stage.world, LEFT);
+    let conn = stage.left().dial(address_of(RIGHT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.left).has(&Saw::Unreachable(conn, Fault::Refused)));
 }
@@ -264,8 +266,8 @@ fn dns_answers_change_only_during_a_dns_fault() {
             stage.right().ask(host);
             stage.pass(400 * MS);
             let asks = stage.see(stage.right).saw.len() as u64;
-            let answer = |seat, ask| {
-                stage.see(seat).saw.iter().find_map(|(_, saw)| {
+            let answer = |machine, ask| {
+                stage.see(machine).saw.iter().find_map(|(_, saw)| {
                     let Saw::Resolved(asked, result) = saw else { return None };
                     (*asked == AskId(ask)).then(|| result.clone())
                 })

@@ -8,7 +8,7 @@ use pico_core::host::{Action, Address, Fault, Host, Input, Interest, Port, Wire}
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
 use pico_sim::case::{Case, Link, Member, Role, Span};
-use pico_sim::kernel::{Place, ProcessId, SeatId, Trace, World};
+use pico_sim::kernel::{MachineId, Place, ProcessId, Trace, World};
 use std::collections::{BTreeSet, VecDeque};
 
 /// An event that a [`Puppet`] has observed.
@@ -78,7 +78,7 @@ impl Puppet {
         self.actions.push_back(Action::Unlisten(port));
     }
 
-    pub(crate) fn cast(&mut self, to: SocketAddr, bytes: &[u8]) {
+    pub(crate) fn send_datagram(&mut self, to: SocketAddr, bytes: &[u8]) {
         self.actions.push_back(Action::Datagram { to, bytes: Bytes::copy_from_slice(bytes) });
     }
 
@@ -202,9 +202,9 @@ impl Host for Puppet {
 /// A simulation with two hosts, in which `left` connects to `right`.
 pub(crate) struct Stage {
     pub(crate) world: World,
-    pub(crate) left: SeatId,
-    pub(crate) right: SeatId,
-    door: SocketAddr,
+    pub(crate) left: MachineId,
+    pub(crate) right: MachineId,
+    address_of: SocketAddr,
 }
 
 pub(crate) const LEFT: Member = Member { role: Role::Client, at: 0 };
@@ -219,7 +219,7 @@ pub(crate) fn calm() -> Case {
 }
 
 /// Returns the address of a simulated host's TCP listener and UDP socket.
-pub(crate) fn door(member: Member) -> SocketAddr {
+pub(crate) fn address_of(member: Member) -> SocketAddr {
     SocketAddr::new(member.ip(), 80)
 }
 
@@ -239,9 +239,9 @@ impl Stage {
 
     fn between(case: &Case, trace: Trace, right: Member) -> Self {
         let mut world = World::new(case, trace);
-        let door = door(right);
-        let [left, right] = [LEFT, right].map(|member| seat(&mut world, member));
-        Self { world, left, right, door }
+        let address_of = address_of(right);
+        let [left, right] = [LEFT, right].map(|member| add_puppet(&mut world, member));
+        Self { world, left, right, address_of }
     }
 
     pub(crate) fn left(&mut self) -> &mut Puppet {
@@ -252,8 +252,8 @@ impl Stage {
         self.world.host_mut(self.right)
     }
 
-    pub(crate) fn see(&self, seat: SeatId) -> &Puppet {
-        self.world.host(seat)
+    pub(crate) fn see(&self, machine: MachineId) -> &Puppet {
+        self.world.host(machine)
     }
 
     /// Advances the simulation by `span`.
@@ -280,8 +280,8 @@ impl Stage {
     /// Connects the left host to the right host, and returns the connection's ID on each side.
     pub(crate) fn connect(&mut self) -> (ConnId, ConnId) {
         let before = self.see(self.right).conns();
-        let door = self.door;
-        let near = self.left().dial(door);
+        let address_of = self.address_of;
+        let near = self.left().dial(address_of);
         self.when(|stage| {
             let accepted = stage.see(stage.right).conns().len() > before.len();
             accepted && stage.see(stage.left).has(&Saw::Connected(near))
@@ -296,20 +296,25 @@ impl Stage {
 }
 
 /// Adds a listening [`Puppet`] to the simulated host `member`.
-pub(crate) fn seat(world: &mut World, member: Member) -> SeatId {
-    seat_at(world, member, Address::Node, &member.name())
+pub(crate) fn add_puppet(world: &mut World, member: Member) -> MachineId {
+    add_puppet_at(world, member, Address::Node, &member.name())
 }
 
 /// Adds a [`Puppet`] with the mailbox `address` to the simulated host `member`. The puppet listens
 /// only if the address is `Address::Node`.
-pub(crate) fn seat_at(world: &mut World, member: Member, address: Address, name: &str) -> SeatId {
+pub(crate) fn add_puppet_at(
+    world: &mut World,
+    member: Member,
+    address: Address,
+    name: &str,
+) -> MachineId {
     let place = Place { process: world.process(member), address };
-    let seat = world.seat(place, name, |_, now| Puppet { now, ..Puppet::default() });
+    let machine = world.add_machine(place, name, |_, now| Puppet { now, ..Puppet::default() });
     if address == Address::Node {
-        world.listen(door(member), Port::Proxy, vec![seat]);
-        world.bind(door(member), seat);
+        world.listen(address_of(member), Port::Proxy, vec![machine]);
+        world.bind(address_of(member), machine);
     }
-    seat
+    machine
 }
 
 /// Returns the mailbox address of the worker with index `at`.

@@ -1,8 +1,8 @@
 //! Tests of the simulator's kernel, with clients and services connected directly without Pico.
 
-mod alive;
 mod datagram;
 mod host;
+mod keepalive;
 mod kit;
 mod stream;
 mod trace;
@@ -11,9 +11,11 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Address, Port};
 use pico_core::{Instant, Seed};
-use pico_sim::actors::{Client, Orders, Outcome, Record, Served, Service, Target, Watch, Workload};
+use pico_sim::actors::{
+    ActorClock, Client, ClientConfig, Outcome, Record, Service, ServiceId, Target, Workload,
+};
 use pico_sim::case::{Case, Kind, Link, Load, Member, Role, Shape, Swarm};
-use pico_sim::kernel::{Place, SeatId, Trace, World};
+use pico_sim::kernel::{MachineId, Place, Trace, World};
 
 const REQUESTS: u64 = 40;
 
@@ -23,12 +25,14 @@ fn work(seed: &Seed) -> Workload {
 }
 
 /// Simulates one client and one service until all requests have finished.
-fn talk(number: u64, swarm: &Swarm) -> (World, SeatId, SeatId) {
+fn talk(number: u64, swarm: &Swarm) -> (World, MachineId, MachineId) {
     let work = work(&Seed::from_u64(number));
     let shape = Shape { agents: 1, clients: 1, ..Shape::default() };
     let drawn = Case::swarm(number, swarm);
-    let here =
-        drawn.faults.into_iter().filter(|fault| fault.names().iter().all(|n| shape.knows(n)));
+    let here = drawn
+        .faults
+        .into_iter()
+        .filter(|fault| fault.names().iter().all(|n| shape.is_valid_selector(n)));
     let case = Case { faults: here.collect(), link: Link::default(), shape, ..drawn };
     let mut world = World::new(&case, Trace::default());
     let [left, right] = [Role::Client, Role::Service].map(|role| {
@@ -36,14 +40,15 @@ fn talk(number: u64, swarm: &Swarm) -> (World, SeatId, SeatId) {
         Place { process, address: Address::Node }
     });
     let to = SocketAddr::new(Member { role: Role::Service, at: 0 }.ip(), 80);
-    let watch = |now| Watch::new(now, Instant::ZERO);
-    let served = Served { name: "service".into(), life: 0 };
-    let service = world.seat(right, "service", |seed, now| {
-        Service::new(watch(now), seed, work.clone(), served, 0)
+    let actor_clock = |now| ActorClock::new(now, Instant::ZERO);
+    let served = ServiceId { name: "service".into(), restarts: 0 };
+    let service = world.add_machine(right, "service", |seed, now| {
+        Service::new(actor_clock(now), seed, work.clone(), served, 0)
     });
     world.listen(to, Port::Proxy, vec![service]);
-    let orders = Orders::new(work, false, (0, 1), 4, Target::Addresses(vec![to]));
-    let client = world.seat(left, "client", |seed, now| Client::new(watch(now), seed, orders));
+    let config = ClientConfig::new(work, false, (0, 1), 4, Target::Addresses(vec![to]));
+    let client =
+        world.add_machine(left, "client", |seed, now| Client::new(actor_clock(now), seed, config));
     let over = |world: &World| world.host::<Client>(client).is_over();
     world.run(Instant::ZERO + Duration::from_hours(2), over);
     world.run(world.now() + Duration::from_mins(5), |_| false);
@@ -65,7 +70,7 @@ fn planned(record: &Record, work: &Workload) -> bool {
 #[test]
 fn without_faults_every_request_ends_as_planned() {
     for number in 0..100 {
-        let (world, client, service) = talk(number, &Swarm::calm());
+        let (world, client, service) = talk(number, &Swarm::without_faults());
         let work = work(&Seed::from_u64(number));
         let records = world.host::<Client>(client).records();
         assert_eq!(records.len() as u64, REQUESTS, "seed {number}");
@@ -83,7 +88,7 @@ fn without_faults_every_request_ends_as_planned() {
 fn with_faults_every_request_ends_and_no_byte_is_wrong() {
     let mut hits = 0;
     for number in 0..300 {
-        let (world, client, service) = talk(number, &Swarm::rough());
+        let (world, client, service) = talk(number, &Swarm::with_faults());
         hits += world.net().counts().hits;
         let records = world.host::<Client>(client).records();
         assert_eq!(records.len() as u64, REQUESTS, "seed {number}");
@@ -102,8 +107,8 @@ fn with_faults_every_request_ends_and_no_byte_is_wrong() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for number in 0..50 {
-        let [one, two] = [(); 2].map(|()| talk(number, &Swarm::rough()).0.trace().sum());
+        let [one, two] = [(); 2].map(|()| talk(number, &Swarm::with_faults()).0.trace().sum());
         assert_eq!(one, two, "seed {number}");
-        assert_ne!(one, talk(number + 1, &Swarm::rough()).0.trace().sum(), "seed {number}");
+        assert_ne!(one, talk(number + 1, &Swarm::with_faults()).0.trace().sum(), "seed {number}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that streams in the simulated network behave like TCP.
 
-use super::kit::{LEFT, RIGHT, Saw, Stage, bytes, calm, door, seat};
+use super::kit::{LEFT, RIGHT, Saw, Stage, add_puppet, address_of, bytes, calm};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Fault, Port};
@@ -21,7 +21,7 @@ fn with(faults: Vec<Trouble>) -> Case {
 #[test]
 fn connect_takes_a_round_trip_and_data_takes_half() {
     let mut stage = Stage::new(&calm());
-    let near = stage.left().dial(door(RIGHT));
+    let near = stage.left().dial(address_of(RIGHT));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(near)));
     assert!((2 * MS..2 * MS + SLACK).contains(&at), "{at:?}");
     stage.left().say(near, b"hello");
@@ -50,7 +50,7 @@ fn dial_to_an_unused_address_times_out_after_two_minutes() {
 #[test]
 fn canceled_dial_is_never_accepted() {
     let mut stage = Stage::new(&calm());
-    let conn = stage.left().dial(door(RIGHT));
+    let conn = stage.left().dial(address_of(RIGHT));
     stage.pass(MS + MS / 2);
     stage.left().close(conn);
     stage.pass(Duration::from_secs(1));
@@ -62,7 +62,7 @@ fn canceled_dial_is_never_accepted() {
 fn lost_syn_is_retransmitted_after_one_and_three_seconds() {
     for (from, to) in [("client-0", "service-0"), ("service-0", "client-0")] {
         let mut stage = Stage::new(&with(vec![cut(from, to, Span::secs(0), Span::millis(1500))]));
-        let conn = stage.left().dial(door(RIGHT));
+        let conn = stage.left().dial(address_of(RIGHT));
         let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(conn)));
         assert_eq!(at.as_secs(), 3, "from {from}");
         assert!(stage.world.net().was_hit(stage.left, conn));
@@ -77,7 +77,7 @@ fn refuse_and_blackhole_faults_affect_only_the_selected_dial() {
         Trouble::Blackhole { who: "clients".into(), dial: 2 },
     ];
     let mut stage = Stage::new(&with(faults));
-    let dials = [0; 4].map(|_| stage.left().dial(door(RIGHT)));
+    let dials = [0; 4].map(|_| stage.left().dial(address_of(RIGHT)));
     stage.pass(Duration::from_mins(1));
     let saw = |saw| stage.see(stage.left).has(&saw);
     assert!(saw(Saw::Unreachable(dials[0], Fault::Refused)));
@@ -138,12 +138,12 @@ fn flapping_partition_passes_traffic_between_outages() {
     let both = true;
     let fault = Trouble::Cut { from, to, both, only: Traffic::All, at, lasts, flaps };
     let mut stage = Stage::new(&with(vec![fault]));
-    let conn = stage.left().dial(door(RIGHT));
+    let conn = stage.left().dial(address_of(RIGHT));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(conn)));
     assert_eq!(at.as_secs(), 3);
     let faults = vec![cut("zone-0", "zone-0", Span::secs(0), Span::secs(3))];
     let mut stage = Stage::new(&with(faults));
-    let conn = stage.left().dial(door(LEFT));
+    let conn = stage.left().dial(address_of(LEFT));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(conn)));
     assert!(at < MS, "a partition must not affect loopback traffic: {at:?}");
 }
@@ -212,8 +212,8 @@ fn latency_is_higher_between_zones() {
     case.link.zone_latency = Span::millis(50);
     let mut stage = Stage::new(&case);
     let other = pico_sim::case::Member { at: 1, ..RIGHT };
-    seat(&mut stage.world, other);
-    let [near, far] = [RIGHT, other].map(|member| stage.left().dial(door(member)));
+    add_puppet(&mut stage.world, other);
+    let [near, far] = [RIGHT, other].map(|member| stage.left().dial(address_of(member)));
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(near)));
     assert!(at < 3 * MS, "{at:?}");
     let at = stage.when(|stage| stage.see(stage.left).has(&Saw::Connected(far)));
@@ -290,7 +290,7 @@ fn finished_state_machine_closes_its_streams_with_a_fin() {
         1,
         "one connection was open when the state machine finished"
     );
-    let conn = stage.right().dial(door(LEFT));
+    let conn = stage.right().dial(address_of(LEFT));
     stage.pass(MS * 10);
     assert!(stage.see(stage.right).has(&Saw::Unreachable(conn, Fault::Refused)));
 }
@@ -385,7 +385,7 @@ fn connections_beyond_the_listen_backlog_are_retried() {
     let mut stage = Stage::new(&with(vec![pause]));
     stage.pass(10 * MS);
     for _ in 0..200 {
-        stage.left().dial(door(RIGHT));
+        stage.left().dial(address_of(RIGHT));
     }
     stage.pass(400 * MS);
     let connected =
@@ -402,7 +402,7 @@ fn closing_a_port_accepts_its_backlog_and_no_later_connections() {
     let mut stage = Stage::new(&with(vec![pause]));
     stage.pass(2 * MS);
     for _ in 0..3 {
-        stage.left().dial(door(RIGHT));
+        stage.left().dial(address_of(RIGHT));
     }
     stage.pass(10 * MS);
     stage.right().unlisten(Port::Proxy);
@@ -410,7 +410,7 @@ fn closing_a_port_accepts_its_backlog_and_no_later_connections() {
     let right = stage.see(stage.right);
     assert_eq!(right.count(|saw| matches!(saw, Saw::Accepted(_))), 3);
     assert_eq!(right.saw.last().map(|(_, saw)| saw), Some(&Saw::Unlistened(Port::Proxy)));
-    let conn = stage.left().dial(door(RIGHT));
+    let conn = stage.left().dial(address_of(RIGHT));
     stage.pass(10 * MS);
     assert!(stage.see(stage.left).has(&Saw::Unreachable(conn, Fault::Refused)));
 }

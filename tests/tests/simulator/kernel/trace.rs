@@ -1,9 +1,11 @@
 //! Tests of a run's trace: its hash, and the optional record of every step.
 
-use super::kit::{LEFT, Puppet, RIGHT, Saw, Stage, bytes, calm, door, seat, seat_at, worker};
+use super::kit::{
+    LEFT, Puppet, RIGHT, Saw, Stage, add_puppet, add_puppet_at, address_of, bytes, calm, worker,
+};
 use core::time::Duration;
 use pico_sim::case::{Answer, Case, Chance, Fault, Link, Member, Span, Traffic, Way};
-use pico_sim::kernel::{Entry, SeatId, Trace};
+use pico_sim::kernel::{Entry, MachineId, Trace};
 use std::collections::BTreeMap;
 
 const MS: Duration = Duration::from_millis(1);
@@ -14,20 +16,20 @@ fn rough(seed: u64) -> Case {
 }
 
 /// Simulates two pairs of hosts that use streams, datagrams, DNS lookups, timers and messages.
-fn talk(case: &Case, trace: Trace) -> (Stage, [SeatId; 2]) {
+fn talk(case: &Case, trace: Trace) -> (Stage, [MachineId; 2]) {
     let mut stage = Stage::traced(case, trace);
     let others = [LEFT, RIGHT].map(|member| Member { at: 1, ..member });
-    let others = others.map(|member| seat(&mut stage.world, member));
-    seat_at(&mut stage.world, LEFT, worker(0), "neighbour");
-    let goal = door(Member { at: 1, ..RIGHT });
-    for (seat, to) in [(stage.left, door(RIGHT)), (others[0], goal)] {
-        let puppet = stage.world.host_mut::<Puppet>(seat);
+    let others = others.map(|member| add_puppet(&mut stage.world, member));
+    add_puppet_at(&mut stage.world, LEFT, worker(0), "neighbour");
+    let goal = address_of(Member { at: 1, ..RIGHT });
+    for (machine, to) in [(stage.left, address_of(RIGHT)), (others[0], goal)] {
+        let puppet = stage.world.host_mut::<Puppet>(machine);
         for _ in 0..2 {
             let conn = puppet.dial(to);
             puppet.say(conn, &bytes(100_000));
             puppet.finish(conn);
         }
-        puppet.cast(to, b"hello");
+        puppet.send_datagram(to, b"hello");
         puppet.ask("pico.test");
         puppet.wake_in(MS * 20);
         puppet.post(worker(0), 1);
@@ -105,8 +107,8 @@ fn fault_on_one_host_does_not_affect_unrelated_hosts() {
         let case = Case { faults: faults.to_vec(), ..rough(3) };
         let (stage, others) = talk(&case, Trace::recorded());
         let steps = stage.world.trace().steps().iter();
-        let of = |seat: SeatId| {
-            let steps = steps.clone().filter(|step| step.seat == seat);
+        let of = |machine: MachineId| {
+            let steps = steps.clone().filter(|step| step.machine == machine);
             let texts = |entries: &[Entry]| {
                 entries.iter().map(|entry| entry.text.clone()).collect::<Vec<_>>()
             };
@@ -145,10 +147,10 @@ fn each_input_names_the_step_that_caused_it() {
                 |what: &str| cause.actions.iter().any(|action| action.text.starts_with(what));
             let fits = match kind {
                 "Accepted" | "Connected" => said("Dial"),
-                "Received" => cause.seat != step.seat,
+                "Received" => cause.machine != step.machine,
                 "Datagram" => said("Datagram"),
-                "Letter" => said("Letter") && cause.seat != step.seat,
-                "Resolved" => said("Resolve") && cause.seat == step.seat,
+                "Letter" => said("Letter") && cause.machine != step.machine,
+                "Resolved" => said("Resolve") && cause.machine == step.machine,
                 _ => true,
             };
             assert!(fits, "{text} was caused by {cause:?}");
@@ -164,7 +166,7 @@ fn each_input_names_the_step_that_caused_it() {
 #[test]
 fn external_message_has_no_cause() {
     let mut stage = Stage::traced(&calm(), Trace::recorded());
-    stage.world.tell(stage.left, 7_u64);
+    stage.world.send(stage.left, 7_u64);
     stage.pass(MS);
     assert!(stage.see(stage.left).has(&Saw::Letter(7)));
     let inputs: Vec<_> = stage.world.trace().steps().iter().flat_map(|s| &s.inputs).collect();

@@ -52,8 +52,8 @@ fn hold(chain: &mut Chain, number: u64, peer: &mut Peer) -> Result<Outcomes, Str
     let exchange = draw(number);
     let mut seen = Vec::new();
     for cut in [Cut::Whole, cut(number)] {
-        let (speech, answers) = exchange.speech(cut);
-        let played = chain.play(speech, answers, LIFE, REST);
+        let (script, answers) = exchange.script(cut);
+        let played = chain.play(script, answers, LIFE, REST);
         let outcomes = judge(&exchange, &played, &limits(), peer);
         seen.push((cut, played, outcomes));
     }

@@ -6,7 +6,7 @@ use super::words::{
     ODD_OFFERS, ODD_STATUSES, ODD_TARGETS, ODD_VERSIONS, OFFERS, OK, PREFACE, REQUEST_FIELDS,
     STATUSES, TARGETS, TRAILERS,
 };
-use pico_sim::chain::{Answer, Say, Speech};
+use pico_sim::chain::{Answer, Say, Script};
 use pico_sim::choices::Choices;
 use std::time::Duration;
 
@@ -81,24 +81,24 @@ impl Exchange {
     }
 
     /// Returns the timed scripts for the client and the service.
-    pub(crate) fn speech(&self, cut: Cut) -> (Speech, Vec<Answer>) {
-        let mut speech = pieces(&self.said, cut);
+    pub(crate) fn script(&self, cut: Cut) -> (Script, Vec<Answer>) {
+        let mut script = pieces(&self.said, cut);
         if self.fin {
-            speech.push((Duration::ZERO, Say::Finish));
+            script.push((Duration::ZERO, Say::Finish));
         }
-        speech.push((PATIENCE, Say::Close));
+        script.push((PATIENCE, Say::Close));
         let answers = self.answers.iter().map(|(text, fin)| {
-            let mut speech = pieces(text, cut);
+            let mut script = pieces(text, cut);
             if *fin {
-                speech.push((Duration::ZERO, Say::Finish));
+                script.push((Duration::ZERO, Say::Finish));
             }
-            Answer { speech, patient: true }
+            Answer { script, patient: true }
         });
-        (speech, answers.collect())
+        (script, answers.collect())
     }
 }
 
-fn pieces(text: &[u8], cut: Cut) -> Speech {
+fn pieces(text: &[u8], cut: Cut) -> Script {
     let size = match cut {
         Cut::Whole => text.len().max(1),
         Cut::Bytes => 1,

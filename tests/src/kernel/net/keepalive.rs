@@ -60,7 +60,7 @@ impl Net {
 
     /// Returns whether any host with keepalive enabled is still retransmitting unacknowledged data
     /// on a connection that its process has not closed.
-    pub fn sends_in_vain(&self) -> bool {
+    pub fn is_retransmitting(&self) -> bool {
         self.links.iter().any(|(_, link)| {
             [Way::Up, Way::Down].into_iter().any(|way| {
                 let end = link.end(way);

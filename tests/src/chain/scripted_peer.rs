@@ -30,13 +30,13 @@ impl Say {
 }
 
 /// A connection's script: a list of actions, each preceded by a delay.
-pub type Speech = Vec<(Duration, Say)>;
+pub type Script = Vec<(Duration, Say)>;
 
 /// A service's scripted response to one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
     /// The response bytes, optionally followed by a half-close or close.
-    pub speech: Speech,
+    pub script: Script,
     /// Whether the service waits for the whole request before it responds.
     pub patient: bool,
 }
@@ -63,7 +63,7 @@ pub enum Ending {
 
 /// A simulated host that follows a script, as either a client or a service.
 #[derive(Debug)]
-pub struct Talker {
+pub struct ScriptedPeer {
     /// The responses to successive requests. Any further request gets a 204 response.
     answers: Vec<Answer>,
     /// The requests that the service has received.
@@ -81,7 +81,7 @@ pub struct Talker {
 }
 
 #[derive(Debug)]
-pub struct Talk {
+pub struct Connection {
     /// The index of this connection in `transcripts`.
     at: usize,
     queue: VecDeque<(Duration, Say)>,
@@ -95,12 +95,12 @@ pub struct Talk {
     waiting: Option<usize>,
 }
 
-impl Talker {
-    /// Creates a client that connects to `to` and runs the script `speech`.
-    pub fn client(now: Instant, to: SocketAddr, speech: Speech) -> Self {
+impl ScriptedPeer {
+    /// Creates a client that connects to `to` and runs `script`.
+    pub fn client(now: Instant, to: SocketAddr, script: Script) -> Self {
         let mut client = Self::service(now, Vec::new());
-        let talk = Talk { queue: speech.into(), reader: None, ..Talk::new() };
-        client.io.dial(to, Raw::default(), talk);
+        let connection = Connection { queue: script.into(), reader: None, ..Connection::new() };
+        client.io.dial(to, Raw::default(), connection);
         client
     }
 
@@ -131,7 +131,7 @@ impl Talker {
     }
 
     /// Returns whether no connection is open.
-    pub fn is_alone(&self) -> bool {
+    pub fn has_no_connections(&self) -> bool {
         self.io.conns.is_empty()
     }
 
@@ -141,8 +141,8 @@ impl Talker {
     }
 
     fn begin(&mut self, conn: ConnId) {
-        if let Some(talk) = self.io.conns.get_mut(conn) {
-            talk.at = self.transcripts.len();
+        if let Some(connection) = self.io.conns.get_mut(conn) {
+            connection.at = self.transcripts.len();
             self.transcripts.push(Transcript::default());
         }
         self.next(conn);
@@ -150,18 +150,18 @@ impl Talker {
 
     /// Sets the timer for the next action in the connection's script.
     fn next(&mut self, conn: ConnId) {
-        let Some(talk) = self.io.conns.get(conn) else { return };
-        if let Some((pause, _)) = talk.queue.front() {
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        if let Some((pause, _)) = connection.queue.front() {
             self.io.timers.set(conn, self.io.clock.now() + *pause);
         }
     }
 
     fn run_next_action(&mut self, conn: ConnId) {
-        let Some(talk) = self.io.conns.get_mut(conn) else { return };
-        match talk.queue.pop_front() {
-            Some((_, Say::Bytes(_))) if talk.silent => {}
-            Some((_, Say::Bytes(bytes))) => talk.machine.outbox.put(&bytes),
-            Some((_, last)) => (talk.then, talk.silent) = (Some(last), true),
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        match connection.queue.pop_front() {
+            Some((_, Say::Bytes(_))) if connection.silent => {}
+            Some((_, Say::Bytes(bytes))) => connection.machine.outbox.put(&bytes),
+            Some((_, last)) => (connection.then, connection.silent) = (Some(last), true),
             None => return,
         }
         self.flush(conn);
@@ -169,11 +169,11 @@ impl Talker {
     }
 
     fn flush(&mut self, conn: ConnId) {
-        let Some(talk) = self.io.conns.get_mut(conn) else { return };
-        if !talk.machine.outbox.is_empty() {
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        if !connection.machine.outbox.is_empty() {
             return self.tell(conn);
         }
-        match talk.then.take() {
+        match connection.then.take() {
             Some(Say::Finish) => self.finish(conn),
             Some(Say::Close) => {
                 self.end(conn, Ending::Left);
@@ -198,15 +198,17 @@ impl Talker {
     }
 
     fn received(&mut self, conn: ConnId, bytes: &[u8]) {
-        let Some(at) = self.io.conns.get(conn).map(|talk| talk.at) else { return };
+        let Some(at) = self.io.conns.get(conn).map(|connection| connection.at) else { return };
         if let Some(one) = self.transcripts.get_mut(at) {
             one.bytes.extend_from_slice(bytes);
         }
-        if let Some(reader) = self.io.conns.get_mut(conn).and_then(|talk| talk.reader.as_mut()) {
+        if let Some(reader) =
+            self.io.conns.get_mut(conn).and_then(|connection| connection.reader.as_mut())
+        {
             reader.push(bytes);
         }
         while let Some(held) = self.io.conns.get_mut(conn)
-            && let Talk { reader: Some(reader), waiting, .. } = &mut **held
+            && let Connection { reader: Some(reader), waiting, .. } = &mut **held
         {
             match reader.find() {
                 Some(Event::Head(head)) => {
@@ -228,34 +230,34 @@ impl Talker {
     }
 
     fn answer(&mut self, conn: ConnId) {
-        let Some(talk) = self.io.conns.get_mut(conn) else { return };
-        let Some(at) = talk.waiting.take() else { return };
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let Some(at) = connection.waiting.take() else { return };
         let plain = || {
             let text = format!("HTTP/1.1 204 Fine\r\nX-Served: {at}\r\n\r\n");
             vec![(Duration::ZERO, Say::Bytes(text.into_bytes()))]
         };
-        let speech = self.answers.get(at).map_or_else(plain, |answer| answer.speech.clone());
-        let said: Vec<&[u8]> = speech.iter().filter_map(|(_, say)| say.bytes()).collect();
+        let script = self.answers.get(at).map_or_else(plain, |answer| answer.script.clone());
+        let said: Vec<&[u8]> = script.iter().filter_map(|(_, say)| say.bytes()).collect();
         let switches = said.concat().windows(5).any(|five| five == b" 101 ");
         let asked = self.requests.get(at).is_some_and(|head| head.field("upgrade").is_some());
         if asked && switches {
-            talk.reader = None;
+            connection.reader = None;
         }
-        talk.queue.extend(speech);
+        connection.queue.extend(script);
         self.next(conn);
     }
 }
 
-impl Talk {
+impl Connection {
     fn new() -> Self {
         let reader = Some(Reader::requests());
         Self { at: 0, queue: VecDeque::new(), then: None, silent: false, reader, waiting: None }
     }
 }
 
-impl App for Talker {
+impl App for ScriptedPeer {
     type Machine = Raw;
-    type Own = Talk;
+    type Own = Connection;
     type Key = ConnId;
     type Letter = ();
 
@@ -269,7 +271,7 @@ impl App for Talker {
 
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
-            self.io.accept(conn, Raw::default(), Talk::new());
+            self.io.accept(conn, Raw::default(), Connection::new());
             self.begin(conn);
         } else if let Input::Connected { conn, .. } = input {
             self.begin(conn);
@@ -285,10 +287,10 @@ impl App for Talker {
             Socket::Sent(_) => self.flush(conn),
             Socket::Eof | Socket::Truncated => {
                 self.record_ending(conn, Ending::Fin);
-                if let Some(talk) = self.io.conns.get_mut(conn) {
+                if let Some(connection) = self.io.conns.get_mut(conn) {
                     // The peer has stopped sending. Close the connection after the remaining
                     // scripted actions.
-                    talk.queue.push_back((Duration::ZERO, Say::Close));
+                    connection.queue.push_back((Duration::ZERO, Say::Close));
                 }
                 self.next(conn);
             }

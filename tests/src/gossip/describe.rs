@@ -4,7 +4,7 @@ use pico_core::gossip::wire::{Message, open};
 
 /// Describes the messages in a gossip datagram or sync message. Returns `None` if the bytes cannot
 /// be parsed, as with datagrams encrypted by a cluster key.
-pub fn said(bytes: &[u8]) -> Option<String> {
+pub fn packet(bytes: &[u8]) -> Option<String> {
     let (envelope, messages) = open(bytes).ok()?;
     let all: Vec<String> = messages.map_while(Result::ok).map(|one| message(&one)).collect();
     Some(format!("{:?} says {}", envelope.from, all.join(", ")))

@@ -1,11 +1,11 @@
 //! Finds the path of a request: the connections that carried it and the hosts along them.
 
-use super::way::Hop;
-use super::words;
+use super::describe;
+use super::hops::Hop;
 use crate::actors::{Arrival, Balancer, Client, Outcome, Record, Service};
 use crate::case::{Fault, Member, Role};
-use crate::kernel::{Entry, SeatId, Step};
-use crate::run::{Life, Run};
+use crate::kernel::{Entry, MachineId, Step};
+use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::ConnId;
@@ -21,22 +21,22 @@ pub(super) struct RequestPath {
     pub(super) to: Instant,
     /// The connections that carried the request and were not multiplexed with other requests, such
     /// as the client's and the service's. Each has a display name.
-    pub(super) conns: BTreeMap<(SeatId, ConnId), &'static str>,
+    pub(super) conns: BTreeMap<(MachineId, ConnId), &'static str>,
     /// The tunnels and links, which multiplex many requests, each with a display name.
-    pub(super) tunnels: BTreeMap<(SeatId, ConnId), &'static str>,
+    pub(super) tunnels: BTreeMap<(MachineId, ConnId), &'static str>,
     /// The state machines that the request passed through.
-    pub(super) seats: BTreeSet<SeatId>,
+    pub(super) machines: BTreeSet<MachineId>,
     /// The request IDs under which the service and the access log recorded the request.
     pub(super) names: BTreeSet<String>,
     /// For each reused connection, the time range in which it carried this request.
-    pub(super) times: BTreeMap<(SeatId, ConnId), (Instant, Instant)>,
+    pub(super) times: BTreeMap<(MachineId, ConnId), (Instant, Instant)>,
     /// The hops on which nodes forwarded the request.
     pub(super) hops: Vec<Hop>,
     /// The remote ends of the links that carried the request to other nodes.
-    pub(super) links: BTreeSet<(SeatId, ConnId)>,
+    pub(super) links: BTreeSet<(MachineId, ConnId)>,
     /// The call IDs that workers used for the request. Each is paired with its node, identified by
     /// that node's first state machine.
-    pub(super) calls: BTreeSet<(SeatId, String)>,
+    pub(super) calls: BTreeSet<(MachineId, String)>,
 }
 
 impl RequestPath {
@@ -47,7 +47,7 @@ impl RequestPath {
             to,
             conns: BTreeMap::new(),
             tunnels: BTreeMap::new(),
-            seats: BTreeSet::new(),
+            machines: BTreeSet::new(),
             names: BTreeSet::new(),
             times: BTreeMap::new(),
             hops: Vec::new(),
@@ -69,63 +69,68 @@ impl RequestPath {
         // If the request never finished, cover the rest of the run.
         let open = arrivals.iter().any(|(_, arrival)| arrival.ended.is_none());
         let to = if open || records.is_empty() { run.world.now() } else { ends.max()? };
-        let mut road = Self::at(from, to + AFTER);
-        for (seat, record) in &records {
-            road.add_client_side(run, *seat, record.conn);
-            record.tried.iter().for_each(|conn| road.add_client_side(run, *seat, *conn));
+        let mut path = Self::at(from, to + AFTER);
+        for (machine, record) in &records {
+            path.add_client_side(run, *machine, record.conn);
+            record.tried.iter().for_each(|conn| path.add_client_side(run, *machine, *conn));
         }
-        for (_, seat, conn) in &seen {
-            road.add_client_side(run, *seat, *conn);
+        for (_, machine, conn) in &seen {
+            path.add_client_side(run, *machine, *conn);
         }
-        for (seat, arrival) in &arrivals {
-            road.add_service_side(run, *seat, arrival.conn);
-            road.limit_shared_connection(run, *seat, arrival);
-            road.names.extend(arrival.request_id.clone());
+        for (machine, arrival) in &arrivals {
+            path.add_service_side(run, *machine, arrival.conn);
+            path.limit_shared_connection(run, *machine, arrival);
+            path.names.extend(arrival.request_id.clone());
         }
-        let path = format!("/r/{id}");
+        let target = format!("/r/{id}");
         for (_, _, note) in run.world.notes() {
             if let Note::Request(request) = note
-                && request.path == path
+                && request.path == target
             {
-                road.names.insert(request.id.clone());
+                path.names.insert(request.id.clone());
             }
         }
-        road.follow(run, id);
-        if arrivals.is_empty() && road.hops.is_empty() {
+        path.follow(run, id);
+        if arrivals.is_empty() && path.hops.is_empty() {
             // No service received the request and no hop is known, so include the tunnels of every
             // agent that serves its endpoint.
             let endpoint = run.work.plan(id).endpoint;
-            for life in run.cast.of(Role::Agent) {
-                let there = life.born <= road.to && life.ended.is_none_or(|at| at + BEFORE > from);
-                if there && life.member.at % run.case.shape.endpoints == endpoint {
-                    road.tunnels_of(run, life.seats[0]);
+            for instance in run.instances.of(Role::Agent) {
+                let there = instance.started <= path.to
+                    && instance.ended.is_none_or(|at| at + BEFORE > from);
+                if there && instance.member.at % run.case.shape.endpoints == endpoint {
+                    path.tunnels_of(run, instance.machines[0]);
                 }
             }
         }
-        Some(road)
+        Some(path)
     }
 
     /// Adds the path from a client's connection to the worker that accepted it, including any load
     /// balancer.
-    fn add_client_side(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
-        self.conns.insert((seat, conn), "its connection");
-        self.seats.insert(seat);
-        let Some((peer, other)) = run.world.net().other_end(seat, conn) else { return };
+    fn add_client_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
+        self.conns.insert((machine, conn), "its connection");
+        self.machines.insert(machine);
+        let Some((peer, other)) = run.world.net().other_end(machine, conn) else { return };
         self.conns.insert((peer, other), "the client's connection");
-        self.seats.insert(peer);
-        if run.cast.whose(peer).is_some_and(|life| life.member.role == Role::Balancer) {
+        self.machines.insert(peer);
+        if run
+            .instances
+            .owner_of(peer)
+            .is_some_and(|instance| instance.member.role == Role::Balancer)
+        {
             for (back, node, front) in backend_connections(run, peer, other) {
                 self.conns.insert((peer, back), "the node's connection");
                 self.conns.insert((node, front), "the client's connection");
-                self.seats.insert(node);
+                self.machines.insert(node);
             }
         }
     }
 
     /// Determines when a reused service connection carried this request rather than an earlier or
     /// later one.
-    fn limit_shared_connection(&mut self, run: &Run, seat: SeatId, arrival: &Arrival) {
-        let all = run.world.host::<Service>(seat).arrivals().iter();
+    fn limit_shared_connection(&mut self, run: &Run, machine: MachineId, arrival: &Arrival) {
+        let all = run.world.host::<Service>(machine).arrivals().iter();
         let others = all.filter(|other| other.conn == arrival.conn);
         let (mut from, mut to) = (Instant::ZERO, self.to.max(run.world.now()));
         for other in others {
@@ -135,14 +140,14 @@ impl RequestPath {
                 to = to.min(other.began);
             }
         }
-        let near = (seat, arrival.conn);
-        let far = run.world.net().other_end(seat, arrival.conn);
+        let near = (machine, arrival.conn);
+        let far = run.world.net().other_end(machine, arrival.conn);
         // The agent reuses the connection only after it has read the whole previous response.
         if let Some(far) = far {
             let reads = |step: &&Step| {
                 let read =
                     |entry: &Entry| entry.conn == Some(far.1) && entry.text.starts_with("Received");
-                step.seat == far.0 && step.inputs.iter().any(read)
+                step.machine == far.0 && step.inputs.iter().any(read)
             };
             let steps = run.world.trace().steps();
             let before = &steps[..steps.partition_point(|step| step.at < arrival.began)];
@@ -154,24 +159,24 @@ impl RequestPath {
     }
 
     /// Returns whether traffic on a connection at time `at` can belong to the request.
-    pub(super) fn is_mine(&self, on: (SeatId, ConnId), at: Instant) -> bool {
+    pub(super) fn is_mine(&self, on: (MachineId, ConnId), at: Instant) -> bool {
         self.times.get(&on).is_none_or(|(from, to)| (*from..=*to).contains(&at))
     }
 
     /// Adds the path from a service's connection back to the agent that dialed it, and that agent's
     /// tunnels.
-    fn add_service_side(&mut self, run: &Run, seat: SeatId, conn: ConnId) {
-        self.conns.insert((seat, conn), "the agent's connection");
-        self.seats.insert(seat);
-        let Some((agent, dialled)) = run.world.net().other_end(seat, conn) else { return };
+    fn add_service_side(&mut self, run: &Run, machine: MachineId, conn: ConnId) {
+        self.conns.insert((machine, conn), "the agent's connection");
+        self.machines.insert(machine);
+        let Some((agent, dialled)) = run.world.net().other_end(machine, conn) else { return };
         self.conns.insert((agent, dialled), "the service's connection");
         self.tunnels_of(run, agent);
     }
 
     /// Adds to the request's path all tunnels that an agent had during the run.
-    fn tunnels_of(&mut self, run: &Run, agent: SeatId) {
-        self.seats.insert(agent);
-        for step in run.world.trace().steps().iter().filter(|step| step.seat == agent) {
+    fn tunnels_of(&mut self, run: &Run, agent: MachineId) {
+        self.machines.insert(agent);
+        for step in run.world.trace().steps().iter().filter(|step| step.machine == agent) {
             for entry in step.inputs.iter().filter(|entry| entry.text.starts_with("Connected")) {
                 let Some(conn) = entry.conn else { continue };
                 let Some((peer, other)) = run.world.net().other_end(agent, conn) else { continue };
@@ -180,20 +185,20 @@ impl RequestPath {
         }
     }
 
-    fn tunnel(&mut self, run: &Run, near: (SeatId, ConnId), far: (SeatId, ConnId)) {
-        let Some(life) = run.cast.whose(far.0) else { return };
-        match life.member.role {
+    fn tunnel(&mut self, run: &Run, near: (MachineId, ConnId), far: (MachineId, ConnId)) {
+        let Some(instance) = run.instances.owner_of(far.0) else { return };
+        match instance.member.role {
             Role::Node => {
                 self.tunnels.extend([(near, "its tunnel"), (far, "the agent's tunnel")]);
-                self.seats.insert(far.0);
+                self.machines.insert(far.0);
             }
             Role::Balancer => {
                 self.tunnels.extend([(near, "its tunnel"), (far, "the agent's tunnel")]);
-                self.seats.insert(far.0);
+                self.machines.insert(far.0);
                 for (back, node, front) in backend_connections(run, far.0, far.1) {
                     self.tunnels.insert((far.0, back), "the node's end of the tunnel");
                     self.tunnels.insert((node, front), "the agent's tunnel");
-                    self.seats.insert(node);
+                    self.machines.insert(node);
                 }
             }
             Role::Agent | Role::Service | Role::Client | Role::Operator => {}
@@ -201,31 +206,33 @@ impl RequestPath {
     }
 
     /// Returns the display name of a connection if it is on the request's path.
-    pub(super) fn has(&self, seat: SeatId, conn: ConnId) -> Option<&'static str> {
-        self.conns.get(&(seat, conn)).or_else(|| self.tunnels.get(&(seat, conn))).copied()
+    pub(super) fn has(&self, machine: MachineId, conn: ConnId) -> Option<&'static str> {
+        self.conns.get(&(machine, conn)).or_else(|| self.tunnels.get(&(machine, conn))).copied()
     }
 
     /// Returns all processes that ran on the hosts along the request's path, ordered by start time.
-    pub(super) fn lives<'a>(&self, run: &'a Run) -> Vec<&'a Life> {
+    pub(super) fn instances<'a>(&self, run: &'a Run) -> Vec<&'a Instance> {
         let members = self.members(run);
-        let mut lives: Vec<&Life> = Vec::new();
+        let mut instances: Vec<&Instance> = Vec::new();
         for role in Role::ALL {
-            lives.extend(run.cast.of(role).filter(|life| members.contains(&life.member)));
+            instances.extend(
+                run.instances.of(role).filter(|instance| members.contains(&instance.member)),
+            );
         }
-        lives.sort_by_key(|life| life.born);
-        lives
+        instances.sort_by_key(|instance| instance.started);
+        instances
     }
 
     fn members(&self, run: &Run) -> BTreeSet<Member> {
-        let lives = self.seats.iter().filter_map(|seat| run.cast.whose(*seat));
-        lives.map(|life| life.member).collect()
+        let instances = self.machines.iter().filter_map(|machine| run.instances.owner_of(*machine));
+        instances.map(|instance| instance.member).collect()
     }
 
     /// Describes the injected faults that may have affected the request.
     pub(super) fn faults(&self, run: &Run) -> Vec<String> {
         let members = self.members(run);
         let concerned = run.case.faults.iter().filter(|fault| self.concerns(run, fault, &members));
-        let mut all: Vec<String> = concerned.map(words::fault).collect();
+        let mut all: Vec<String> = concerned.map(describe::fault).collect();
         let loss = run.case.link.loss.millionths();
         if loss > 0 {
             all.push(format!("all links lose {loss} packets per million"));
@@ -235,7 +242,7 @@ impl RequestPath {
 
     fn concerns(&self, run: &Run, fault: &Fault, members: &BTreeSet<Member>) -> bool {
         let shape = &run.case.shape;
-        let means = |who: &str| members.iter().any(|member| shape.means(who, *member));
+        let means = |who: &str| members.iter().any(|member| shape.selects(who, *member));
         if !fault.names().iter().all(|who| means(who)) {
             return false;
         }
@@ -247,15 +254,15 @@ impl RequestPath {
 }
 
 /// Describes a request's planned behavior, its hops and its outcome.
-pub(super) fn request(run: &Run, id: u64, road: &RequestPath) -> Vec<String> {
+pub(super) fn request(run: &Run, id: u64, path: &RequestPath) -> Vec<String> {
     let plan = run.work.plan(id);
-    let mut lines = words::plan(&plan, &run.work.endpoints[plan.endpoint]);
+    let mut lines = describe::plan(&plan, &run.work.endpoints[plan.endpoint]);
     let records = records(run, id);
-    for (seat, record) in &records {
+    for (machine, record) in &records {
         let net = run.world.net();
         let conns = record.tried.iter().chain([&record.conn]);
-        let hits = conns.filter(|conn| net.was_hit(*seat, **conn)).count();
-        lines.push(words::ended(record));
+        let hits = conns.filter(|conn| net.was_hit(*machine, **conn)).count();
+        lines.push(describe::ended(record));
         if hits > 0 {
             lines.push(format!(
                 "a fault or packet loss affected {hits} of the request's connections"
@@ -265,18 +272,18 @@ pub(super) fn request(run: &Run, id: u64, road: &RequestPath) -> Vec<String> {
     if records.is_empty() {
         lines.push("the request never finished at the client".into());
     }
-    for Hop { at, by, to, turn, .. } in &road.hops {
+    for Hop { at, by, to, turn, .. } in &path.hops {
         let when = match turn {
-            Some(_) => format!("at {} ", words::time(*at)),
+            Some(_) => format!("at {} ", describe::time(*at)),
             None => "finally ".into(),
         };
         lines.push(format!("{when}{by} forwarded it to {to}"));
     }
-    lines.extend(road.hops.iter().filter_map(|hop| describe_tunnel_close(run, hop)));
+    lines.extend(path.hops.iter().filter_map(|hop| describe_tunnel_close(run, hop)));
     let arrivals = arrivals(run, id);
-    for (seat, arrival) in &arrivals {
-        let served = run.world.host::<Service>(*seat).served().to_string();
-        lines.push(words::arrived(&served, arrival));
+    for (machine, arrival) in &arrivals {
+        let served = run.world.host::<Service>(*machine).served().to_string();
+        lines.push(describe::arrived(&served, arrival));
     }
     if arrivals.is_empty() {
         lines.push("the request never reached a service".into());
@@ -288,28 +295,32 @@ pub(super) fn request(run: &Run, id: u64, road: &RequestPath) -> Vec<String> {
 /// Describes when and why a node closed a tunnel that it had forwarded the request on. Ignores the
 /// shutdown at the end of the run.
 fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
-    let (seat, conn) = hop.on;
+    let (machine, conn) = hop.on;
     let steps = run.world.trace().steps().iter();
-    let close = steps.filter(|step| step.seat == seat && step.at >= hop.at).find(|step| {
+    let close = steps.filter(|step| step.machine == machine && step.at >= hop.at).find(|step| {
         let closes = |entry: &Entry| entry.conn == Some(conn) && entry.text.starts_with("Close");
         step.actions.iter().any(closes)
     })?;
     let notes = run.world.notes().iter();
-    let mut now = notes.filter(|(at, other, _)| *at == close.at && *other == seat);
+    let mut now = notes.filter(|(at, other, _)| *at == close.at && *other == machine);
     let reason = now.find_map(|(_, _, note)| {
         let Note::Unregistered { reason, .. } = note else { return None };
         Some(reason.told().code)
     })?;
-    if close.at >= run.census().at {
+    if close.at >= run.cluster_stats().at {
         return None;
     }
-    let (at, to) = (words::time(close.at), &hop.to);
+    let (at, to) = (describe::time(close.at), &hop.to);
     Some(format!("at {at} {} closed the tunnel to {to}: {reason}", close.name))
 }
 
 /// Describes where a stalled request is stuck, judging by the bytes that the client and the service
 /// received.
-fn describe_stall(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -> Option<String> {
+fn describe_stall(
+    run: &Run,
+    record: &Record,
+    arrivals: &[(MachineId, &Arrival)],
+) -> Option<String> {
     let plan = run.work.plan(record.id);
     let window = run.case.shape.window_bytes;
     if record.outcome != Outcome::Silence {
@@ -338,40 +349,42 @@ fn describe_stall(run: &Run, record: &Record, arrivals: &[(SeatId, &Arrival)]) -
 }
 
 /// Returns the clients' records of a request. There should be exactly one.
-pub(super) fn records(run: &Run, id: u64) -> Vec<(SeatId, &Record)> {
-    let seats = run.cast.of(Role::Client).flat_map(|life| &life.seats);
-    let of = |seat: &SeatId| {
-        let records = run.world.host::<Client>(*seat).records();
-        let seat = *seat;
-        records.iter().filter(move |record| record.id == id).map(move |record| (seat, record))
+pub(super) fn records(run: &Run, id: u64) -> Vec<(MachineId, &Record)> {
+    let machines = run.instances.of(Role::Client).flat_map(|instance| &instance.machines);
+    let of = |machine: &MachineId| {
+        let records = run.world.host::<Client>(*machine).records();
+        let machine = *machine;
+        records.iter().filter(move |record| record.id == id).map(move |record| (machine, record))
     };
-    seats.flat_map(of).collect()
+    machines.flat_map(of).collect()
 }
 
 /// Returns the services' records of a request.
-pub(super) fn arrivals(run: &Run, id: u64) -> Vec<(SeatId, &Arrival)> {
-    let seats = run.cast.of(Role::Service).flat_map(|life| &life.seats);
-    let of = |seat: &SeatId| {
-        let arrivals = run.world.host::<Service>(*seat).arrivals();
-        let seat = *seat;
-        arrivals.iter().filter(move |arrival| arrival.id == id).map(move |it| (seat, it))
+pub(super) fn arrivals(run: &Run, id: u64) -> Vec<(MachineId, &Arrival)> {
+    let machines = run.instances.of(Role::Service).flat_map(|instance| &instance.machines);
+    let of = |machine: &MachineId| {
+        let arrivals = run.world.host::<Service>(*machine).arrivals();
+        let machine = *machine;
+        arrivals.iter().filter(move |arrival| arrival.id == id).map(move |it| (machine, it))
     };
-    seats.flat_map(of).collect()
+    machines.flat_map(of).collect()
 }
 
 /// Finds a request that no client recorded. Returns when a node received its head, and on which
 /// client connection.
-fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, SeatId, ConnId)> {
+fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, MachineId, ConnId)> {
     let target = format!(" /r/{id}?");
     let mut seen = Vec::new();
     for step in run.world.trace().steps() {
         for entry in step.inputs.iter().filter(|entry| entry.text.starts_with("Received")) {
             let Some(conn) = entry.conn.filter(|_| entry.text.contains(&target)) else { continue };
-            let far = run.world.net().other_end(step.seat, conn);
-            let client = far.filter(|(seat, _)| {
-                run.cast.whose(*seat).is_some_and(|life| life.member.role == Role::Client)
+            let far = run.world.net().other_end(step.machine, conn);
+            let client = far.filter(|(machine, _)| {
+                run.instances
+                    .owner_of(*machine)
+                    .is_some_and(|instance| instance.member.role == Role::Client)
             });
-            seen.extend(client.map(|(seat, conn)| (step.at, seat, conn)));
+            seen.extend(client.map(|(machine, conn)| (step.at, machine, conn)));
         }
     }
     seen
@@ -381,13 +394,13 @@ fn seen_by_client(run: &Run, id: u64) -> Vec<(Instant, SeatId, ConnId)> {
 /// the load balancer's end and the node's end.
 pub(super) fn backend_connections(
     run: &Run,
-    seat: SeatId,
+    machine: MachineId,
     front: ConnId,
-) -> Vec<(ConnId, SeatId, ConnId)> {
-    let passages = run.world.host::<Balancer>(seat).passages().iter();
-    let dials = passages.filter(|passage| passage.front == front).flat_map(|it| &it.dials);
+) -> Vec<(ConnId, MachineId, ConnId)> {
+    let proxied_conns = run.world.host::<Balancer>(machine).proxied_conns().iter();
+    let dials = proxied_conns.filter(|proxied| proxied.front == front).flat_map(|it| &it.dials);
     let ends = dials.filter_map(|(_, back)| {
-        let (node, far) = run.world.net().other_end(seat, *back)?;
+        let (node, far) = run.world.net().other_end(machine, *back)?;
         Some((*back, node, far))
     });
     ends.collect()

@@ -1,12 +1,12 @@
 //! Turns the trace steps along a request's path into the lines of an explanation.
 
-use super::road::RequestPath;
-use super::way::name;
-use super::{LINES_MAX, Line, words};
+use super::hops::name;
+use super::request_path::RequestPath;
+use super::{LINES_MAX, Line, describe};
 use crate::actors::Balancer;
 use crate::case::Role;
-use crate::kernel::{Entry, SeatId, Step};
-use crate::run::{Life, Run};
+use crate::kernel::{Entry, MachineId, Step};
+use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::id::ConnId;
 use pico_core::note::Note;
@@ -29,7 +29,7 @@ struct Draft {
 }
 
 struct Data {
-    on: (SeatId, ConnId),
+    on: (MachineId, ConnId),
     named: &'static str,
     head: Option<String>,
     bytes: usize,
@@ -47,21 +47,21 @@ enum Importance {
 }
 
 /// Returns the events on a request's path and the number of omitted events.
-pub(super) fn path_events(run: &Run, road: &RequestPath) -> (Vec<Line>, usize) {
+pub(super) fn path_events(run: &Run, path: &RequestPath) -> (Vec<Line>, usize) {
     let mut builder = LineBuilder {
         run,
-        road,
+        path,
         drafts: Vec::new(),
         step_lines: BTreeMap::new(),
         last: BTreeMap::new(),
     };
     let steps = run.world.trace().steps().iter();
-    for step in steps.filter(|step| (road.from..=road.to).contains(&step.at)) {
-        if road.seats.contains(&step.seat) {
+    for step in steps.filter(|step| (path.from..=path.to).contains(&step.at)) {
+        if path.machines.contains(&step.machine) {
             builder.step(step);
         }
     }
-    builder.lives();
+    builder.add_process_events();
     builder.notes();
     finish(builder.drafts)
 }
@@ -69,12 +69,12 @@ pub(super) fn path_events(run: &Run, road: &RequestPath) -> (Vec<Line>, usize) {
 /// Returns all events of the given trace steps and the number of omitted events.
 pub(super) fn step_events(
     run: &Run,
-    road: &RequestPath,
+    path: &RequestPath,
     turns: &BTreeSet<u64>,
 ) -> (Vec<Line>, usize) {
     let mut builder = LineBuilder {
         run,
-        road,
+        path,
         drafts: Vec::new(),
         step_lines: BTreeMap::new(),
         last: BTreeMap::new(),
@@ -82,20 +82,20 @@ pub(super) fn step_events(
     for step in run.world.trace().steps().iter().filter(|step| turns.contains(&step.serial)) {
         builder.add_step(step);
     }
-    builder.lives();
+    builder.add_process_events();
     builder.notes();
     finish(builder.drafts)
 }
 
 struct LineBuilder<'a> {
     run: &'a Run,
-    road: &'a RequestPath,
+    path: &'a RequestPath,
     drafts: Vec<Draft>,
     /// Maps each trace step to the index of the line that covers it.
     step_lines: BTreeMap<u64, usize>,
     /// For each state machine, the time of its latest trace step in the explanation, and the index
     /// of that step's line.
-    last: BTreeMap<SeatId, (Instant, usize)>,
+    last: BTreeMap<MachineId, (Instant, usize)>,
 }
 
 impl LineBuilder<'_> {
@@ -103,17 +103,17 @@ impl LineBuilder<'_> {
     fn step(&mut self, step: &Step) {
         let names = self.request_identifiers(step);
         let mine = |entry: &&Entry| {
-            entry.conn.is_none_or(|conn| self.road.is_mine((step.seat, conn), step.at))
+            entry.conn.is_none_or(|conn| self.path.is_mine((step.machine, conn), step.at))
         };
         let [inputs, actions]: [Vec<&Entry>; 2] =
             [&step.inputs, &step.actions].map(|all| all.iter().filter(mine).collect());
         for entry in inputs {
             let follows = entry.cause.is_some_and(|cause| self.step_lines.contains_key(&cause));
             let about = match entry.conn {
-                Some(conn) if self.road.conns.contains_key(&(step.seat, conn)) => true,
+                Some(conn) if self.path.conns.contains_key(&(step.machine, conn)) => true,
                 // A tunnel carries many requests, so include its data only if this request caused
                 // it.
-                Some(conn) if self.road.tunnels.contains_key(&(step.seat, conn)) => {
+                Some(conn) if self.path.tunnels.contains_key(&(step.machine, conn)) => {
                     follows || !is_data(entry)
                 }
                 Some(_) => false,
@@ -125,7 +125,7 @@ impl LineBuilder<'_> {
         }
         for entry in actions {
             let about = match entry.conn {
-                Some(conn) => self.road.has(step.seat, conn).is_some(),
+                Some(conn) => self.path.has(step.machine, conn).is_some(),
                 None => names.iter().any(|name| entry.text.contains(name)),
             };
             if about {
@@ -138,9 +138,9 @@ impl LineBuilder<'_> {
 
     /// Adds a line for each hop on which a node forwards the request in this step.
     fn add_hops(&mut self, step: &Step) {
-        let road = self.road;
-        for hop in road.hops.iter().filter(|hop| hop.turn == Some(step.serial)) {
-            let (to, what) = (&hop.to, road.tunnels.get(&hop.on));
+        let path = self.path;
+        for hop in path.hops.iter().filter(|hop| hop.turn == Some(step.serial)) {
+            let (to, what) = (&hop.to, path.tunnels.get(&hop.on));
             let on = what.copied().unwrap_or("a connection");
             let held = match name(self.run, hop.on.0) {
                 name if name == step.name => String::new(),
@@ -155,19 +155,19 @@ impl LineBuilder<'_> {
     /// state machine may write data several steps after reading it.
     fn attribute_writes(&mut self, step: &Step) {
         if let Some(at) = self.step_lines.get(&step.serial) {
-            self.last.insert(step.seat, (step.at, *at));
+            self.last.insert(step.machine, (step.at, *at));
             return;
         }
         let moves = |entry: &Entry| matches!(kind(entry).0, "Sent" | "Write");
         let moved = step.inputs.iter().chain(&step.actions).filter(|entry| moves(entry));
         let moved = moved.filter(|entry| {
-            entry.conn.is_none_or(|conn| self.road.is_mine((step.seat, conn), step.at))
+            entry.conn.is_none_or(|conn| self.path.is_mine((step.machine, conn), step.at))
         });
         let on: Vec<_> =
-            moved.filter_map(|entry| entry.conn.map(|conn| (step.seat, conn))).collect();
-        let own = on.iter().any(|on| self.road.conns.contains_key(on));
-        let shared = on.iter().any(|on| self.road.tunnels.contains_key(on));
-        let last = self.last.get(&step.seat).copied();
+            moved.filter_map(|entry| entry.conn.map(|conn| (step.machine, conn))).collect();
+        let own = on.iter().any(|on| self.path.conns.contains_key(on));
+        let shared = on.iter().any(|on| self.path.tunnels.contains_key(on));
+        let last = self.last.get(&step.machine).copied();
         let of = last.filter(|(at, _)| own || (shared && step.at.since(*at) <= SOON));
         let of = of.map(|(_, at)| at);
         if let Some(at) = of
@@ -181,14 +181,15 @@ impl LineBuilder<'_> {
     /// Returns the identifiers that this node's internal messages use for the request: the client
     /// connection and the call ID.
     fn request_identifiers(&self, step: &Step) -> Vec<String> {
-        let workers = self.run.cast.whose(step.seat).map(Life::workers).unwrap_or_default();
-        let name = |(seat, conn): &(SeatId, ConnId)| {
-            let worker = workers.iter().position(|worker| worker == seat)?;
+        let workers =
+            self.run.instances.owner_of(step.machine).map(Instance::workers).unwrap_or_default();
+        let name = |(machine, conn): &(MachineId, ConnId)| {
+            let worker = workers.iter().position(|worker| worker == machine)?;
             Some(format!("worker: WorkerId({worker}), conn: {conn:?}"))
         };
-        let mut names: Vec<String> = self.road.conns.keys().filter_map(name).collect();
-        let node = self.run.cast.whose(step.seat).map(|life| life.seats[0]);
-        let calls = self.road.calls.iter().filter(|(of, _)| Some(*of) == node);
+        let mut names: Vec<String> = self.path.conns.keys().filter_map(name).collect();
+        let node = self.run.instances.owner_of(step.machine).map(|instance| instance.machines[0]);
+        let calls = self.path.calls.iter().filter(|(of, _)| Some(*of) == node);
         names.extend(calls.map(|(_, call)| call.clone()));
         names
     }
@@ -200,7 +201,7 @@ impl LineBuilder<'_> {
     }
 
     fn add_input(&mut self, step: &Step, entry: &Entry) {
-        let named = self.named(step.seat, entry);
+        let named = self.named(step.machine, entry);
         let (kind, detail) = kind(entry);
         let (what, importance) = match kind {
             "Received" => return self.data(step, entry, named),
@@ -225,7 +226,7 @@ impl LineBuilder<'_> {
     }
 
     fn add_action(&mut self, step: &Step, entry: &Entry) {
-        let named = self.named(step.seat, entry);
+        let named = self.named(step.machine, entry);
         let (kind, detail) = kind(entry);
         let (what, importance) = match kind {
             "Write" | "Read" | "Note" | "Unlisten" | "Datagram" => return,
@@ -250,11 +251,11 @@ impl LineBuilder<'_> {
     /// connection.
     fn data(&mut self, step: &Step, entry: &Entry, named: &'static str) {
         let Some(conn) = entry.conn else { return };
-        let on = (step.seat, conn);
+        let on = (step.machine, conn);
         // Credit, end-of-stream and ping frames get no line of their own, but they can cause later
         // events.
         let cause = entry.cause.and_then(|cause| self.step_lines.get(&cause).copied());
-        if let Some(at) = cause.filter(|_| self.road.tunnels.contains_key(&on))
+        if let Some(at) = cause.filter(|_| self.path.tunnels.contains_key(&on))
             && entry.bytes < SMALL
             && let Some(draft) = self.drafts.get_mut(at)
         {
@@ -302,48 +303,49 @@ impl LineBuilder<'_> {
     /// Returns the reason for closing a connection, if a log event or the load balancer recorded
     /// one.
     fn close_reason(&self, step: &Step, entry: &Entry, named: &str) -> String {
-        let life = self.run.cast.whose(step.seat);
-        if life.is_some_and(|life| life.member.role == Role::Balancer) {
-            let passages = self.run.world.host::<Balancer>(step.seat).passages().iter();
-            let mut mine = passages.filter(|passage| Some(passage.front) == entry.conn);
+        let instance = self.run.instances.owner_of(step.machine);
+        if instance.is_some_and(|instance| instance.member.role == Role::Balancer) {
+            let proxied_conns =
+                self.run.world.host::<Balancer>(step.machine).proxied_conns().iter();
+            let mut mine = proxied_conns.filter(|proxied| Some(proxied.front) == entry.conn);
             let why = match mine.next_back() {
-                Some(passage) if passage.dials.is_empty() => {
+                Some(proxied) if proxied.dials.is_empty() => {
                     ", because no node has reported ready yet"
                 }
-                Some(passage) if !passage.made => ", because no node accepts the connection",
+                Some(proxied) if !proxied.made => ", because no node accepts the connection",
                 Some(_) | None => "",
             };
             return why.to_owned();
         }
         let notes = self.run.world.notes().iter();
-        let now = notes.filter(|(at, seat, _)| *at == step.at && *seat == step.seat);
+        let now = notes.filter(|(at, machine, _)| *at == step.at && *machine == step.machine);
         let mut codes = now.filter_map(|(_, _, note)| {
             if let Note::Unregistered { reason, .. } = note {
                 return Some(reason.told().code).filter(|_| named.contains("tunnel"));
             }
             let Note::Request(request) = note else { return None };
-            let reason = request.reason.filter(|_| self.road.names.contains(&request.id))?;
+            let reason = request.reason.filter(|_| self.path.names.contains(&request.id))?;
             Some(reason.told().code)
         });
         codes.next().map(|code| format!(", because of {code}")).unwrap_or_default()
     }
 
-    fn named(&self, seat: SeatId, entry: &Entry) -> &'static str {
-        entry.conn.and_then(|conn| self.road.has(seat, conn)).unwrap_or("a connection")
+    fn named(&self, machine: MachineId, entry: &Entry) -> &'static str {
+        entry.conn.and_then(|conn| self.path.has(machine, conn)).unwrap_or("a connection")
     }
 
     /// Returns the word "with" and the name of the remote host of a trace entry's connection, or an
     /// empty string if the host is unknown.
     fn peer_name(&self, step: &Step, entry: &Entry) -> String {
-        let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.seat, conn));
-        let life = far.and_then(|(seat, _)| self.run.cast.whose(seat));
-        life.map(|life| format!(" with {}", life.name)).unwrap_or_default()
+        let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.machine, conn));
+        let instance = far.and_then(|(machine, _)| self.run.instances.owner_of(machine));
+        instance.map(|instance| format!(" with {}", instance.name)).unwrap_or_default()
     }
 
     fn to(&self, step: &Step, entry: &Entry, detail: &str) -> String {
-        let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.seat, conn));
-        if let Some(life) = far.and_then(|(seat, _)| self.run.cast.whose(seat)) {
-            return life.name.clone();
+        let far = entry.conn.and_then(|conn| self.run.world.net().other_end(step.machine, conn));
+        if let Some(instance) = far.and_then(|(machine, _)| self.run.instances.owner_of(machine)) {
+            return instance.name.clone();
         }
         let address = detail.split("to: ").nth(1).unwrap_or(detail).trim_end_matches([' ', '}']);
         let ip = address.split(':').next().unwrap_or_default();
@@ -353,18 +355,18 @@ impl LineBuilder<'_> {
     }
 
     /// Adds the shutdowns, exits and restarts of the processes on the request's path.
-    fn lives(&mut self) {
-        let (from, to) = (self.road.from, self.road.to);
+    fn add_process_events(&mut self) {
+        let (from, to) = (self.path.from, self.path.to);
         let early = Instant::from_nanos(from.as_nanos().saturating_sub(nanos(BEFORE)));
-        for life in self.road.lives(self.run) {
-            let told = life.told.map(|at| (at, "begins shutting down"));
-            let end = if life.told.is_some() { "exits" } else { "dies" };
-            let ended = life.ended.map(|at| (at, end));
-            let born = (life.number > 0).then_some((life.born, "restarts"));
-            let client = life.member.role == Role::Client;
-            for (at, what) in [told, ended, born].into_iter().flatten() {
+        for instance in self.path.instances(self.run) {
+            let stop = instance.stop_requested.map(|at| (at, "begins shutting down"));
+            let end = if instance.stop_requested.is_some() { "exits" } else { "dies" };
+            let ended = instance.ended.map(|at| (at, end));
+            let started = (instance.number > 0).then_some((instance.started, "restarts"));
+            let client = instance.member.role == Role::Client;
+            for (at, what) in [stop, ended, started].into_iter().flatten() {
                 if !client && (early..=to).contains(&at) {
-                    self.add_unlinked(at, life.name.clone(), what.to_owned());
+                    self.add_unlinked(at, instance.name.clone(), what.to_owned());
                 }
             }
         }
@@ -372,18 +374,18 @@ impl LineBuilder<'_> {
 
     /// Adds the log events of the state machines on the request's path.
     fn notes(&mut self) {
-        let (from, to) = (self.road.from, self.road.to);
-        for (at, seat, note) in self.run.world.notes() {
-            if !(from..=to).contains(at) || !self.road.seats.contains(seat) {
+        let (from, to) = (self.path.from, self.path.to);
+        for (at, machine, note) in self.run.world.notes() {
+            if !(from..=to).contains(at) || !self.path.machines.contains(machine) {
                 continue;
             }
-            let Some(what) = describe_event(note, &self.road.names) else { continue };
-            let who = self.run.cast.whose(*seat).map(|life| life.name.clone());
+            let Some(what) = describe_event(note, &self.path.names) else { continue };
+            let who = self.run.instances.owner_of(*machine).map(|instance| instance.name.clone());
             // Link the log event to the step that emitted it.
             let steps = self.run.world.trace().steps();
             let first = steps.partition_point(|step| step.at < *at);
             let mut now = steps[first..].iter().take_while(|step| step.at == *at);
-            let turn = now.find(|step| step.seat == *seat).map(|step| step.serial);
+            let turn = now.find(|step| step.machine == *machine).map(|step| step.serial);
             self.add_unlinked(*at, who.unwrap_or_default(), what);
             if let Some(draft) = self.drafts.last_mut() {
                 draft.cause = turn.filter(|turn| self.step_lines.contains_key(turn));
@@ -437,7 +439,7 @@ impl Data {
         let Self { named, head, bytes, reads, until, .. } = self;
         let head = head.as_ref().map(|head| format!("\"{head}\", ")).unwrap_or_default();
         let times = if *reads > 1 {
-            format!(" in {reads} reads, until {}", words::time(*until))
+            format!(" in {reads} reads, until {}", describe::time(*until))
         } else {
             String::new()
         };
@@ -502,7 +504,7 @@ fn head(text: &str) -> Option<String> {
 
 /// Describes a log event. An access log entry is described only if its request ID is in `names`.
 fn describe_event(note: &Note, names: &BTreeSet<String>) -> Option<String> {
-    let Note::Request(request) = note else { return words::note(note) };
+    let Note::Request(request) = note else { return describe::note(note) };
     let why = request.reason.map(|why| format!(", because of {}", why.told().code));
     let (status, took, why) = (request.status, request.took, why.unwrap_or_default());
     let is_it = names.contains(&request.id);

@@ -4,7 +4,7 @@ use super::World;
 use crate::kernel::driver::Driver;
 use crate::kernel::net::Net;
 use crate::kernel::trace::Trace;
-use crate::kernel::{ProcessId, SeatId};
+use crate::kernel::{MachineId, ProcessId};
 use pico_core::Instant;
 use pico_core::host::{Host, Port};
 use pico_core::id::ConnId;
@@ -16,42 +16,42 @@ impl World {
         self.now
     }
 
-    /// Returns the state machine with ID `seat`, which must be of type `H`. The state machine
+    /// Returns the state machine with ID `machine`, which must be of type `H`. The state machine
     /// remains available after its process exits.
-    pub fn host<H: Host + 'static>(&self, seat: SeatId) -> &H {
-        let seat = self.seats[seat.0].driver.any().downcast_ref::<Driver<H>>();
-        &seat.expect("the state machine has the requested type").host
+    pub fn host<H: Host + 'static>(&self, machine: MachineId) -> &H {
+        let machine = self.machines[machine.0].driver.any().downcast_ref::<Driver<H>>();
+        &machine.expect("the state machine has the requested type").host
     }
 
     /// Returns the number of connections that a state machine's driver holds. For a finished state
     /// machine, returns the number held when it finished.
-    pub fn connections(&self, seat: SeatId) -> usize {
-        self.seats[seat.0].driver.connections()
+    pub fn connections(&self, machine: MachineId) -> usize {
+        self.machines[machine.0].driver.connections()
     }
 
     /// Returns the number of TLS handshakes in progress on one port of a state machine's driver.
-    pub fn handshakes(&self, seat: SeatId, port: Port) -> usize {
-        self.seats[seat.0].driver.handshakes().count(port)
+    pub fn handshakes(&self, machine: MachineId, port: Port) -> usize {
+        self.machines[machine.0].driver.handshakes().count(port)
     }
 
     /// Returns the earliest deadline among the handshakes in progress in a state machine's driver.
-    pub fn handshake_deadline(&self, seat: SeatId) -> Option<Instant> {
-        self.seats[seat.0].driver.handshakes().deadline()
+    pub fn handshake_deadline(&self, machine: MachineId) -> Option<Instant> {
+        self.machines[machine.0].driver.handshakes().deadline()
     }
 
     /// Returns the IDs of the connections that a state machine's driver holds.
-    pub fn conns(&self, seat: SeatId) -> Vec<ConnId> {
-        self.seats[seat.0].driver.conns()
+    pub fn conns(&self, machine: MachineId) -> Vec<ConnId> {
+        self.machines[machine.0].driver.conns()
     }
 
     /// Returns the size in bytes of the largest send buffer among a state machine's connections.
-    pub fn waiting_max(&self, seat: SeatId) -> usize {
-        self.seats[seat.0].driver.waiting_max()
+    pub fn waiting_max(&self, machine: MachineId) -> usize {
+        self.machines[machine.0].driver.waiting_max()
     }
 
     /// Returns whether a state machine has finished or its process has exited.
-    pub fn is_done(&self, seat: SeatId) -> bool {
-        self.seats[seat.0].driver.is_done()
+    pub fn is_done(&self, machine: MachineId) -> bool {
+        self.machines[machine.0].driver.is_done()
     }
 
     /// Returns whether a process is running, that is, has not crashed or lost power.
@@ -61,7 +61,7 @@ impl World {
 
     /// Returns whether a process is currently paused by a fault.
     pub fn is_paused(&self, process: ProcessId) -> bool {
-        self.processes[process.0].cpu.awake(self.now) > self.now
+        self.processes[process.0].cpu.resumes_at(self.now) > self.now
     }
 
     /// Returns the current time on a process's monotonic clock.
@@ -70,12 +70,12 @@ impl World {
     }
 
     /// Returns the events that the state machines have reported for logging.
-    pub fn notes(&self) -> &[(Instant, SeatId, Note)] {
+    pub fn notes(&self) -> &[(Instant, MachineId, Note)] {
         &self.out.notes
     }
 
     /// Returns the events that hosts have reported through `Host::poll_event`.
-    pub fn host_events(&self) -> &[(Instant, SeatId, pico_core::event::Event)] {
+    pub fn host_events(&self) -> &[(Instant, MachineId, pico_core::event::Event)] {
         &self.out.host_events
     }
 

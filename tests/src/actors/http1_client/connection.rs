@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 /// The state of one client connection.
 #[derive(Debug)]
-pub struct Visit {
+pub struct Connection {
     pub(super) lane: usize,
     /// Addresses that have not been tried yet.
     pub(super) left: VecDeque<SocketAddr>,
@@ -53,7 +53,7 @@ pub(super) enum Exit {
     Gone,
 }
 
-impl Visit {
+impl Connection {
     pub(super) fn new(lane: usize) -> Self {
         Self {
             lane,
@@ -90,38 +90,38 @@ impl Visit {
 impl Http1Client {
     /// Appends a request to those in flight on a connection.
     pub(super) fn enqueue(&mut self, conn: ConnId, mut exchange: Exchange) {
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        exchange.before = visit.asked;
-        exchange.behind = visit.in_flight.back().map(|other| other.plan.id);
-        visit.asked += 1;
-        visit.pipeline_slots = match visit.in_flight.len() {
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        exchange.before = connection.asked;
+        exchange.behind = connection.in_flight.back().map(|other| other.plan.id);
+        connection.asked += 1;
+        connection.pipeline_slots = match connection.in_flight.len() {
             0 => exchange.plan.follow,
-            _ => visit.pipeline_slots.saturating_sub(1),
+            _ => connection.pipeline_slots.saturating_sub(1),
         };
-        visit.in_flight.push_back(exchange);
-        visit.prepare_reader();
+        connection.in_flight.push_back(exchange);
+        connection.prepare_reader();
     }
 
     /// Queues more request bytes in the connection's send buffer.
     pub(super) fn pump(&mut self, conn: ConnId) {
         let now = self.io.clock.now();
         while self.io.timers.get(Key::Write(conn)).is_none()
-            && let Some(visit) = self.io.conns.get_mut(conn)
-            && visit.leaving.is_none()
-            && visit.machine.outbox.len() < OUTBOX_MAX
-            && let Some(exchange) = visit.current()
+            && let Some(connection) = self.io.conns.get_mut(conn)
+            && connection.leaving.is_none()
+            && connection.machine.outbox.len() < OUTBOX_MAX
+            && let Some(exchange) = connection.current()
         {
             if !exchange.asked {
-                let endpoint = self.orders.work.endpoint(&exchange.plan);
-                let head = exchange.ask(endpoint, &self.orders.credentials);
-                visit.machine.outbox.put(head.as_bytes());
+                let endpoint = self.config.work.endpoint(&exchange.plan);
+                let head = exchange.ask(endpoint, &self.config.credentials);
+                connection.machine.outbox.put(head.as_bytes());
                 continue;
             }
             if exchange.must_wait() {
                 break;
             }
             match exchange.step() {
-                Step::Bytes(bytes) => visit.machine.outbox.put(&bytes),
+                Step::Bytes(bytes) => connection.machine.outbox.put(&bytes),
                 Step::Pause(pause) => self.io.timers.set(Key::Write(conn), now + pause),
                 Step::Cut | Step::Done => break,
             }
@@ -133,8 +133,8 @@ impl Http1Client {
     /// Sends a FIN once the client has nothing more to write: after a request that is planned to
     /// half-close, or at the end of an upgraded stream.
     fn finish_if_due(&mut self, conn: ConnId) {
-        let Some(visit) = self.io.conns.get(conn) else { return };
-        if visit.in_flight.back().is_some_and(Exchange::is_finished) {
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        if connection.in_flight.back().is_some_and(Exchange::is_finished) {
             self.finish(conn);
             self.finish_upgrade(conn);
         }
@@ -142,8 +142,11 @@ impl Http1Client {
 
     /// Handles the socket accepting `count` bytes.
     pub(super) fn sent(&mut self, conn: ConnId, count: usize) {
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        visit.in_flight.iter_mut().fold(count, |left, exchange| left - exchange.mark_sent(left));
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        connection
+            .in_flight
+            .iter_mut()
+            .fold(count, |left, exchange| left - exchange.mark_sent(left));
         self.note_progress(conn);
         self.pump(conn);
     }
@@ -157,61 +160,64 @@ impl Http1Client {
 
     /// Aborts the current request on purpose, because the request's plan includes a client abort.
     pub(super) fn abort(&mut self, conn: ConnId) {
-        let Some(visit) = self.io.conns.get(conn) else { return };
-        let rude = visit.in_flight.front().is_none_or(|front| front.plan.rude);
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        let aborts_with_reset =
+            connection.in_flight.front().is_none_or(|front| front.plan.aborts_with_reset);
         let leave = Exit::Leave { clean: false };
-        let parting = if rude || !visit.is_open() { Exit::Cut } else { leave };
-        self.finish_request(conn, Outcome::Aborted, parting);
+        let after_response =
+            if aborts_with_reset || !connection.is_open() { Exit::Cut } else { leave };
+        self.finish_request(conn, Outcome::Aborted, after_response);
     }
 
     /// Records the outcome of a connection's oldest request, then reuses or closes the connection.
-    pub(super) fn finish_request(&mut self, conn: ConnId, outcome: Outcome, parting: Exit) {
+    pub(super) fn finish_request(&mut self, conn: ConnId, outcome: Outcome, after_response: Exit) {
         let is_unreachable = outcome == Outcome::Unreachable;
         self.record_outcome(conn, Some(outcome));
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let lane = visit.lane;
-        if parting == Exit::Keep && !visit.in_flight.is_empty() {
-            visit.prepare_reader();
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let lane = connection.lane;
+        if after_response == Exit::Keep && !connection.in_flight.is_empty() {
+            connection.prepare_reader();
             return self.note_progress(conn);
         }
-        if parting != Exit::Keep {
+        if after_response != Exit::Keep {
             // Requests pipelined after the finished one will get no response.
-            while self.io.conns.get(conn).is_some_and(|visit| !visit.in_flight.is_empty()) {
+            while self.io.conns.get(conn).is_some_and(|connection| !connection.in_flight.is_empty())
+            {
                 self.record_outcome(conn, is_unreachable.then_some(Outcome::Unreachable));
             }
         }
         for key in [Key::Abort(conn), Key::GiveUp(conn), Key::Write(conn)] {
             self.io.timers.clear(key);
         }
-        self.release_conn(conn, parting);
+        self.release_conn(conn, after_response);
         self.set_idle(lane);
     }
 
     /// Removes a connection's oldest request and records its outcome. Without an outcome (`None`),
     /// the request is recorded as broken.
     fn record_outcome(&mut self, conn: ConnId, outcome: Option<Outcome>) {
-        let (now, watch) = (self.io.clock.now(), self.watch);
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        let Some(exchange) = visit.in_flight.pop_front() else { return };
-        visit.last = Some(exchange.plan.id);
+        let (now, actor_clock) = (self.io.clock.now(), self.actor_clock);
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        let Some(exchange) = connection.in_flight.pop_front() else { return };
+        connection.last = Some(exchange.plan.id);
         // Failed connection attempts appear only in the record of the connection's first request.
-        let tried = std::mem::take(&mut visit.place.tried);
-        let place = ConnInfo { conn, tried, to: visit.place.to };
+        let tried = std::mem::take(&mut connection.place.tried);
+        let place = ConnInfo { conn, tried, to: connection.place.to };
         let outcome = outcome.unwrap_or_else(|| exchange.broken());
-        self.records.push(exchange.record(place, now, outcome, |at| watch.read(at)));
+        self.records.push(exchange.record(place, now, outcome, |at| actor_clock.read(at)));
     }
 
-    /// Keeps or closes a connection that has no requests in flight, as `parting` specifies. Closing
+    /// Keeps or closes a connection that has no requests in flight, as `after_response` specifies. Closing
     /// frees the connection's slot (lane).
-    pub(super) fn release_conn(&mut self, conn: ConnId, parting: Exit) {
-        let Some(visit) = self.io.conns.get_mut(conn) else { return };
-        match parting {
+    pub(super) fn release_conn(&mut self, conn: ConnId, after_response: Exit) {
+        let Some(connection) = self.io.conns.get_mut(conn) else { return };
+        match after_response {
             Exit::Keep => {}
             Exit::Leave { clean } => {
-                self.lanes[visit.lane].conn = None;
-                visit.leaving = Some(clean);
-                visit.paused = false;
-                let ended = visit.ended;
+                self.lanes[connection.lane].conn = None;
+                connection.leaving = Some(clean);
+                connection.paused = false;
+                let ended = connection.ended;
                 self.finish(conn);
                 self.io.timers.clear(Key::Read(conn));
                 self.io.timers.set(Key::Leave(conn), self.io.clock.now() + LINGER);
@@ -245,16 +251,16 @@ impl Http1Client {
         for key in [Key::Connect, Key::Write, Key::Read, Key::Abort, Key::GiveUp, Key::Leave] {
             self.io.timers.clear(key(conn));
         }
-        if let Some(visit) = self.io.conns.get(conn) {
-            let lane = &mut self.lanes[visit.lane];
+        if let Some(connection) = self.io.conns.get(conn) {
+            let lane = &mut self.lanes[connection.lane];
             lane.conn = lane.conn.filter(|held| *held != conn);
         }
     }
 
     /// Records data that arrived on a connection while the client expected no response.
     pub(super) fn record_stray(&mut self, conn: ConnId, what: &str) {
-        let at = self.watch.read(self.io.clock.now());
-        let behind = self.io.conns.get(conn).and_then(|visit| visit.last);
+        let at = self.actor_clock.read(self.io.clock.now());
+        let behind = self.io.conns.get(conn).and_then(|connection| connection.last);
         self.strays.push(Stray { conn, behind, at, what: what.to_owned() });
     }
 }

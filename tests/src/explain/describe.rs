@@ -1,6 +1,8 @@
 //! Human-readable descriptions of requests, outcomes, faults and log events.
 
-use crate::actors::{Abort, Arrival, Body, End, GIVE_UP, Outcome, Pace, Parting, Plan, Record};
+use crate::actors::{
+    Abort, AfterResponse, Arrival, Body, End, GIVE_UP, Outcome, Pace, Plan, Record,
+};
 use crate::case::{Answer, Fault, Intrusion, Kind, Link, Traffic, Way};
 use core::fmt::{Arguments, Write as _};
 use pico_core::Instant;
@@ -29,13 +31,16 @@ pub fn plan(plan: &Plan, endpoint: &str) -> Vec<String> {
         (plan.follow > 0, "pipelines more requests after it"),
         (plan.is(Kind::Unauthorized), "has no valid token"),
         (plan.is_half_closed(), "sends FIN and waits for the response"),
-        (plan.parting == Parting::Announce, "announces that it will close the connection"),
+        (
+            plan.after_response == AfterResponse::Announce,
+            "announces that it will close the connection",
+        ),
     ];
     for (_, way) in ways.iter().filter(|(is, _)| *is) {
         put(&mut client, format_args!("; the client {way}"));
     }
     if let Some(Abort { after, bytes }) = plan.abort {
-        let how = if plan.rude { "RST" } else { "FIN" };
+        let how = if plan.aborts_with_reset { "RST" } else { "FIN" };
         put(
             &mut client,
             format_args!("; the client aborts with {how} after {after:?} or {bytes} bytes"),
@@ -69,7 +74,7 @@ pub fn plan(plan: &Plan, endpoint: &str) -> Vec<String> {
         }
     }
     if let Some(cut) = plan.cut {
-        let how = if plan.rude { "RST" } else { "FIN" };
+        let how = if plan.aborts_with_reset { "RST" } else { "FIN" };
         put(&mut service, format_args!("; the service aborts with {how} after {cut} bytes"));
     }
     let twice = if plan.is_idempotent() { "may" } else { "must not" };
@@ -140,11 +145,11 @@ pub fn verdict(record: &Record, plan: &Plan) -> String {
     if !record.leaked.is_empty() {
         put(&mut text, format_args!("; leaked hop-by-hop headers: {}", record.leaked.join(", ")));
     }
-    format!("{text}; {}", meant(plan))
+    format!("{text}; {}", plan_summary(plan))
 }
 
 /// Describes the planned behavior of a request in one line.
-pub fn meant(plan: &Plan) -> String {
+pub fn plan_summary(plan: &Plan) -> String {
     let lines = self::plan(plan, &format!("endpoint-{}", plan.endpoint));
     format!("planned: {}", lines.join("; "))
 }

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 /// The pending actions on processes, such as crashes and restarts, ordered by time.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    orders: BTreeMap<(Instant, usize), ScheduledAction>,
+    actions: BTreeMap<(Instant, usize), ScheduledAction>,
     added: usize,
     /// Indexes of the case's faults that have affected a running process.
     triggered: BTreeSet<usize>,
@@ -29,12 +29,12 @@ pub(super) struct Schedule {
 #[derive(Clone, Copy, Debug)]
 struct ScheduledAction {
     member: Member,
-    order: Order,
+    action: ProcessAction,
     of: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Order {
+enum ProcessAction {
     Crash {
         back: Option<Span>,
         renamed: bool,
@@ -75,9 +75,9 @@ impl Schedule {
         let hosts = case.shape.hosts();
         for (of, fault) in case.faults.iter().enumerate() {
             let begins = Some(of);
-            let (who, order) = match fault {
+            let (who, action) = match fault {
                 Fault::Namesake { who, of, at: from, lasts } => {
-                    let meant = |host: &&Member| case.shape.means(of, **host);
+                    let meant = |host: &&Member| case.shape.selects(of, **host);
                     let Some(of) = hosts.iter().find(meant).copied() else { continue };
                     // The original node may exit when it detects the duplicate of its node ID.
                     // Restart it once the duplicate is gone.
@@ -85,41 +85,48 @@ impl Schedule {
                     schedule.add(
                         over.min(at(case.heal)),
                         of,
-                        Order::Start { renamed: false },
+                        ProcessAction::Start { renamed: false },
                         None,
                     );
-                    (who, Order::RestartAs(StartAs::Of(of)))
+                    (who, ProcessAction::RestartAs(StartAs::Of(of)))
                 }
                 Fault::Turnover { who, at: from, lasts, every } => {
                     let until = (at(*from) + lasts.0).min(at(case.heal));
-                    let hosts = hosts.iter().filter(|host| case.shape.means(who, **host));
+                    let hosts = hosts.iter().filter(|host| case.shape.selects(who, **host));
                     let mut hosts = hosts.copied().cycle();
                     let mut when = at(*from);
                     while let Some(host) = hosts.next().filter(|_| when < until) {
-                        schedule.add(when, host, Order::RestartAs(StartAs::Renamed), begins);
+                        schedule.add(
+                            when,
+                            host,
+                            ProcessAction::RestartAs(StartAs::Renamed),
+                            begins,
+                        );
                         when = when + every.0.max(Duration::from_millis(1));
                     }
                     continue;
                 }
                 Fault::Overload { who, at: from, lasts } => {
                     let until = (at(*from) + lasts.0).min(at(case.heal));
-                    for host in hosts.iter().filter(|host| case.shape.means(who, **host)) {
+                    for host in hosts.iter().filter(|host| case.shape.selects(who, **host)) {
                         let all = successors(Some(at(*from)), |at| Some(*at + OVERLOAD_INTERVAL));
                         for when in all.take_while(|when| *when < until) {
-                            schedule.add(when, *host, Order::Overload, begins);
+                            schedule.add(when, *host, ProcessAction::Overload, begins);
                         }
                     }
                     continue;
                 }
-                Fault::Recycled { who, .. } => (who, Order::RestartAs(StartAs::Foreign)),
-                Fault::Renewal { who, .. } => (who, Order::Renew),
-                Fault::Churn { who, endpoints, .. } => (who, Order::Burst(*endpoints)),
+                Fault::Recycled { who, .. } => (who, ProcessAction::RestartAs(StartAs::Foreign)),
+                Fault::Renewal { who, .. } => (who, ProcessAction::Renew),
+                Fault::Churn { who, endpoints, .. } => (who, ProcessAction::Burst(*endpoints)),
                 Fault::Crash { who, back, renamed, .. } => {
-                    (who, Order::Crash { back: *back, renamed: *renamed })
+                    (who, ProcessAction::Crash { back: *back, renamed: *renamed })
                 }
-                Fault::PowerLoss { who, back, .. } => (who, Order::PowerOff { back: *back }),
-                Fault::Stop { who, back, .. } => (who, Order::Stop { back: *back }),
-                Fault::Revoke { who, back, .. } => (who, Order::Revoke { back: *back }),
+                Fault::PowerLoss { who, back, .. } => {
+                    (who, ProcessAction::PowerOff { back: *back })
+                }
+                Fault::Stop { who, back, .. } => (who, ProcessAction::Stop { back: *back }),
+                Fault::Revoke { who, back, .. } => (who, ProcessAction::Revoke { back: *back }),
                 Fault::Pause { .. }
                 | Fault::Slow { .. }
                 | Fault::Sick { .. }
@@ -137,25 +144,25 @@ impl Schedule {
             };
             let outside = [Role::Client, Role::Operator];
             let meant = hosts.iter().copied().filter(|host| !outside.contains(&host.role));
-            for (nth, member) in meant.filter(|host| case.shape.means(who, *host)).enumerate() {
+            for (nth, member) in meant.filter(|host| case.shape.selects(who, *host)).enumerate() {
                 let from = at(fault.last_at(nth + 1).unwrap_or_default());
-                schedule.add(from, member, order, begins);
-                if matches!(order, Order::RestartAs(_)) {
+                schedule.add(from, member, action, begins);
+                if matches!(action, ProcessAction::RestartAs(_)) {
                     let over = from + fault.lasts().unwrap_or_default().0;
-                    schedule.add(over.min(at(case.heal)), member, Order::Resume, None);
+                    schedule.add(over.min(at(case.heal)), member, ProcessAction::Resume, None);
                 }
             }
         }
         schedule
     }
 
-    fn add(&mut self, when: Instant, member: Member, order: Order, of: Option<usize>) {
+    fn add(&mut self, when: Instant, member: Member, action: ProcessAction, of: Option<usize>) {
         self.added += 1;
-        self.orders.insert((when, self.added), ScheduledAction { member, order, of });
+        self.actions.insert((when, self.added), ScheduledAction { member, action, of });
     }
 
     fn next_at(&self) -> Option<Instant> {
-        self.orders.keys().next().map(|(at, _)| *at)
+        self.actions.keys().next().map(|(at, _)| *at)
     }
 }
 
@@ -163,7 +170,7 @@ impl Run {
     /// Runs the simulation until time `end`, or until an invariant is violated.
     pub(super) fn until(&mut self, end: Span) {
         let end = at(end);
-        while self.broken.is_none() && self.world.now() < end {
+        while self.violation.is_none() && self.world.now() < end {
             let next = self.schedule.next_at().unwrap_or(end);
             let pause = (self.world.now() + CHECK_INTERVAL).min(end).min(next);
             self.world.run(pause, |_| false);
@@ -174,12 +181,12 @@ impl Run {
             self.reap();
             self.receive_webhooks();
             while self.schedule.next_at().is_some_and(|at| at <= self.world.now()) {
-                let (_, action) =
-                    self.schedule.orders.pop_first().expect("the schedule has a due action");
+                let (_, due) =
+                    self.schedule.actions.pop_first().expect("the schedule has a due action");
                 // A fault has no effect on a process that has already exited.
-                let there = self.cast.now(action.member).is_some();
-                self.schedule.triggered.extend(action.of.filter(|_| there));
-                self.execute(action.member, action.order);
+                let there = self.instances.current(due.member).is_some();
+                self.schedule.triggered.extend(due.of.filter(|_| there));
+                self.execute(due.member, due.action);
             }
             self.check_invariants();
         }
@@ -192,12 +199,12 @@ impl Run {
     }
 
     /// Returns the indexes of the case's faults that have had an effect so far.
-    pub fn befell(&self) -> BTreeSet<usize> {
-        let mut triggered = self.world.net().felt();
+    pub fn triggered_faults(&self) -> BTreeSet<usize> {
+        let mut triggered = self.world.net().triggered_faults();
         triggered.extend(&self.schedule.triggered);
-        let all = || Role::ALL.into_iter().flat_map(|role| self.cast.of(role));
+        let all = || Role::ALL.into_iter().flat_map(|role| self.instances.of(role));
         for (of, fault) in self.case.faults.iter().enumerate() {
-            let felt = match fault {
+            let triggered_faults = match fault {
                 // A pause, slowdown, sickness or wrong date has had an effect if a targeted process
                 // ran while the fault was active.
                 Fault::Pause { who, at: from, lasts }
@@ -205,15 +212,18 @@ impl Run {
                 | Fault::Sick { who, at: from, lasts }
                 | Fault::WrongDate { who, at: from, lasts, .. } => {
                     let (from, to) = (at(*from), at(*from) + lasts.0);
-                    let there = |life: &super::Life| {
-                        let before = life.ended.is_some_and(|ended| ended <= from);
-                        self.case.shape.means(who, life.member) && life.born < to && !before
+                    let there = |instance: &super::Instance| {
+                        let before = instance.ended.is_some_and(|ended| ended <= from);
+                        self.case.shape.selects(who, instance.member)
+                            && instance.started < to
+                            && !before
                     };
                     all().any(there)
                 }
                 // Setting the clock back affects only processes that start afterward.
-                Fault::ClockBack { who, at: from, .. } => all()
-                    .any(|life| self.case.shape.means(who, life.member) && life.born >= at(*from)),
+                Fault::ClockBack { who, at: from, .. } => all().any(|instance| {
+                    self.case.shape.selects(who, instance.member) && instance.started >= at(*from)
+                }),
                 Fault::Drift { .. } => true,
                 Fault::Intruder { .. } => self.intrusions() > 0,
                 Fault::Crash { .. }
@@ -234,7 +244,7 @@ impl Run {
                 | Fault::Blackhole { .. }
                 | Fault::Names { .. } => false,
             };
-            triggered.extend(felt.then_some(of));
+            triggered.extend(triggered_faults.then_some(of));
         }
         triggered
     }
@@ -242,10 +252,10 @@ impl Run {
     /// Ends the fault phase. Pending restarts and replacements of revoked tokens happen now, and
     /// all other scheduled actions are dropped.
     pub(super) fn heal(&mut self) {
-        let orders = core::mem::take(&mut self.schedule.orders);
-        for ScheduledAction { member, order, .. } in orders.into_values() {
-            if matches!(order, Order::Start { .. } | Order::IssueToken) {
-                self.execute(member, order);
+        let actions = core::mem::take(&mut self.schedule.actions);
+        for ScheduledAction { member, action, .. } in actions.into_values() {
+            if matches!(action, ProcessAction::Start { .. } | ProcessAction::IssueToken) {
+                self.execute(member, action);
             }
         }
         for (_, back) in &mut self.schedule.stopping {
@@ -255,61 +265,63 @@ impl Run {
 
     /// Starts a graceful shutdown of all nodes and agents.
     pub(super) fn stop_all(&mut self) {
-        let alive: Vec<Member> = self.cast.alive().map(|life| life.member).collect();
+        let alive: Vec<Member> = self.instances.alive().map(|instance| instance.member).collect();
         let can = |member: &Member| matches!(member.role, Role::Node | Role::Agent);
         alive.into_iter().filter(can).for_each(|member| self.stop(member, None));
     }
 
-    fn execute(&mut self, member: Member, order: Order) {
+    fn execute(&mut self, member: Member, action: ProcessAction) {
         let now = self.world.now();
-        match order {
-            Order::Crash { back, renamed } => {
-                let Some(life) = self.cast.now_mut(member) else { return };
-                life.ended = Some(now);
-                self.world.crash(life.process);
+        match action {
+            ProcessAction::Crash { back, renamed } => {
+                let Some(instance) = self.instances.current_mut(member) else { return };
+                instance.ended = Some(now);
+                self.world.crash(instance.process);
                 self.schedule_restart(member, back, renamed);
             }
-            Order::PowerOff { back } => {
-                let Some(life) = self.cast.now_mut(member) else { return };
-                life.ended = Some(now);
-                self.world.power_off(life.process);
+            ProcessAction::PowerOff { back } => {
+                let Some(instance) = self.instances.current_mut(member) else { return };
+                instance.ended = Some(now);
+                self.world.power_off(instance.process);
                 self.schedule_restart(member, back, false);
             }
-            Order::Stop { back } => self.stop(member, back),
-            Order::Start { renamed } => {
-                if self.cast.now(member).is_none() {
+            ProcessAction::Stop { back } => self.stop(member, back),
+            ProcessAction::Start { renamed } => {
+                if self.instances.current(member).is_none() {
                     self.boot(member, if renamed { StartAs::Renamed } else { StartAs::Own });
                 }
             }
-            Order::RestartAs(start_as) if member.role == Role::Node => {
+            ProcessAction::RestartAs(start_as) if member.role == Role::Node => {
                 self.restart_as(member, start_as);
             }
-            Order::Resume if member.role == Role::Node => self.restart_as(member, StartAs::Own),
-            Order::Burst(endpoints) => self.burst(member, endpoints),
-            Order::Renew => self.renew(member),
-            Order::Overload => {
-                let Some(life) = self.cast.now(member) else { return };
-                let local = self.world.local(life.process).since(Instant::ZERO);
+            ProcessAction::Resume if member.role == Role::Node => {
+                self.restart_as(member, StartAs::Own)
+            }
+            ProcessAction::Burst(endpoints) => self.burst(member, endpoints),
+            ProcessAction::Renew => self.renew(member),
+            ProcessAction::Overload => {
+                let Some(instance) = self.instances.current(member) else { return };
+                let local = self.world.local(instance.process).since(Instant::ZERO);
                 let since = Instant::ZERO + local.saturating_sub(OVERLOAD_INTERVAL);
-                for worker in life.workers() {
+                for worker in instance.workers() {
                     self.world.notify(*worker, Notice::Overloaded { since });
                 }
             }
-            Order::Revoke { back } => {
+            ProcessAction::Revoke { back } => {
                 if member.role == Role::Agent && self.revoke(member, back) {
                     let until =
                         self.revocations.last().expect("the revocation was just recorded").until;
-                    self.schedule.add(until, member, Order::IssueToken, None);
+                    self.schedule.add(until, member, ProcessAction::IssueToken, None);
                 }
             }
-            Order::IssueToken => self.issue_token(member),
-            Order::RestartAs(_) | Order::Resume => {}
+            ProcessAction::IssueToken => self.issue_token(member),
+            ProcessAction::RestartAs(_) | ProcessAction::Resume => {}
         }
     }
 
     /// Crashes a process if it is running, and restarts it under the given identity.
     fn restart_as(&mut self, member: Member, start_as: StartAs) {
-        self.execute(member, Order::Crash { back: None, renamed: false });
+        self.execute(member, ProcessAction::Crash { back: None, renamed: false });
         self.boot(member, start_as);
     }
 
@@ -317,7 +329,7 @@ impl Run {
         self.schedule.stopping.retain(|(stopping, _)| *stopping != member);
         if let Some(back) = back {
             let at = self.world.now() + back.0;
-            self.schedule.add(at, member, Order::Start { renamed }, None);
+            self.schedule.add(at, member, ProcessAction::Start { renamed }, None);
         }
     }
 
@@ -325,20 +337,23 @@ impl Run {
     /// immediately.
     fn stop(&mut self, member: Member, back: Option<Span>) {
         let now = self.world.now();
-        let Some(life) = self.cast.now_mut(member).filter(|life| life.told.is_none()) else {
+        let Some(instance) =
+            self.instances.current_mut(member).filter(|instance| instance.stop_requested.is_none())
+        else {
             return;
         };
-        life.told = Some(now);
-        let seat = *life.seats.first().expect("every process instance has a state machine");
+        instance.stop_requested = Some(now);
+        let machine =
+            *instance.machines.first().expect("every process instance has a state machine");
         match member.role {
             Role::Node if self.case.shape.gossip_only => {
-                self.world.tell(seat, gossip::Order::Drain);
-                self.world.tell(seat, gossip::Order::Leave);
+                self.world.send(machine, gossip::Order::Drain);
+                self.world.send(machine, gossip::Order::Leave);
             }
-            Role::Node => self.world.tell(seat, Message::Node(ToNode::Drain)),
-            Role::Agent => self.world.tell(seat, agent::Message::Drain),
+            Role::Node => self.world.send(machine, Message::Node(ToNode::Drain)),
+            Role::Agent => self.world.send(machine, agent::Message::Drain),
             Role::Service | Role::Balancer | Role::Client | Role::Operator => {
-                return self.execute(member, Order::Crash { back, renamed: false });
+                return self.execute(member, ProcessAction::Crash { back, renamed: false });
             }
         }
         self.schedule.stopping.push((member, back));
@@ -349,18 +364,17 @@ impl Run {
     fn reap(&mut self) {
         let stopping = core::mem::take(&mut self.schedule.stopping);
         for (member, back) in stopping {
-            let done = self
-                .cast
-                .now(member)
-                .is_none_or(|life| life.seats.iter().all(|seat| self.world.is_done(*seat)));
+            let done = self.instances.current(member).is_none_or(|instance| {
+                instance.machines.iter().all(|machine| self.world.is_done(*machine))
+            });
             if !done {
                 self.schedule.stopping.push((member, back));
                 continue;
             }
             let now = self.world.now();
-            if let Some(life) = self.cast.now_mut(member) {
-                life.ended = Some(now);
-                self.world.crash(life.process);
+            if let Some(instance) = self.instances.current_mut(member) {
+                instance.ended = Some(now);
+                self.world.crash(instance.process);
                 self.schedule_restart(member, back, false);
             }
         }
@@ -369,13 +383,14 @@ impl Run {
 
     /// Terminates nodes that stopped on their own, for example after detecting a duplicate node ID.
     fn reap_unrequested(&mut self) {
-        let nodes = self.cast.alive().filter(|life| life.member.role == Role::Node);
-        let done = |life: &&super::Life| {
-            life.told.is_none() && life.seats.iter().all(|seat| self.world.is_done(*seat))
+        let nodes = self.instances.alive().filter(|instance| instance.member.role == Role::Node);
+        let done = |instance: &&super::Instance| {
+            instance.stop_requested.is_none()
+                && instance.machines.iter().all(|machine| self.world.is_done(*machine))
         };
-        let done: Vec<Member> = nodes.filter(done).map(|life| life.member).collect();
+        let done: Vec<Member> = nodes.filter(done).map(|instance| instance.member).collect();
         for member in done {
-            self.execute(member, Order::Crash { back: None, renamed: false });
+            self.execute(member, ProcessAction::Crash { back: None, renamed: false });
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Reconstructs where nodes forwarded a request: over an agent's tunnel, or over a link to another
 //! node.
 
-use super::road::{RequestPath, backend_connections};
+use super::request_path::{RequestPath, backend_connections};
 use crate::case::Role;
-use crate::kernel::{Entry, SeatId, Step};
-use crate::run::{Life, Run};
+use crate::kernel::{Entry, MachineId, Step};
+use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::ConnId;
@@ -24,7 +24,7 @@ pub(super) struct Hop {
     /// The serial number of the trace step that forwarded the request, if known.
     pub(super) turn: Option<u64>,
     /// The forwarding node's end of the tunnel or link.
-    pub(super) on: (SeatId, ConnId),
+    pub(super) on: (MachineId, ConnId),
 }
 
 /// Extracts the call ID from the `Debug` text of a message between workers.
@@ -40,24 +40,24 @@ impl RequestPath {
         let target = format!(" /r/{id}?");
         let mut turns: BTreeSet<u64> = BTreeSet::new();
         // For each worker whose last read contained only the traced request, the time of that read.
-        let mut read: BTreeMap<SeatId, Instant> = BTreeMap::new();
+        let mut read: BTreeMap<MachineId, Instant> = BTreeMap::new();
         for step in run.world.trace().steps() {
             if !(self.from..=self.to).contains(&step.at) {
                 continue;
             }
-            let Some(life) = run.cast.whose(step.seat) else { continue };
-            if life.member.role != Role::Node {
+            let Some(instance) = run.instances.owner_of(step.machine) else { continue };
+            if instance.member.role != Role::Node {
                 continue;
             }
-            self.follow_worker_message(run, step, life, &target, &mut turns);
+            self.follow_worker_message(run, step, instance, &target, &mut turns);
             let idle = !step.inputs.iter().any(|entry| is_read(entry) || is_message(entry));
-            let soon = read.get(&step.seat).is_some_and(|at| step.at.since(*at) <= SOON);
+            let soon = read.get(&step.machine).is_some_and(|at| step.at.since(*at) <= SOON);
             if self.follow_read(run, step, &mut turns) {
-                read.insert(step.seat, step.at);
+                read.insert(step.machine, step.at);
             } else if idle && soon {
                 self.record_writes(run, step, &mut turns);
             } else {
-                read.remove(&step.seat);
+                read.remove(&step.machine);
             }
         }
         self.follow_access_log(run, id);
@@ -69,7 +69,7 @@ impl RequestPath {
         &mut self,
         run: &Run,
         step: &Step,
-        life: &Life,
+        instance: &Instance,
         target: &str,
         turns: &mut BTreeSet<u64>,
     ) {
@@ -82,21 +82,21 @@ impl RequestPath {
             let worker = worker.and_then(|rest| rest.split(')').next()?.parse().ok());
             let (Some(rest), Some(worker)) = (asks, worker) else { continue };
             let named = rest.split_once('}').map(|(conn, _)| format!("ConnId {{{conn}}}"));
-            let seat = life.workers().get::<usize>(worker).copied();
-            let on = seat.zip(named).and_then(|(seat, named)| {
+            let machine = instance.workers().get::<usize>(worker).copied();
+            let on = machine.zip(named).and_then(|(machine, named)| {
                 let is = |conn: &ConnId| format!("{conn:?}") == named;
-                Some((seat, run.world.net().conns_of(seat).find(is)?))
+                Some((machine, run.world.net().conns_of(machine).find(is)?))
             });
             let Some(on) = on else { continue };
-            self.calls.insert((life.seats[0], call.to_owned()));
+            self.calls.insert((instance.machines[0], call.to_owned()));
             turns.insert(step.serial);
-            self.record_hop(run, step.at, step.seat, Some(step.serial), on);
+            self.record_hop(run, step.at, step.machine, Some(step.serial), on);
         }
         // A worker that receives the call from another worker writes the request to its tunnel or
         // link in this trace step or the next.
         let about = |entry: &Entry| {
-            let is = |(node, call): &(SeatId, String)| {
-                *node == life.seats[0] && entry.text.contains(call)
+            let is = |(node, call): &(MachineId, String)| {
+                *node == instance.machines[0] && entry.text.contains(call)
             };
             self.calls.iter().any(is)
         };
@@ -121,7 +121,7 @@ impl RequestPath {
         }
         let own = |entry: &Entry| {
             let Some(conn) = entry.conn else { return false };
-            let on = (step.seat, conn);
+            let on = (step.machine, conn);
             let came = entry.cause.is_some_and(|cause| turns.contains(&cause));
             self.conns.contains_key(&on) || (came && self.links.contains(&on))
         };
@@ -137,8 +137,14 @@ impl RequestPath {
         turns.insert(step.serial);
         for entry in step.actions.iter().filter(|entry| entry.text.starts_with("Write")) {
             let Some(conn) = entry.conn else { continue };
-            if !self.conns.contains_key(&(step.seat, conn)) {
-                self.record_hop(run, step.at, step.seat, Some(step.serial), (step.seat, conn));
+            if !self.conns.contains_key(&(step.machine, conn)) {
+                self.record_hop(
+                    run,
+                    step.at,
+                    step.machine,
+                    Some(step.serial),
+                    (step.machine, conn),
+                );
             }
         }
     }
@@ -147,14 +153,16 @@ impl RequestPath {
     /// that as a hop.
     fn follow_access_log(&mut self, run: &Run, id: u64) {
         let path = format!("/r/{id}");
-        for (at, seat, note) in run.world.notes() {
+        for (at, machine, note) in run.world.notes() {
             let Note::Request(request) = note else { continue };
             let Some(Place::Tunnel { worker, conn }) = request.upstream else { continue };
             let within = (self.from..=self.to).contains(at);
-            let life = run.cast.whose(*seat).filter(|_| within && request.path == path);
-            let worker = life.and_then(|life| life.workers().get(usize::from(worker.0)));
+            let instance =
+                run.instances.owner_of(*machine).filter(|_| within && request.path == path);
+            let worker =
+                instance.and_then(|instance| instance.workers().get(usize::from(worker.0)));
             if let Some(worker) = worker {
-                self.record_hop(run, self.from, *seat, None, (*worker, conn));
+                self.record_hop(run, self.from, *machine, None, (*worker, conn));
             }
         }
     }
@@ -163,15 +171,15 @@ impl RequestPath {
         &mut self,
         run: &Run,
         at: Instant,
-        by: SeatId,
+        by: MachineId,
         turn: Option<u64>,
-        on: (SeatId, ConnId),
+        on: (MachineId, ConnId),
     ) {
         if self.hops.iter().any(|hop| hop.on == on) {
             return;
         }
         let Some(far) = remote_end(run, on) else { return };
-        let Some(to) = run.cast.whose(far.0) else { return };
+        let Some(to) = run.instances.owner_of(far.0) else { return };
         match to.member.role {
             Role::Agent => {
                 self.tunnels.extend([(far, "its tunnel"), (on, "the agent's tunnel")]);
@@ -182,7 +190,7 @@ impl RequestPath {
             }
             Role::Service | Role::Client | Role::Balancer | Role::Operator => return,
         }
-        self.seats.extend([by, on.0, far.0]);
+        self.machines.extend([by, on.0, far.0]);
         let by = name(run, by);
         self.hops.push(Hop { at, by, to: to.name.clone(), turn, on });
     }
@@ -197,26 +205,26 @@ fn is_message(entry: &Entry) -> bool {
 }
 
 /// Returns the display name of a state machine, such as `agent-1`, or `node-0/1` for a worker.
-pub(super) fn name(run: &Run, seat: SeatId) -> String {
-    let Some(life) = run.cast.whose(seat) else { return String::new() };
-    match life.workers().iter().position(|worker| *worker == seat) {
-        Some(worker) => format!("{}/{worker}", life.name),
-        None => life.name.clone(),
+pub(super) fn name(run: &Run, machine: MachineId) -> String {
+    let Some(instance) = run.instances.owner_of(machine) else { return String::new() };
+    match instance.workers().iter().position(|worker| *worker == machine) {
+        Some(worker) => format!("{}/{worker}", instance.name),
+        None => instance.name.clone(),
     }
 }
 
 /// Returns the remote end of a node's connection, looking through a load balancer if there is one.
-fn remote_end(run: &Run, on: (SeatId, ConnId)) -> Option<(SeatId, ConnId)> {
-    let (seat, conn) = run.world.net().other_end(on.0, on.1)?;
-    if run.cast.whose(seat)?.member.role != Role::Balancer {
-        return Some((seat, conn));
+fn remote_end(run: &Run, on: (MachineId, ConnId)) -> Option<(MachineId, ConnId)> {
+    let (machine, conn) = run.world.net().other_end(on.0, on.1)?;
+    if run.instances.owner_of(machine)?.member.role != Role::Balancer {
+        return Some((machine, conn));
     }
-    let passages = run.world.host::<crate::actors::Balancer>(seat).passages();
-    let mut mine = passages.iter().filter(|passage| {
-        let mut ends = backend_connections(run, seat, passage.front).into_iter();
+    let proxied_conns = run.world.host::<crate::actors::Balancer>(machine).proxied_conns();
+    let mut mine = proxied_conns.iter().filter(|proxied| {
+        let mut ends = backend_connections(run, machine, proxied.front).into_iter();
         ends.any(|(_, node, front)| (node, front) == on)
     });
-    run.world.net().other_end(seat, mine.next()?.front)
+    run.world.net().other_end(machine, mine.next()?.front)
 }
 
 /// The longest delay between a worker's read and a write for which the write is attributed to the

@@ -70,7 +70,7 @@ fn keepalive_times_out_after_power_loss_and_gets_a_reset_after_a_reboot() {
         stage.world.power_off(process);
         if let Some(back) = back {
             stage.pass_until(Duration::from_secs(back));
-            stage.world.revive(process);
+            stage.world.restart(process);
         }
         let at = stage.when(|stage| lost(stage, far, fault));
         assert!((from..=from + 10).contains(&at.as_secs()), "{at:?}");

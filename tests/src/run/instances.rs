@@ -1,18 +1,18 @@
 //! Records every process that took part in a run. A host that restarts has one record per start.
 
 use crate::case::{Member, Role};
-use crate::kernel::{ProcessId, SeatId};
+use crate::kernel::{MachineId, ProcessId};
 use pico_core::Instant;
 
 /// The records of all processes of a run, both running and exited.
 #[derive(Debug, Default)]
-pub struct Cast {
-    lives: Vec<Life>,
+pub struct Instances {
+    all: Vec<Instance>,
 }
 
 /// One lifetime of a simulated host's process, from its start to its exit.
 #[derive(Clone, Debug)]
-pub struct Life {
+pub struct Instance {
     /// The simulated host on which the process ran.
     pub member: Member,
     /// Number of times that the host's process was started before this one.
@@ -25,61 +25,61 @@ pub struct Life {
     pub process: ProcessId,
     /// The process's state machines. For a node, the control plane comes first, then the workers.
     /// Other roles have one state machine.
-    pub seats: Vec<SeatId>,
+    pub machines: Vec<MachineId>,
     /// When the process started.
-    pub born: Instant,
+    pub started: Instant,
     /// When the process was asked to shut down gracefully.
-    pub told: Option<Instant>,
+    pub stop_requested: Option<Instant>,
     /// When the process exited.
     pub ended: Option<Instant>,
 }
 
-impl Life {
+impl Instance {
     /// Returns whether the process is still running.
     pub const fn is_alive(&self) -> bool {
         self.ended.is_none()
     }
 
     /// Returns a node's workers, or an empty slice for other roles.
-    pub fn workers(&self) -> &[SeatId] {
+    pub fn workers(&self) -> &[MachineId] {
         match self.member.role {
-            Role::Node => self.seats.get(1..).unwrap_or_default(),
+            Role::Node => self.machines.get(1..).unwrap_or_default(),
             Role::Agent | Role::Service | Role::Client | Role::Balancer | Role::Operator => &[],
         }
     }
 }
 
-impl Cast {
+impl Instances {
     /// Returns all running and exited processes with this role, in start order.
-    pub fn of(&self, role: Role) -> impl Iterator<Item = &Life> {
-        self.lives.iter().filter(move |life| life.member.role == role)
+    pub fn of(&self, role: Role) -> impl Iterator<Item = &Instance> {
+        self.all.iter().filter(move |instance| instance.member.role == role)
     }
 
     /// Returns the running processes.
-    pub fn alive(&self) -> impl Iterator<Item = &Life> {
-        self.lives.iter().filter(|life| life.is_alive())
+    pub fn alive(&self) -> impl Iterator<Item = &Instance> {
+        self.all.iter().filter(|instance| instance.is_alive())
     }
 
     /// Returns the process that is running on a simulated host, if any.
-    pub fn now(&self, member: Member) -> Option<&Life> {
-        self.alive().find(|life| life.member == member)
+    pub fn current(&self, member: Member) -> Option<&Instance> {
+        self.alive().find(|instance| instance.member == member)
     }
 
     /// Returns the number of times that a simulated host's process has been started.
-    pub fn lives(&self, member: Member) -> usize {
-        self.lives.iter().filter(|life| life.member == member).count()
+    pub fn start_count(&self, member: Member) -> usize {
+        self.all.iter().filter(|instance| instance.member == member).count()
     }
 
     /// Returns the process that owns this state machine.
-    pub fn whose(&self, seat: SeatId) -> Option<&Life> {
-        self.lives.iter().find(|life| life.seats.contains(&seat))
+    pub fn owner_of(&self, machine: MachineId) -> Option<&Instance> {
+        self.all.iter().find(|instance| instance.machines.contains(&machine))
     }
 
-    pub(super) fn begin(&mut self, life: Life) {
-        self.lives.push(life);
+    pub(super) fn begin(&mut self, instance: Instance) {
+        self.all.push(instance);
     }
 
-    pub(super) fn now_mut(&mut self, member: Member) -> Option<&mut Life> {
-        self.lives.iter_mut().find(|life| life.member == member && life.is_alive())
+    pub(super) fn current_mut(&mut self, member: Member) -> Option<&mut Instance> {
+        self.all.iter_mut().find(|instance| instance.member == member && instance.is_alive())
     }
 }

@@ -6,22 +6,22 @@ use pico_sim::case::{Case, Chance, Fault, Link, Load, Member, Role, Shape, Span,
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
-/// Creates a run of the case `told` as modified by `real`. The checkers see only the unmodified
+/// Creates a run of the case `declared` as modified by `real`. The checkers see only the unmodified
 /// case.
-fn hushed_up(told: &Case, real: impl FnOnce(&mut Case)) -> Run {
-    let mut case = told.clone();
+fn with_hidden_faults(declared: &Case, real: impl FnOnce(&mut Case)) -> Run {
+    let mut case = declared.clone();
     real(&mut case);
     let mut run = Run::new(case, Trace::default());
-    run.case = told.clone();
+    run.case = declared.clone();
     run
 }
 
 /// Finishes a run, asserts that it violates the invariant `number`, and returns the details.
-fn objection(mut run: Run, number: u8) -> String {
-    run.live();
-    let broken = run.broken().expect("a checker reports a violation");
-    assert_eq!(broken.invariant.number, number, "{broken}");
-    broken.detail.clone()
+fn expect_violation(mut run: Run, number: u8) -> String {
+    run.run_to_end();
+    let violation = run.violation().expect("a checker reports a violation");
+    assert_eq!(violation.invariant.number, number, "{violation}");
+    violation.detail.clone()
 }
 
 /// Returns a case with three nodes that run only gossip.
@@ -41,30 +41,30 @@ fn cut(from: &str, to: &str, at: Span, lasts: Span) -> Fault {
     Fault::Cut { from, to, both: true, only: Traffic::All, at, lasts, flaps: None }
 }
 
-fn door(at: usize) -> SocketAddr {
+fn gossip_addr(at: usize) -> SocketAddr {
     SocketAddr::new(Member { role: Role::Node, at }.ip(), 8004)
 }
 
 #[test]
 fn partition_that_outlasts_heal_violates_convergence() {
-    let run = hushed_up(&lossy(), |case| {
+    let run = with_hidden_faults(&lossy(), |case| {
         case.heal = Span::secs(3_600);
         case.faults.push(cut("node-0", "node-1,node-2", Span::secs(20), Span::secs(3_000)));
     });
-    let detail = objection(run, 3);
+    let detail = expect_violation(run, 3);
     assert!(detail.contains("is missing"), "{detail}");
 }
 
 #[test]
 fn unreplicated_log_violates_convergence() {
     let churn = Fault::Churn { who: "node-0".into(), at: Span::secs(20), endpoints: 20_000 };
-    let run = hushed_up(&Case { faults: vec![churn], ..gossip() }, |case| {
+    let run = with_hidden_faults(&Case { faults: vec![churn], ..gossip() }, |case| {
         case.heal = Span::secs(3_600);
         let (from, to) = ("node-0".into(), "node-1,node-2".into());
         let (only, at, lasts) = (Traffic::Streams, Span::secs(19), Span::secs(3_000));
         case.faults.push(Fault::Cut { from, to, both: true, only, at, lasts, flaps: None });
     });
-    let detail = objection(run, 3);
+    let detail = expect_violation(run, 3);
     assert!(detail.contains("has replicated the log of"), "{detail}");
 }
 
@@ -77,53 +77,53 @@ fn nodes_must_converge_even_after_all_seed_nodes_have_died() {
         renamed: false,
     };
     let shape = Shape { nodes: 5, ..gossip().shape };
-    let told = Case { shape, faults: (0..3).map(gone).collect(), ..lossy() };
-    let mut whole = hushed_up(&told, |_| {});
-    whole.live();
-    assert_eq!(whole.broken(), None);
-    let run = hushed_up(&told, |case| {
+    let declared = Case { shape, faults: (0..3).map(gone).collect(), ..lossy() };
+    let mut whole = with_hidden_faults(&declared, |_| {});
+    whole.run_to_end();
+    assert_eq!(whole.violation(), None);
+    let run = with_hidden_faults(&declared, |case| {
         case.heal = Span::secs(3_600);
         case.faults.push(cut("node-4", "node-3", Span::secs(15), Span::secs(3_000)));
     });
-    let detail = objection(run, 3);
+    let detail = expect_violation(run, 3);
     assert!(detail.contains("is missing"), "{detail}");
 }
 
 #[test]
 fn malformed_packet_without_a_fault_violates_isolation() {
-    let mut run = hushed_up(&gossip(), |_| {});
+    let mut run = with_hidden_faults(&gossip(), |_| {});
     run.warm_up();
-    run.world.inject(door(98), door(0), b"nonsense");
-    let detail = objection(run, 4);
+    run.world.inject(gossip_addr(98), gossip_addr(0), b"nonsense");
+    let detail = expect_violation(run, 4);
     assert!(detail.contains("no fault injects"), "{detail}");
 }
 
 #[test]
 fn suspicion_without_a_disruptive_fault_violates_isolation() {
-    let run = hushed_up(&gossip(), |case| {
+    let run = with_hidden_faults(&gossip(), |case| {
         let (at, lasts) = (Span::secs(10), Span::secs(2));
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
-    let detail = objection(run, 4);
+    let detail = expect_violation(run, 4);
     assert!(detail.contains("intruders alone"), "{detail}");
 }
 
 #[test]
 fn suspicion_long_after_heal_is_a_violation() {
-    let told = Case { faults: vec![Fault::Drift { who: "node-0".into(), ppm: 1 }], ..gossip() };
-    let run = hushed_up(&told, |case| {
+    let declared = Case { faults: vec![Fault::Drift { who: "node-0".into(), ppm: 1 }], ..gossip() };
+    let run = with_hidden_faults(&declared, |case| {
         case.heal = Span::secs(3_600);
         let (at, lasts) = (Span::secs(100), Span::secs(2));
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
-    let detail = objection(run, 5);
+    let detail = expect_violation(run, 5);
     assert!(detail.contains("no fault is active"), "{detail}");
 }
 
 #[test]
 fn datagram_above_the_mtu_is_a_violation() {
-    let run = hushed_up(&gossip(), |case| case.link.mtu = 60);
-    let detail = objection(run, 5);
+    let run = with_hidden_faults(&gossip(), |case| case.link.mtu = 60);
+    let detail = expect_violation(run, 5);
     assert!(detail.contains("too long"), "{detail}");
 }
 
@@ -135,16 +135,16 @@ fn agent_without_a_tunnel_30_seconds_after_a_node_crash_is_a_violation() {
         Fault::Crash { who: "node-1".into(), at: Span::secs(30), back: None, renamed: false };
     let load = Load { requests: 1, late: 1, ..Load::default() };
     let (warm_up, heal) = (Span::secs(15), Span::secs(120));
-    let told = Case { shape, load, warm_up, heal, faults: vec![crash], ..Case::default() };
-    let run = hushed_up(&told, |case| {
+    let declared = Case { shape, load, warm_up, heal, faults: vec![crash], ..Case::default() };
+    let run = with_hidden_faults(&declared, |case| {
         case.faults.push(cut("agents", "nodes", Span::secs(30), Span::secs(80)));
     });
-    let detail = objection(run, 14);
+    let detail = expect_violation(run, 14);
     assert!(detail.contains("no tunnel yet"), "{detail}");
 }
 
 /// Returns a case with one node, an operator who queries its admin port, and minimal load.
-fn asked() -> Case {
+fn with_operator() -> Case {
     let shape = Shape { agents: 1, endpoints: 1, clients: 1, operator: true, ..Shape::default() };
     let load = Load { requests: 1, late: 1, ..Load::default() };
     Case { shape, load, warm_up: Span::secs(5), heal: Span::secs(60), ..Case::default() }
@@ -152,20 +152,20 @@ fn asked() -> Case {
 
 #[test]
 fn late_status_response_is_a_violation() {
-    let run = hushed_up(&asked(), |case| {
+    let run = with_hidden_faults(&with_operator(), |case| {
         let (at, lasts) = (Span::secs(20), Span::secs(30));
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
-    let detail = objection(run, 15);
+    let detail = expect_violation(run, 15);
     assert!(detail.contains("answered 200") || detail.contains("timed out"), "{detail}");
 }
 
 #[test]
 fn unfinished_status_query_is_a_violation() {
-    let run = hushed_up(&asked(), |case| {
+    let run = with_hidden_faults(&with_operator(), |case| {
         case.heal = Span::secs(3_600);
         case.faults.push(cut("operator", "node-0", Span::secs(30), Span::secs(3_000)));
     });
-    let detail = objection(run, 15);
+    let detail = expect_violation(run, 15);
     assert!(detail.contains("never finished"), "{detail}");
 }

@@ -1,6 +1,6 @@
 //! Cluster statistics at the end of a run, and agent reconnection times after a node is lost.
 
-use super::{Life, Moment, Run, Tunnels};
+use super::{Instance, Phase, Run, Tunnels};
 use crate::case::Role;
 use core::time::Duration;
 use pico_core::{Instant, gossip};
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// A snapshot of the cluster after the load has ended and before the final shutdown.
 #[derive(Clone, Debug)]
-pub struct Census {
+pub struct ClusterStats {
     /// When the snapshot was taken.
     pub at: Instant,
     /// Number of running agents.
@@ -17,14 +17,14 @@ pub struct Census {
     pub nodes: Vec<(String, usize)>,
     /// Gossip statistics for all running and exited node processes, or `None` if no node runs
     /// gossip.
-    pub gossip: Option<Gossip>,
+    pub gossip: Option<GossipStats>,
 }
 
 /// Gossip statistics, summed over all running and exited node processes of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Gossip {
+pub struct GossipStats {
     /// Number of times a node was started.
-    pub lives: usize,
+    pub starts: usize,
     /// Number of times a node started suspecting another that it could not reach.
     pub suspicions: u64,
     /// Number of times a node refuted a report that it was suspect or dead.
@@ -39,13 +39,13 @@ pub struct Gossip {
 
 /// How the agents of a node reconnected after it died or started to drain.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Return {
+pub struct Reconnection {
     /// The name of the node.
     pub node: String,
     /// When the node died or was asked to shut down.
     pub at: Instant,
     /// Whether the node was asked to shut down gracefully.
-    pub told: bool,
+    pub graceful: bool,
     /// Number of agents that had a tunnel to the node.
     pub agents: usize,
     /// Number of the node's agents that have as many tunnels again as before the node was lost.
@@ -61,37 +61,41 @@ type TunnelHistory = Vec<(Instant, Tunnels)>;
 impl Run {
     /// Returns the cluster snapshot taken after the load ended. If the load has not ended, takes a
     /// snapshot now.
-    pub fn census(&self) -> Census {
-        self.census.clone().unwrap_or_else(|| self.count())
+    pub fn cluster_stats(&self) -> ClusterStats {
+        self.cluster_stats.clone().unwrap_or_else(|| self.count())
     }
 
     /// Takes a snapshot of the cluster now.
-    pub(super) fn count(&self) -> Census {
-        let ours = || self.cast.of(Role::Node).filter(|life| !life.foreign);
-        let mut nodes: Vec<&Life> = ours().filter(|life| life.is_alive()).collect();
-        nodes.sort_by_key(|life| life.member);
-        let held = |life: &Life| {
-            let routes = self.node(life).map(|node| node.routes().iter());
+    pub(super) fn count(&self) -> ClusterStats {
+        let ours = || self.instances.of(Role::Node).filter(|instance| !instance.foreign);
+        let mut nodes: Vec<&Instance> = ours().filter(|instance| instance.is_alive()).collect();
+        nodes.sort_by_key(|instance| instance.member);
+        let held = |instance: &Instance| {
+            let routes = self.node(instance).map(|node| node.routes().iter());
             let upstreams = routes.into_iter().flatten().flat_map(|(_, upstreams)| upstreams);
             upstreams.filter(|upstream| !upstream.place.is_remote()).count()
         };
-        let agents = self.cast.of(Role::Agent).filter(|life| life.is_alive()).count();
-        let nodes = nodes.into_iter().map(|life| (life.name.clone(), held(life))).collect();
-        Census { at: self.world.now(), agents, nodes, gossip: self.gossip_stats() }
+        let agents = self.instances.of(Role::Agent).filter(|instance| instance.is_alive()).count();
+        let nodes =
+            nodes.into_iter().map(|instance| (instance.name.clone(), held(instance))).collect();
+        ClusterStats { at: self.world.now(), agents, nodes, gossip: self.gossip_stats() }
     }
 
-    fn gossip_stats(&self) -> Option<Gossip> {
-        let lives: Vec<_> = self.cast.of(Role::Node).filter(|life| !life.foreign).collect();
-        let all: Vec<_> = lives.iter().filter_map(|life| self.gossip(life)).collect();
+    fn gossip_stats(&self) -> Option<GossipStats> {
+        let instances: Vec<_> =
+            self.instances.of(Role::Node).filter(|instance| !instance.foreign).collect();
+        let all: Vec<_> = instances.iter().filter_map(|instance| self.gossip(instance)).collect();
         if all.is_empty() {
             return None;
         }
         let sum = |part: fn(gossip::Counts) -> u64| all.iter().map(|one| part(one.counts())).sum();
         let bytes: u64 = sum(|counts| counts.sent_bytes);
-        let lived = |life: &&Life| life.ended.unwrap_or(self.world.now()).since(life.born);
-        let lived: Duration = lives.iter().map(lived).sum();
-        Some(Gossip {
-            lives: lives.len(),
+        let lived = |instance: &&Instance| {
+            instance.ended.unwrap_or(self.world.now()).since(instance.started)
+        };
+        let lived: Duration = instances.iter().map(lived).sum();
+        Some(GossipStats {
+            starts: instances.len(),
             suspicions: sum(|counts| counts.suspicions),
             refuted: sum(|counts| counts.refuted),
             deaths: sum(|counts| counts.deaths),
@@ -102,19 +106,20 @@ impl Run {
 
     /// Returns reconnection statistics for each node that had agents and that died or drained
     /// before the final shutdown.
-    pub fn returns(&self) -> Vec<Return> {
-        let until = match self.moment {
-            Moment::Chaos | Moment::Healed | Moment::Rest => self.world.now(),
-            Moment::Stopping | Moment::Over => self.census().at,
+    pub fn reconnections(&self) -> Vec<Reconnection> {
+        let until = match self.phase {
+            Phase::Chaos | Phase::Healed | Phase::Idle => self.world.now(),
+            Phase::Stopping | Phase::Over => self.cluster_stats().at,
         };
         let agents = self.agents_at();
-        let nodes = self.cast.of(Role::Node).filter(|life| !life.foreign);
-        let ends = nodes.filter_map(|life| Some((life, life.told.or(life.ended)?)));
-        let returns = ends.filter(|(_, at)| *at < until).map(|(life, at)| {
-            let mut of = Return {
-                node: life.name.clone(),
+        let nodes = self.instances.of(Role::Node).filter(|instance| !instance.foreign);
+        let ends = nodes
+            .filter_map(|instance| Some((instance, instance.stop_requested.or(instance.ended)?)));
+        let reconnections = ends.filter(|(_, at)| *at < until).map(|(instance, at)| {
+            let mut of = Reconnection {
+                node: instance.name.clone(),
                 at,
-                told: life.told.is_some(),
+                graceful: instance.stop_requested.is_some(),
                 agents: 0,
                 back: 0,
                 last: None,
@@ -123,7 +128,7 @@ impl Run {
                 let lived = agent.ended.is_none_or(|ended| ended > at);
                 let before = history.iter().take_while(|(when, _)| *when <= at).last();
                 let before = before.map(|(_, before)| before).filter(|_| lived);
-                let Some(before) = before.filter(|before| before.is_at(&life.name)) else {
+                let Some(before) = before.filter(|before| before.is_at(&instance.name)) else {
                     continue;
                 };
                 of.agents += 1;
@@ -137,22 +142,23 @@ impl Run {
             }
             of
         });
-        let mut returns: Vec<Return> = returns.filter(|of| of.agents > 0).collect();
-        returns.sort_by_key(|of| of.at);
-        returns
+        let mut reconnections: Vec<Reconnection> =
+            reconnections.filter(|of| of.agents > 0).collect();
+        reconnections.sort_by_key(|of| of.at);
+        reconnections
     }
 
     /// Returns the tunnel history of each agent process.
-    fn agents_at(&self) -> Vec<(&Life, TunnelHistory)> {
+    fn agents_at(&self) -> Vec<(&Instance, TunnelHistory)> {
         let mut agents: BTreeMap<_, _> = self
-            .cast
+            .instances
             .of(Role::Agent)
-            .map(|life| (life.seats[0], (life, TunnelHistory::new())))
+            .map(|instance| (instance.machines[0], (instance, TunnelHistory::new())))
             .collect();
-        for (at, seat, note) in self.world.notes() {
-            let Some((_, history)) = agents.get_mut(seat) else { continue };
+        for (at, machine, note) in self.world.notes() {
+            let Some((_, history)) = agents.get_mut(machine) else { continue };
             let mut there = history.last().map(|(_, there)| there.clone()).unwrap_or_default();
-            if there.hear(note) {
+            if there.apply(note) {
                 history.push((*at, there));
             }
         }

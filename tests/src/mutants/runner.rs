@@ -22,7 +22,7 @@ pub enum Verdict {
 
 /// The result of running one mutant.
 #[derive(Clone, Debug)]
-pub struct Judged {
+pub struct MutantResult {
     /// The mutant's name.
     pub name: String,
     /// Whether the mutant was killed.
@@ -33,12 +33,12 @@ pub struct Judged {
 
 /// Runs mutants in a copy of the source tree.
 #[derive(Debug)]
-pub struct Judges {
+pub struct Runner {
     tree: Tree,
     limits: Limits,
 }
 
-impl Judges {
+impl Runner {
     /// Creates a runner for the copy `tree`.
     pub const fn new(tree: Tree, limits: Limits) -> Self {
         Self { tree, limits }
@@ -79,10 +79,10 @@ impl Judges {
     ///
     /// # Errors
     /// Fails if a file cannot be read or written, or a command cannot be started.
-    pub fn judge(&self, mutant: &Mutant) -> io::Result<Judged> {
+    pub fn run(&self, mutant: &Mutant) -> io::Result<MutantResult> {
         let began = now();
         let verdict = self.tree.with(mutant, |_| self.try_killers(&mutant.killed_by))??;
-        Ok(Judged { name: mutant.name.clone(), verdict, took: began.elapsed() })
+        Ok(MutantResult { name: mutant.name.clone(), verdict, took: began.elapsed() })
     }
 
     fn try_killers(&self, killers: &Killers) -> io::Result<Verdict> {
@@ -120,7 +120,7 @@ impl Judges {
 impl Verdict {
     /// Returns whether the mutant was killed. A timeout does not count, because a busy machine can
     /// also cause one.
-    pub const fn is_found(&self) -> bool {
+    pub const fn is_killed(&self) -> bool {
         match self {
             Self::Killed(_) => true,
             Self::Hung(_) | Self::Survived | Self::Invalid(_) => false,

@@ -40,10 +40,10 @@ impl Run {
         };
         let all: Vec<_> = self.case.faults.iter().filter_map(on).collect();
         for (who, how) in all {
-            let lives = self.cast.of(Role::Node).filter(|life| life.is_alive());
-            let meant = lives.filter(|life| self.case.shape.means(&who, life.member));
+            let instances = self.instances.of(Role::Node).filter(|instance| instance.is_alive());
+            let meant = instances.filter(|instance| self.case.shape.selects(&who, instance.member));
             let targets: Vec<SocketAddr> =
-                meant.map(|life| nodes::gossip_addr(life.member)).collect();
+                meant.map(|instance| nodes::gossip_addr(instance.member)).collect();
             for gossip_addr in targets {
                 for _ in 0..DATAGRAMS_PER_STEP {
                     if let Some((from, to, bytes)) = self.forge(how, gossip_addr) {
@@ -62,7 +62,7 @@ impl Run {
     /// use its cluster name.
     fn forge(&mut self, how: Intrusion, gossip_addr: SocketAddr) -> Option<Forged> {
         let dice = &mut self.intruder.dice;
-        let captured = self.world.net().overheard();
+        let captured = self.world.net().captured();
         if captured.is_empty() {
             return None;
         }
