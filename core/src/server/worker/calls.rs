@@ -30,6 +30,12 @@ impl Worker {
         self.begin(pending, false);
     }
 
+    fn report_ejections(&mut self) {
+        while let Some(ejection) = self.health.poll() {
+            self.send_to_node(ToNode::Ejection(ejection));
+        }
+    }
+
     /// Starts a call at the best upstream.
     ///
     /// If this worker has no upstream, it asks the control plane, which learns of new upstreams
@@ -55,7 +61,9 @@ impl Worker {
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
-        let ranking = self.rank_targets(&pending, forwarded);
+        let is_healthy = |place| self.links.is_healthy(now, place, &self.loads);
+        let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
+        self.report_ejections();
         let tried = pending.tried;
         let upstreams = self.routes.get(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
@@ -107,7 +115,7 @@ impl Worker {
         if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
             self.loads.begin_for(place, holder);
             if let Some(watched) = watched {
-                self.watch_attempt(watched, chosen, (place, holder), sticky);
+                self.health.watch_attempt(now, watched, chosen, (place, holder), sticky);
             }
             self.tally.sent_to(place);
             self.send_to_callee(place, call, Word::Request { head, end });
@@ -147,7 +155,8 @@ impl Worker {
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
     pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
-        self.observe_caller(call, &word);
+        self.health.observe_caller(self.clock.now(), call, &word);
+        self.report_ejections();
         let waits = !matches!(word, Word::Request { .. })
             || self
                 .conns
@@ -197,7 +206,8 @@ impl Worker {
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
-        self.observe_callee(call, &word);
+        self.health.observe_callee(self.clock.now(), call, &word);
+        self.report_ejections();
         let now = self.clock.now();
         if let Some(mut remainder) = self.remainders.remove(&call) {
             remainder.on_callee_event(&word);

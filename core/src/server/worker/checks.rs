@@ -1,13 +1,19 @@
 //! Passes the checks of suspended requests to the parts that decide them, and resumes the requests.
 
 use super::Worker;
+use super::tokens::{Lookup, Share};
+use crate::auth::{Grant, Token};
 use crate::endpoints::passwords::{PasswordResult, Progress};
+use crate::host::Port;
 use crate::id::ConnId;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
+use crate::server::access::Access;
 use crate::server::check::{Check, Decision};
-use crate::server::message::ToDriver;
+use crate::server::message::{ToDriver, ToVerifier};
 use crate::time::Instant;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 impl Worker {
     /// Starts a check for a connection, and delivers the decision if it is already known.
@@ -18,7 +24,12 @@ impl Worker {
                 self.decide(conn, &Decision::Quota(serial, ruling));
             }
             Check::TunnelQuota(endpoint, claims) => self.claim(conn, endpoint, claims),
-            Check::Token(port, token, owner) => self.verify(conn, port, token, owner),
+            Check::Token(port, token, owner) => {
+                // Endpoints without an upstream have one share of the verifications together,
+                // because a client can make up any number of names.
+                let is_unknown = |owner: &Owner| matches!(owner, Owner::Endpoint(id) if self.routes.get(id).is_empty());
+                self.verify(conn, (port, token), Some((port, owner.filter(|it| !is_unknown(it)))));
+            }
             Check::Password(serial, check) => {
                 match self.passwords.check(self.clock.now(), check, (conn, serial)) {
                     Progress::Decided(result) => {
@@ -41,6 +52,40 @@ impl Worker {
         }
     }
 
+    /// Resumes the connections that waited for the verifier's result.
+    pub(super) fn verified(
+        &mut self,
+        presented: &(Port, Token),
+        found: Result<Arc<Grant>, Reason>,
+    ) {
+        if presented.0 == Port::Upstream {
+            self.history.verified(&presented.1);
+        }
+        let now = self.clock.now();
+        let access = found.map(|grant| Access::new(now, grant));
+        let Some(waiting) = self.tokens.complete(now, presented, access.as_ref().ok()) else {
+            return;
+        };
+        if let Ok(access) = &access {
+            self.note_issue_time(&access.shared_grant());
+        }
+        for conn in waiting {
+            self.deliver_access(conn, presented.clone(), access.clone());
+        }
+    }
+
+    /// Verifies all tokens in use again, after keys or rules have changed. They were valid before,
+    /// which exempts them from the limit on pending verifications.
+    pub(super) fn verify_again(&mut self) {
+        self.tokens.clear_cache();
+        for conn in self.conns.ids().collect::<Vec<_>>() {
+            let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
+            for presented in used.unwrap_or_default() {
+                self.verify(conn, presented, None);
+            }
+        }
+    }
+
     /// Resumes the requests that waited for `result`.
     pub(super) fn password_checked(&mut self, result: PasswordResult) {
         for (conn, serial) in self.passwords.complete(result) {
@@ -52,6 +97,27 @@ impl Worker {
     pub(super) fn tick_passwords(&mut self, now: Instant) {
         for (conn, serial) in self.passwords.expire(now) {
             self.decide(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
+        }
+    }
+
+    /// Decides on a token from the cache, or asks the verifier, which always replies.
+    fn verify(&mut self, conn: ConnId, presented: (Port, Token), share: Option<Share>) {
+        let again = share.is_none();
+        match self.tokens.look_up(self.clock.now(), conn, &presented, share) {
+            Lookup::Decided(access) => self.deliver_access(conn, presented, access),
+            Lookup::Waiting => {}
+            Lookup::Unknown => {
+                let (worker, (port, token)) = (self.id, presented);
+                self.actions.push_back(ToVerifier::Verify { worker, port, token, again }.send());
+            }
+        }
+    }
+
+    fn deliver_access(&mut self, conn: ConnId, at: (Port, Token), access: Result<Access, Reason>) {
+        let access = access.map(|access| self.without_revoked_endpoints(conn, access));
+        if self.conns.get(conn).is_some() {
+            self.decide(conn, &Decision::Token(at, access.clone()));
+            self.index_holder(conn, access.as_ref().ok());
         }
     }
 }

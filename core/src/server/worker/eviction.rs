@@ -1,9 +1,8 @@
 //! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
 //! ones.
 
-use super::{Entry, Worker};
-use crate::id::ConnId;
-use crate::server::connection::Inactivity;
+use crate::id::{ConnId, ConnMap};
+use crate::server::connection::{Entry, Inactivity};
 use crate::time::Instant;
 use crate::varint::wide;
 use alloc::vec::Vec;
@@ -30,39 +29,40 @@ enum EvictionOrder {
     JustIdle(Instant),
 }
 
-impl Worker {
-    /// Evicts inactive connections to make space for a new connection, if there are enough inactive
-    /// ones. `beyond` is the number of connections allowed above the configured limit.
-    pub(super) fn evict_inactive(&mut self, beyond: usize) {
-        let (now, most) =
-            (self.clock.now(), self.settings.limits.connections.saturating_add(beyond));
-        while let Some(excess) = self.conns.len().checked_sub(most) {
-            let EvictionCandidates { ranked, at, none_until } = &mut self.evictable;
-            if now < *none_until {
-                return;
-            }
-            if ranked.len() <= excess || now.since(*at) > RANKED_FOR {
-                let all = self.conns.iter();
-                *ranked = all.filter_map(|(conn, entry)| Some((rank(entry, now)?, conn))).collect();
+impl EvictionCandidates {
+    /// Returns the next connection to evict so that fewer than `most` remain. Returns `None` if
+    /// there is room, or if too few connections are inactive to make room.
+    pub(super) fn next(
+        &mut self,
+        now: Instant,
+        conns: &ConnMap<Entry>,
+        most: usize,
+    ) -> Option<ConnId> {
+        let excess = conns.len().checked_sub(most).filter(|_| now >= self.none_until)?;
+        let ranked = &mut self.ranked;
+        loop {
+            if ranked.len() <= excess || now.since(self.at) > RANKED_FOR {
+                *ranked = conns
+                    .iter()
+                    .filter_map(|(conn, entry)| Some((rank(entry, now)?, conn)))
+                    .collect();
                 // Keep a batch of candidates, because scanning all connections for each eviction
                 // would be slow.
                 ranked.sort_unstable();
                 ranked.truncate(excess + RANKED_BATCH);
                 ranked.reverse();
                 ranked.shrink_to_fit();
-                *at = now;
+                self.at = now;
             }
             let enough = ranked.len() > excess;
             let Some((was, conn)) = ranked.pop_if(|_| enough) else {
                 // Wait 1 ms per 1,000 connections before the next scan, far longer than the scan
                 // itself takes.
-                *none_until = now + RANKED_FOR.min(Duration::from_millis(wide(most / 1_000)));
-                return;
+                self.none_until = now + RANKED_FOR.min(Duration::from_millis(wide(most / 1_000)));
+                return None;
             };
-            let entry = self.conns.get_mut(conn).filter(|entry| rank(entry, now) == Some(was));
-            if let Some(entry) = entry {
-                entry.connection_mut().evict(now);
-                self.serve(conn);
+            if conns.get(conn).is_some_and(|entry| rank(entry, now) == Some(was)) {
+                return Some(conn);
             }
         }
     }

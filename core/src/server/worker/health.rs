@@ -3,14 +3,15 @@
 //! The worker watches each attempt until its response starts, and passes the result to
 //! [outlier detection](Outliers).
 
-use super::Worker;
 use crate::head::ResponseHead;
 use crate::http1::rules;
 use crate::id::{Boot, ConnId};
 use crate::reason::Reason;
-use crate::routing::{EndpointId, Failure, Outliers, Place, Purpose, Rank, Upstream, Verdict};
+use crate::routing::{
+    Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream, Verdict,
+};
 use crate::rpc::Word;
-use crate::server::message::{CallId, PendingCall, ToNode};
+use crate::server::message::{CallId, PendingCall};
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -24,13 +25,6 @@ pub(super) struct Health {
     /// The attempts that await a response and had a choice of targets, by connection and serial
     /// number.
     attempts: BTreeMap<(ConnId, u64), Attempt>,
-}
-
-impl Health {
-    /// Returns `true` if no attempt is being watched.
-    pub(super) fn is_idle(&self) -> bool {
-        self.attempts.is_empty()
-    }
 }
 
 #[derive(Debug)]
@@ -74,36 +68,39 @@ impl Ranking {
     }
 }
 
-impl Worker {
+impl Health {
     /// Ranks the targets of a call. A call that another node `forwarded` can use only local tunnels.
-    pub(super) fn rank_targets(&mut self, call: &PendingCall, forwarded: bool) -> Ranking {
-        let (now, endpoint, mut ranking) = (self.clock.now(), &call.endpoint, Ranking::default());
-        let available = self.routes.availability(endpoint);
-        if available.is_complete() && !self.health.outliers.has_suspects(endpoint) {
+    pub(super) fn rank(
+        &mut self,
+        now: Instant,
+        (call, forwarded): (&PendingCall, bool),
+        routes: &Routes,
+        is_healthy: impl Fn(Place) -> bool,
+    ) -> Ranking {
+        let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
+        let available = routes.availability(endpoint);
+        if available.is_complete() && !self.outliers.has_suspects(endpoint) {
             return ranking;
         }
-        let mut upstreams = self.routes.get(endpoint).to_vec();
+        let mut upstreams = routes.get(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
-        let shortcuts = self.routes.substitutes(endpoint).iter().filter(|_| !forwarded);
+        let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
         let shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();
-        let mut outliers = core::mem::take(&mut self.health.outliers);
         for mut group in [upstreams, shortcuts] {
             group.retain_mut(|one| {
                 let tunnels = available.tunnels(*one);
                 if tunnels == 0 {
                     ranking.ranks.insert(one.place, Rank::Unavailable);
                     // The agent reports its recovery, which makes a back-off unnecessary.
-                    outliers.forget(endpoint, one.place);
+                    self.outliers.forget(endpoint, one.place);
                 } else if tunnels < one.weight {
                     ranking.weights.insert(one.place, tunnels);
                 }
                 one.weight = tunnels;
                 tunnels > 0
             });
-            outliers.review(now, endpoint, &group, |at| self.is_healthy(at), &mut ranking.ranks);
+            self.outliers.review(now, endpoint, &group, &is_healthy, &mut ranking.ranks);
         }
-        self.health.outliers = outliers;
-        self.report_ejections();
         if call.tried.is_some() || is_sticky(call) {
             // A retry has already been delayed, and a sticky client would lose its session.
             let probes = ranking.ranks.values_mut().filter(|rank| **rank == Rank::Probe);
@@ -120,52 +117,53 @@ impl Worker {
     /// a shortcut that bypasses the node `holder`.
     pub(super) fn watch_attempt(
         &mut self,
+        sent: Instant,
         (call, endpoint): (CallId, EndpointId),
         chosen: Upstream,
         (place, holder): (Place, Option<Boot>),
         sticky: bool,
     ) {
-        let (sent, outliers) = (self.clock.now(), &mut self.health.outliers);
+        let outliers = &mut self.outliers;
         let upstream = (chosen, outliers.begin(sent, &endpoint, chosen.place));
         let shortcut = holder.map(|_| (place, outliers.begin(sent, &endpoint, place)));
         let attempt = Attempt { endpoint, upstream, shortcut, sticky, sent };
-        let before = self.health.attempts.insert((call.conn, call.serial), attempt);
+        let before = self.attempts.insert((call.conn, call.serial), attempt);
         debug_assert!(before.is_none(), "a call has one attempt at a time");
     }
 
     /// Ends the attempt of `call` if this stream event from the callee decides its result.
-    pub(super) fn observe_callee(&mut self, call: CallId, word: &Word) {
+    pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, word: &Word) {
         if let Word::Response { head, .. } = word
             && (!head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS)
         {
-            self.end_attempt(call, |_| verdict_of_response(head));
+            self.end_attempt(now, call, |_| verdict_of_response(head));
         } else if let Word::Reset(reset) = word {
-            self.end_attempt(call, |_| verdict_of_reset(reset.reason));
+            self.end_attempt(now, call, |_| verdict_of_reset(reset.reason));
         }
     }
 
     /// Ends the attempt of `call` if this stream event from the caller cancels it.
-    pub(super) fn observe_caller(&mut self, call: CallId, word: &Word) {
+    pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, word: &Word) {
         if let Word::Reset(reset) = word {
             // If clients are less patient than all timeouts, only their cancellations show that a
             // service hangs.
-            self.end_attempt(call, |waited| {
+            self.end_attempt(now, call, |waited| {
                 let is_late = reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN;
                 if is_late { Verdict::Failure } else { Verdict::Unknown }
             });
         } else if let Word::Data { .. } = word
-            && let Some(attempt) = self.health.attempts.get_mut(&(call.conn, call.serial))
+            && let Some(attempt) = self.attempts.get_mut(&(call.conn, call.serial))
         {
             // A service is not late while the upload makes progress.
-            attempt.sent = self.clock.now();
+            attempt.sent = now;
         }
     }
 
     /// Records the result of an attempt, which `judge` derives from the attempt's duration.
-    fn end_attempt(&mut self, call: CallId, judge: impl FnOnce(Duration) -> Verdict) {
-        let Some(attempt) = self.health.attempts.remove(&(call.conn, call.serial)) else { return };
+    fn end_attempt(&mut self, now: Instant, call: CallId, judge: impl FnOnce(Duration) -> Verdict) {
+        let Some(attempt) = self.attempts.remove(&(call.conn, call.serial)) else { return };
         let Attempt { endpoint, upstream: (upstream, purpose), shortcut, sticky, sent } = attempt;
-        let (now, outliers) = (self.clock.now(), &mut self.health.outliers);
+        let outliers = &mut self.outliers;
         let mut verdict = judge(now.since(sent));
         if sticky && verdict == Verdict::Failure {
             verdict = Verdict::Unknown;
@@ -178,13 +176,16 @@ impl Worker {
             verdict = Verdict::Failure;
         }
         outliers.record(now, &endpoint, upstream, purpose, verdict);
-        self.report_ejections();
     }
 
-    fn report_ejections(&mut self) {
-        while let Some(ejection) = self.health.outliers.poll() {
-            self.send_to_node(ToNode::Ejection(ejection));
-        }
+    /// Returns the next change of an ejection, which the control plane must learn of.
+    pub(super) fn poll(&mut self) -> Option<Ejection> {
+        self.outliers.poll()
+    }
+
+    /// Returns `true` if no attempt is being watched.
+    pub(super) fn is_idle(&self) -> bool {
+        self.attempts.is_empty()
     }
 }
 

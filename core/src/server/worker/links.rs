@@ -7,7 +7,7 @@ use crate::id::{Boot, ConnId, ConnIds, Side};
 use crate::limits::Limits;
 use crate::note::{Note, Why};
 use crate::reason::Reason;
-use crate::routing::{Peer, PeerHealth, Peers};
+use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
 use crate::rpc::{Reset, Word};
 use crate::seed::Seed;
 use crate::server::connection::{Entry, Kind};
@@ -79,6 +79,14 @@ impl Links {
             PeerHealth::Alive if avoided => PeerHealth::Suspect,
             PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
         })
+    }
+
+    /// Returns `true` if nothing suggests that the connection to a target is broken.
+    pub(super) fn is_healthy(&self, now: Instant, place: Place, loads: &Loads) -> bool {
+        match place {
+            Place::Node(boot) => self.standing(boot, now) == Some(PeerHealth::Alive),
+            Place::Tunnel { .. } => !loads.is_degraded(place),
+        }
     }
 
     /// Avoids the node with instance ID `boot` after a link failure, with exponential backoff. The

@@ -188,7 +188,14 @@ impl Worker {
             .map(|(_, info)| *info)
             .unwrap_or_default();
         let now = self.clock.now();
-        self.evict_inactive(if port == Port::Admin { admit::RESERVE / 2 } else { 0 });
+        let beyond = if port == Port::Admin { admit::RESERVE / 2 } else { 0 };
+        let most = self.settings.limits.connections.saturating_add(beyond);
+        while let Some(inactive) = self.evictable.next(now, &self.conns, most)
+            && let Some(entry) = self.conns.get_mut(inactive)
+        {
+            entry.connection_mut().evict(now);
+            self.serve(inactive);
+        }
         let limits = &self.settings.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,

@@ -8,9 +8,7 @@ use crate::host::Event;
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::reason::Reason;
-use crate::routing::{
-    EXACT_WEIGHT_MAX, EndpointId, Failure, PeerHealth, Peers, Place, Tried, Upstream,
-};
+use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Peers, Place, Tried, Upstream};
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
@@ -111,14 +109,8 @@ impl Worker {
         places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
     }
 
-    /// Returns `true` if nothing suggests that the connection to a target is broken.
-    pub(super) fn is_healthy(&self, place: Place) -> bool {
-        match place {
-            Place::Node(boot) => {
-                self.links.standing(boot, self.clock.now()) == Some(PeerHealth::Alive)
-            }
-            Place::Tunnel { .. } => !self.loads.is_degraded(place),
-        }
+    fn is_healthy(&self, place: Place) -> bool {
+        self.links.is_healthy(self.clock.now(), place, &self.loads)
     }
 
     /// Returns the number of tunnels that this node holds for `endpoint`.

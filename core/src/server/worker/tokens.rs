@@ -1,15 +1,13 @@
-//! Token verification in a worker: sends tokens to the verifier and caches the results.
+//! A worker's cache of verified tokens.
 
-use super::Worker;
 use crate::auth::{Grant, Token};
 use crate::host::Port;
 use crate::id::ConnId;
 use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::server::access::Access;
-use crate::server::check::Decision;
-use crate::server::message::ToVerifier;
 use crate::server::shares::Shares;
+use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,7 +23,7 @@ pub(super) struct Tokens {
 }
 
 /// The port, and the endpoint or address, whose share of the pending verifications a token uses.
-type Share = (Port, Option<Owner>);
+pub(super) type Share = (Port, Option<Owner>);
 
 #[derive(Debug)]
 struct Pending {
@@ -35,7 +33,67 @@ struct Pending {
     share: Option<Share>,
 }
 
+/// The outcome of looking up a token.
+pub(super) enum Lookup {
+    Decided(Result<Access, Reason>),
+    /// The connection waits for a verification that is already in progress.
+    Waiting,
+    /// The connection waits, and the token must be sent to the verifier.
+    Unknown,
+}
+
 impl Tokens {
+    /// Decides on a token from the cache, or makes `conn` wait for its verification. `share` is
+    /// `None` for a token that was valid before.
+    pub(super) fn look_up(
+        &mut self,
+        now: Instant,
+        conn: ConnId,
+        presented: &(Port, Token),
+        share: Option<Share>,
+    ) -> Lookup {
+        if let Some(access) = self.valid.get(presented) {
+            if !access.is_over(now) {
+                return Lookup::Decided(Ok(access.clone()));
+            }
+            self.valid.remove(presented);
+        }
+        if let Some(pending) = self.pending.get_mut(presented) {
+            pending.waiting.push(conn);
+            return Lookup::Waiting;
+        }
+        if share.as_ref().is_some_and(|share| !self.shares.acquire(share)) {
+            return Lookup::Decided(Err(Reason::Overloaded));
+        }
+        self.pending.insert(presented.clone(), Pending { waiting: Vec::from([conn]), share });
+        Lookup::Unknown
+    }
+
+    /// Ends a pending verification, and returns the connections that waited for it.
+    pub(super) fn complete(
+        &mut self,
+        now: Instant,
+        presented: &(Port, Token),
+        access: Option<&Access>,
+    ) -> Option<Vec<ConnId>> {
+        let Pending { waiting, share } = self.pending.remove(presented)?;
+        if let Some(share) = share {
+            self.shares.release(&share);
+        }
+        if let Some(access) = access {
+            if self.valid.len() >= VALID_MAX {
+                self.valid.retain(|_, access| !access.is_over(now));
+            }
+            // If the cache is still full, evict an arbitrary token. It is verified again on its
+            // next use.
+            if self.valid.len() >= VALID_MAX {
+                self.valid.pop_first();
+            }
+            self.valid.insert(presented.clone(), access.clone());
+        }
+        Some(waiting)
+    }
+
     /// Forgets all results, so that each token is verified again on its next use.
     pub(super) fn clear_cache(&mut self) {
         self.valid.clear();
@@ -44,108 +102,6 @@ impl Tokens {
     /// Returns the claims of a token in the cache, which may have expired.
     pub(super) fn grant(&self, port: Port, token: &Token) -> Option<Arc<Grant>> {
         self.valid.get(&(port, token.clone())).map(Access::shared_grant)
-    }
-}
-
-impl Worker {
-    /// Verifies a token for a connection. The result is delivered immediately from the cache, or
-    /// when the verifier replies, which it always does.
-    ///
-    /// The verification counts against the share of `owner`. Endpoints without an upstream have one
-    /// share together, because a client can make up any number of names.
-    pub(super) fn verify(&mut self, conn: ConnId, port: Port, token: Token, owner: Option<Owner>) {
-        let unknown = matches!(&owner, Some(Owner::Endpoint(id)) if self.routes.get(id).is_empty());
-        self.ask_verifier(conn, (port, token), Some((port, owner.filter(|_| !unknown))));
-    }
-
-    /// Verifies the tokens that a connection uses again. They were valid before, which exempts them
-    /// from the limit on pending verifications.
-    fn reverify(&mut self, conn: ConnId) {
-        let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
-        for presented in used.unwrap_or_default() {
-            self.ask_verifier(conn, presented, None);
-        }
-    }
-
-    /// Verifies a token, using the cache if possible. `share` is `None` for a token that was valid
-    /// before.
-    fn ask_verifier(&mut self, conn: ConnId, presented: (Port, Token), share: Option<Share>) {
-        let now = self.clock.now();
-        if let Some(access) = self.tokens.valid.get(&presented) {
-            if !access.is_over(now) {
-                let access = access.clone();
-                return self.deliver_access(conn, &presented, Ok(access));
-            }
-            self.tokens.valid.remove(&presented);
-        }
-        if let Some(pending) = self.tokens.pending.get_mut(&presented) {
-            return pending.waiting.push(conn);
-        }
-        if share.as_ref().is_some_and(|share| !self.tokens.shares.acquire(share)) {
-            return self.deliver_access(conn, &presented, Err(Reason::Overloaded));
-        }
-        let ((port, token), again) = (presented.clone(), share.is_none());
-        self.tokens.pending.insert(presented, Pending { waiting: Vec::from([conn]), share });
-        let message = ToVerifier::Verify { worker: self.id, port, token, again };
-        self.actions.push_back(message.send());
-    }
-
-    /// Caches the verifier's result, and delivers it to the waiting connections.
-    pub(super) fn verified(
-        &mut self,
-        presented: &(Port, Token),
-        found: Result<Arc<Grant>, Reason>,
-    ) {
-        if presented.0 == Port::Upstream {
-            self.history.verified(&presented.1);
-        }
-        let Some(Pending { waiting, share }) = self.tokens.pending.remove(presented) else {
-            return;
-        };
-        if let Some(share) = share {
-            self.tokens.shares.release(&share);
-        }
-        let now = self.clock.now();
-        if let Ok(grant) = &found {
-            self.note_issue_time(grant);
-        }
-        let access = found.map(|grant| Access::new(now, grant));
-        if let Ok(access) = &access {
-            if self.tokens.valid.len() >= VALID_MAX {
-                self.tokens.valid.retain(|_, access| !access.is_over(now));
-            }
-            // If the cache is still full, evict an arbitrary token. It is verified again on its
-            // next use.
-            if self.tokens.valid.len() >= VALID_MAX {
-                self.tokens.valid.pop_first();
-            }
-            self.tokens.valid.insert(presented.clone(), access.clone());
-        }
-        for conn in waiting {
-            self.deliver_access(conn, presented, access.clone());
-        }
-    }
-
-    /// Clears the cache and verifies all tokens in use again, after keys or rules have changed.
-    pub(super) fn verify_again(&mut self) {
-        self.tokens.valid.clear();
-        let ids: Vec<ConnId> = self.conns.ids().collect();
-        for conn in ids {
-            self.reverify(conn);
-        }
-    }
-
-    fn deliver_access(
-        &mut self,
-        conn: ConnId,
-        presented: &(Port, Token),
-        access: Result<Access, Reason>,
-    ) {
-        let access = access.map(|access| self.without_revoked_endpoints(conn, access));
-        if self.conns.get(conn).is_some() {
-            self.decide(conn, &Decision::Token(presented.clone(), access.clone()));
-            self.index_holder(conn, access.as_ref().ok());
-        }
     }
 }
 
