@@ -7,6 +7,7 @@ mod cluster_queries;
 mod health;
 mod history;
 mod legacy_revocations;
+mod lifecycle;
 mod peer_request;
 mod pending_calls;
 mod quotas;
@@ -34,7 +35,7 @@ use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::{Holdings, Rates};
+use crate::quotas::{Ruling, Usage};
 use crate::records;
 use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
@@ -47,8 +48,9 @@ use balance::Balance;
 use cluster::{Cluster, Event};
 use cluster_queries::ClusterQueries;
 use health::Health;
+use lifecycle::Lifecycle;
 use pending_calls::PendingCalls;
-use quotas::PendingClaim;
+use quotas::Quotas;
 use revocations::Revocations;
 use revoke_requests::RevokeRequests;
 
@@ -83,10 +85,7 @@ pub struct Node {
     revocations: Revocations,
     revoke_requests: RevokeRequests,
     cluster_queries: ClusterQueries,
-    /// The quota units, such as connections and tunnels, that are currently reserved.
-    holdings: Holdings,
-    pending_claims: VecDeque<PendingClaim>,
-    rates: Rates,
+    quotas: Quotas,
     lifecycle: Lifecycle,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
@@ -94,32 +93,6 @@ pub struct Node {
     actions: VecDeque<Action<Message>>,
     events: Events,
     settings: Arc<Settings>,
-}
-
-#[derive(Debug)]
-enum Lifecycle {
-    /// The node has not yet synced the other nodes' endpoints.
-    Joining,
-    Serving,
-    Draining(Drain),
-    /// The workers are closing their connections. Holds the number of workers that have yet to
-    /// report, the number of interrupted calls so far, and the deadline.
-    Closing(u16, u64, Instant),
-    /// The node is announcing its departure to the cluster. Holds the number of interrupted calls.
-    Leaving(u64),
-    Over,
-}
-
-/// The state of a drain in progress.
-#[derive(Debug)]
-struct Drain {
-    /// The workers on which clients or forwarding nodes have not finished yet.
-    busy: BTreeSet<WorkerId>,
-    /// The end of the grace period.
-    until: Instant,
-    /// The number of workers that have not yet reported their calls in flight.
-    unreported: u16,
-    calls: u64,
 }
 
 impl Node {
@@ -157,9 +130,7 @@ impl Node {
             revocations: Revocations::default(),
             revoke_requests: RevokeRequests::default(),
             cluster_queries: ClusterQueries::default(),
-            holdings: Holdings::default(),
-            pending_claims: VecDeque::new(),
-            rates: Rates::default(),
+            quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
             cluster: assembly.membership.clone().map(join),
             clock,
@@ -237,9 +208,18 @@ impl Node {
             ToNode::Rules(rules) => self.publish(|snapshot| snapshot.rules = rules),
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Drain => self.drain(),
-            ToNode::Draining(calls) => self.count(calls),
-            ToNode::Idle(worker) => self.on_worker_idle(worker),
-            ToNode::Closed(cut) => self.worker_closed(cut),
+            ToNode::Draining(calls) => {
+                let total = self.lifecycle.count_calls(calls).map(narrow);
+                self.actions.extend(total.map(|calls| Action::Note(Note::Draining { calls })));
+            }
+            ToNode::Idle(worker) => {
+                if self.lifecycle.worker_idle(worker) {
+                    self.close_all();
+                }
+            }
+            ToNode::Closed(cut) => {
+                self.lifecycle.worker_closed(cut).into_iter().for_each(|all| self.end(all))
+            }
             ToNode::FindUpstream(call) => self.find_upstream(call),
             ToNode::Suspect(place) => self.suspect(place),
             ToNode::Trust(place) => {
@@ -268,7 +248,7 @@ impl Node {
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::History(input) => self.send_to_history(*input),
             ToNode::Traffic(batch) => self.traffic.add(now, batch, &self.routes),
-            ToNode::Usage(usage) => self.handle_usage(usage),
+            ToNode::Usage(usage) => self.handle_usage(now, usage),
         }
     }
 
@@ -288,6 +268,38 @@ impl Node {
             self.publish_revocations();
             self.broadcast(&ToWorker::Ready(true));
         }
+    }
+
+    /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
+    fn handle_usage(&mut self, now: Instant, usage: Usage) {
+        match usage {
+            Usage::Spent(all) => {
+                if let Some(sums) = self.quotas.spend(now, all) {
+                    self.broadcast(&sums);
+                }
+            }
+            Usage::Claimed(worker, conn, endpoint, claims) => {
+                let ruling = self.quotas.claim((worker, conn), claims.clone());
+                // An agent that lost its network reconnects before its old tunnels time out. So
+                // before refusing a tunnel, ping the endpoint's other tunnels.
+                if let Some(endpoint) =
+                    endpoint.filter(|_| ruling.is_err() && self.quotas.can_defer())
+                    && self.suspect_others(&endpoint, Place::Tunnel { worker, conn })
+                {
+                    return self.quotas.defer(now, endpoint, (worker, conn), claims);
+                }
+                self.send_to_worker(worker, ToWorker::Ruling(Ruling::Claimed(conn, ruling)));
+            }
+            Usage::Released(worker, conn) => {
+                self.quotas.release((worker, conn));
+                self.settle_claims();
+            }
+        }
+    }
+
+    fn settle_claims(&mut self) {
+        let rulings = self.quotas.settle(self.clock.now(), &self.routes, &self.suspected);
+        self.actions.extend(rulings);
     }
 
     /// Handles the addition or removal of a local upstream.
@@ -375,7 +387,7 @@ impl Node {
             self.handle_event(event);
         }
         let Some(cluster) = &mut self.cluster else { return };
-        if !matches!(self.lifecycle, Lifecycle::Over)
+        if !self.lifecycle.is_over()
             && let Some(event) = cluster.finish_join(self.clock.now(), &self.records)
         {
             self.actions.append(&mut cluster.actions);
@@ -418,63 +430,18 @@ impl Node {
     }
 
     fn drain(&mut self) {
-        if !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving) {
-            return;
-        }
-        self.send_to_history(HistoryInput::Drain);
-        self.send_to_gossip(gossip::Input::Drain);
-        self.lifecycle = Lifecycle::Draining(Drain {
-            busy: (0..self.workers).map(WorkerId).collect(),
-            until: self.clock.now() + self.settings.grace_period,
-            unreported: self.workers,
-            calls: 0,
-        });
-        self.broadcast(&ToWorker::Ready(false));
-        self.broadcast(&ToWorker::Drain);
-    }
-
-    /// Adds a worker's number of calls in flight at the start of the drain, and logs the total once
-    /// all workers have reported.
-    fn count(&mut self, more: u64) {
-        let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
-        drain.calls = drain.calls.saturating_add(more);
-        drain.unreported = drain.unreported.saturating_sub(1);
-        if drain.unreported == 0 {
-            let calls = narrow(drain.calls);
-            self.actions.push_back(Action::Note(Note::Draining { calls }));
-        }
-    }
-
-    /// Records that all clients and forwarding nodes on a draining worker have finished.
-    fn on_worker_idle(&mut self, worker: WorkerId) {
-        let Lifecycle::Draining(drain) = &mut self.lifecycle else { return };
-        drain.busy.remove(&worker);
-        if drain.busy.is_empty() {
-            self.close_all();
+        if self.lifecycle.drain(self.workers, self.clock.now() + self.settings.grace_period) {
+            self.send_to_history(HistoryInput::Drain);
+            self.send_to_gossip(gossip::Input::Drain);
+            self.broadcast(&ToWorker::Ready(false));
+            self.broadcast(&ToWorker::Drain);
         }
     }
 
     fn close_all(&mut self) {
-        if matches!(
-            self.lifecycle,
-            Lifecycle::Closing(..) | Lifecycle::Leaving(_) | Lifecycle::Over
-        ) {
-            return;
-        }
         let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
-        self.lifecycle = Lifecycle::Closing(self.workers, 0, until);
-        self.broadcast(&ToWorker::CloseAll);
-    }
-
-    /// Records that a worker has closed its connections for shutdown. `more` is the number of calls
-    /// that the worker interrupted.
-    fn worker_closed(&mut self, more: u64) {
-        let Lifecycle::Closing(left, cut, _) = &mut self.lifecycle else { return };
-        *left = left.saturating_sub(1);
-        *cut = cut.saturating_add(more);
-        if *left == 0 {
-            let cut = *cut;
-            self.end(cut);
+        if self.lifecycle.close(self.workers, until) {
+            self.broadcast(&ToWorker::CloseAll);
         }
     }
 
@@ -505,7 +472,7 @@ impl Machine for Node {
 
     fn handle(&mut self, now: Instant, input: Input<Message>) {
         let now = self.clock.advance(now);
-        if matches!(self.lifecycle, Lifecycle::Over) {
+        if self.lifecycle.is_over() {
             return;
         }
         if let Input::Wall(wall) = input {
@@ -529,20 +496,18 @@ impl Machine for Node {
         let now = self.clock.advance(now);
         self.pending.tick(now, due);
         self.traffic.tick(now);
-        if let Lifecycle::Draining(drain) = &self.lifecycle
-            && drain.until <= now
-        {
-            self.close_all();
-        } else if let Lifecycle::Closing(_, cut, until) = self.lifecycle
-            && until <= now
-        {
-            self.end(cut);
+        if self.lifecycle.deadline().is_some_and(|until| until <= now) {
+            if let Lifecycle::Closing(_, cut, _) = self.lifecycle {
+                self.end(cut);
+            } else {
+                self.close_all();
+            }
         }
         if let Some(cluster) = &mut self.cluster {
             cluster.tick(now);
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
-        if !matches!(self.lifecycle, Lifecycle::Over) {
+        if !self.lifecycle.is_over() {
             self.finish_surveys();
             self.advance_cluster_queries();
             self.tick_history(now);
@@ -556,11 +521,11 @@ impl Machine for Node {
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
-        if self.actions.is_empty() && !matches!(self.lifecycle, Lifecycle::Over) {
+        if self.actions.is_empty() && !self.lifecycle.is_over() {
             self.pump();
         }
         // `Done` must be the last action that the driver receives.
-        if !matches!(self.lifecycle, Lifecycle::Over) {
+        if !self.lifecycle.is_over() {
             if core::mem::take(&mut self.changed) {
                 self.release();
                 let routes = Arc::new(self.routes.clone());
@@ -573,21 +538,21 @@ impl Machine for Node {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = match &self.lifecycle {
-            Lifecycle::Draining(drain) => Some(drain.until),
-            Lifecycle::Closing(_, _, until) => Some(*until),
-            Lifecycle::Over => return None,
-            Lifecycle::Joining | Lifecycle::Serving | Lifecycle::Leaving(_) => None,
-        };
         let cluster = self.cluster.as_ref();
         let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
-        let balance = self.balance.deadline().filter(|_| balances);
-        let waiting = self.pending.deadline().into_iter().chain(self.claims_due());
-        let own = own.into_iter().chain(waiting).chain(self.records.deadline());
-        let own = own.chain(self.revoke_requests.deadline()).chain(self.cluster_queries.deadline());
-        let own =
-            own.chain(self.history().and_then(Machine::deadline)).chain(self.traffic.deadline());
-        own.chain(cluster.and_then(Cluster::deadline)).chain(balance).min()
+        let parts = [
+            self.lifecycle.deadline(),
+            self.pending.deadline(),
+            self.quotas.deadline(),
+            self.records.deadline(),
+            self.revoke_requests.deadline(),
+            self.cluster_queries.deadline(),
+            self.history().and_then(Machine::deadline),
+            self.traffic.deadline(),
+            cluster.and_then(Cluster::deadline),
+            self.balance.deadline().filter(|_| balances),
+        ];
+        parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_over())
     }
 }
 
@@ -595,7 +560,7 @@ impl Host for Node {
     type Letter = Message;
 
     fn outbox(&self, conn: ConnId) -> Option<&Outbox> {
-        if matches!(self.lifecycle, Lifecycle::Over) {
+        if self.lifecycle.is_over() {
             return None;
         }
         self.cluster.as_ref()?.outbox(conn)

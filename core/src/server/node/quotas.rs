@@ -1,108 +1,123 @@
 //! Node-wide quota accounting: sums the workers' request rates, and reserves quota for connections
 //! and tunnels.
 
-use super::Node;
+use crate::host::Action;
 use crate::id::{ConnId, WorkerId};
-use crate::quotas::{Claim, Ruling, Usage};
-use crate::routing::{EndpointId, Place};
-use crate::server::message::ToWorker;
+use crate::quotas::{Claim, Exceeded, Holdings, Rates, Ruling};
+use crate::routing::{EndpointId, Place, Routes};
+use crate::server::message::{Message, ToWorker};
+use crate::server::settings::Settings;
 use crate::time::Instant;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+/// The quota usage of all workers of a node.
+#[derive(Debug)]
+pub(super) struct Quotas {
+    /// The quota units, such as connections and tunnels, that are currently reserved.
+    holdings: Holdings,
+    pending: VecDeque<PendingClaim>,
+    rates: Rates,
+    settings: Arc<Settings>,
+}
+
+/// A connection, and the worker that owns it.
+type Holder = (WorkerId, ConnId);
+
 /// A deferred quota decision for a new tunnel. The tunnel fits the quota only if older tunnels of
 /// the same endpoint turn out to be dead.
 #[derive(Debug)]
-pub(super) struct PendingClaim {
+struct PendingClaim {
     endpoint: EndpointId,
-    who: (WorkerId, ConnId),
+    who: Holder,
     claims: Vec<Claim>,
     /// The deadline for the older tunnels to answer a ping.
     until: Instant,
 }
 
-impl Node {
-    /// Handles a worker's quota message: a report of rate limit usage, or a request to reserve or
-    /// release quota.
-    pub(super) fn handle_usage(&mut self, usage: Usage) {
-        let now = self.clock.now();
-        match usage {
-            Usage::Spent(all) => {
-                for (claim, spent) in all {
-                    self.rates.add(now, &claim, spent);
-                }
-                if let Some(updates) = self.rates.take_updates() {
-                    self.broadcast(&ToWorker::Ruling(Ruling::Spent(Arc::new(updates))));
-                }
-            }
-            Usage::Claimed(worker, conn, endpoint, claims) => {
-                self.claimed((worker, conn), endpoint, claims);
-            }
-            Usage::Released(worker, conn) => {
-                self.holdings.release((worker, conn));
-                self.pending_claims.retain(|pending| pending.who != (worker, conn));
-                self.settle_claims();
-            }
+impl Quotas {
+    pub(super) fn new(settings: Arc<Settings>) -> Self {
+        Self {
+            holdings: Holdings::default(),
+            pending: VecDeque::new(),
+            rates: Rates::default(),
+            settings,
         }
+    }
+
+    /// Adds a worker's usage of rate limits. Returns the update for all workers, if there is one.
+    pub(super) fn spend(&mut self, now: Instant, all: Vec<(Claim, Duration)>) -> Option<ToWorker> {
+        for (claim, spent) in all {
+            self.rates.add(now, &claim, spent);
+        }
+        Some(ToWorker::Ruling(Ruling::Spent(Arc::new(self.rates.take_updates()?))))
     }
 
     /// Grants or refuses a connection's request to reserve quota.
-    ///
-    /// An agent that lost its network reconnects before its old tunnels time out. So before
-    /// refusing a tunnel, the node pings the endpoint's existing tunnels and defers the decision.
-    fn claimed(
+    pub(super) fn claim(&mut self, who: Holder, claims: Vec<Claim>) -> Result<(), Exceeded> {
+        self.holdings.claim(who, claims, &self.settings.quotas)
+    }
+
+    /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
+    pub(super) fn defer(
         &mut self,
-        who: (WorkerId, ConnId),
-        endpoint: Option<EndpointId>,
+        now: Instant,
+        endpoint: EndpointId,
+        who: Holder,
         claims: Vec<Claim>,
     ) {
-        let ruling = self.holdings.claim(who, claims.clone(), &self.settings.quotas);
-        let place = Place::Tunnel { worker: who.0, conn: who.1 };
-        if ruling.is_err()
-            && let Some(endpoint) = endpoint
-            && self.pending_claims.len() < PENDING_MAX
-            && self.suspect_others(&endpoint, place)
-        {
-            let until = self.clock.now() + PING_TIMEOUT;
-            return self.pending_claims.push_back(PendingClaim { endpoint, who, claims, until });
-        }
-        self.send_to_worker(who.0, ToWorker::Ruling(Ruling::Claimed(who.1, ruling)));
+        self.pending.push_back(PendingClaim { endpoint, who, claims, until: now + PING_TIMEOUT });
     }
 
-    /// Makes the quota decisions that were deferred while older tunnels were pinged. A decision is
-    /// due once those tunnels have all responded or closed, or the ping has timed out.
-    pub(super) fn settle_claims(&mut self) {
-        for pending in core::mem::take(&mut self.pending_claims) {
-            let silent: Vec<_> = self.unresponsive_tunnels(&pending.endpoint).collect();
-            if !silent.is_empty() && pending.until > self.clock.now() {
-                self.pending_claims.push_back(pending);
+    /// Releases everything that a closed connection has reserved or requested.
+    pub(super) fn release(&mut self, who: Holder) {
+        self.holdings.release(who);
+        self.pending.retain(|pending| pending.who != who);
+    }
+
+    /// Counts a tunnel again that has answered its ping late.
+    pub(super) fn resume_counting(&mut self, who: Holder) {
+        self.holdings.resume_counting(who);
+    }
+
+    /// Returns the deferred decisions that are due, because the older tunnels have all responded or
+    /// closed, or the ping has timed out. `suspected` holds the tunnels that have not responded.
+    pub(super) fn settle(
+        &mut self,
+        now: Instant,
+        routes: &Routes,
+        suspected: &BTreeSet<Place>,
+    ) -> Vec<Action<Message>> {
+        let mut rulings = Vec::new();
+        for pending in core::mem::take(&mut self.pending) {
+            let places = routes.get(&pending.endpoint).iter().map(|upstream| upstream.place);
+            let silent = places.filter(|place| suspected.contains(place));
+            let silent = silent.filter_map(|place| match place {
+                Place::Tunnel { worker, conn } => Some((worker, conn)),
+                Place::Node(_) => None,
+            });
+            if silent.clone().next().is_some() && pending.until > now {
+                self.pending.push_back(pending);
                 continue;
             }
-            for who in silent {
-                self.holdings.stop_counting(who);
-            }
+            silent.for_each(|who| self.holdings.stop_counting(who));
             let PendingClaim { who, claims, .. } = pending;
-            let ruling = self.holdings.claim(who, claims, &self.settings.quotas);
-            self.send_to_worker(who.0, ToWorker::Ruling(Ruling::Claimed(who.1, ruling)));
+            rulings.push(
+                ToWorker::Ruling(Ruling::Claimed(who.1, self.claim(who, claims))).send(who.0),
+            );
         }
+        rulings
     }
 
-    /// Returns the earliest deadline of a deferred quota decision.
-    pub(super) fn claims_due(&self) -> Option<Instant> {
-        self.pending_claims.front().map(|pending| pending.until)
+    pub(super) fn can_defer(&self) -> bool {
+        self.pending.len() < PENDING_MAX
     }
 
-    /// Iterates over the endpoint's tunnels that have not yet answered a ping.
-    fn unresponsive_tunnels(
-        &self,
-        endpoint: &EndpointId,
-    ) -> impl Iterator<Item = (WorkerId, ConnId)> {
-        let places = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
-        places.filter(|place| self.suspected.contains(place)).filter_map(|place| match place {
-            Place::Tunnel { worker, conn } => Some((worker, conn)),
-            Place::Node(_) => None,
-        })
+    /// Returns the earliest deadline of a deferred decision.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pending.front().map(|pending| pending.until)
     }
 }
 

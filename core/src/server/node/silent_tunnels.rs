@@ -44,7 +44,7 @@ impl Node {
             self.broadcast(&ToWorker::Trust(place));
         }
         if let Place::Tunnel { worker, conn } = place {
-            self.holdings.resume_counting((worker, conn));
+            self.quotas.resume_counting((worker, conn));
         }
     }
 }
