@@ -198,7 +198,7 @@ fn a_revocation_is_confirmed_only_when_all_workers_enforce_it() {
 
 #[test]
 fn a_revocation_is_confirmed_only_when_it_is_stored() {
-    let mut rig = rig().with_storage();
+    let mut rig = Rig::with(2, settings(&[Port::Admin])).with_details().with_storage();
     set_time(&mut rig, NOW);
     // The second request is for the same revocation, and must not wait for the backoff.
     for (writes, success, status) in [(1, false, 500), (2, true, 200)] {
