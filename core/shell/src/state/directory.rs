@@ -1,20 +1,18 @@
 //! The files in the state directory.
 
+use super::file_system::{FileSystem, LockedDir, unwritable};
 use pico_core::internal::records::{Batch, Record};
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-#[cfg(unix)]
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// A state directory that this process has locked.
 #[derive(Debug)]
-pub(crate) struct StateDir {
+pub struct StateDir<F: FileSystem = LockedDir> {
+    fs: F,
     path: PathBuf,
     /// The records file and its header, or `None` after a failed write, which leaves the contents
     /// on disk unknown.
-    file: Option<(File, Header)>,
-    _lock: File,
+    file: Option<(F::File, Header)>,
 }
 
 /// The committed part of the records file. Bytes beyond it belong to an interrupted write.
@@ -27,23 +25,17 @@ struct Header {
 impl StateDir {
     /// Locks the directory at `path`, creating it if necessary, and reads its records.
     pub(crate) fn open(path: &Path) -> Result<(Self, Vec<Record>), String> {
-        let shown = path.display();
-        let unwritable = |error: io::Error| {
-            format!(
-                "cannot write to {shown}: {error}; choose a directory that this user can write to"
-            )
-        };
-        create_dir(path).map_err(unwritable)?;
-        let lock = options().create(true).open(path.join("lock")).map_err(unwritable)?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => {
-                format!("{shown} is in use by another process; give each node its own directory")
-            }
-            TryLockError::Error(error) => format!("cannot lock {shown}: {error}"),
-        })?;
-        let mut dir = Self { path: path.into(), file: None, _lock: lock };
+        Self::recover(LockedDir::open(path)?, path)
+    }
+}
+
+impl<F: FileSystem> StateDir<F> {
+    /// Reads the records in the directory `path` of `fs`, and prepares it for writing.
+    pub fn recover(fs: F, path: &Path) -> Result<(Self, Vec<Record>), String> {
+        let unwritable = |error| unwritable(path, &error);
+        let mut dir = Self { fs, path: path.into(), file: None };
         let file = path.join(FILE);
-        let bytes = match fs::read(&file) {
+        let bytes = match dir.fs.read(&file) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 dir.replace(&[]).map_err(unwritable)?;
@@ -56,17 +48,13 @@ impl StateDir {
         // Compaction needs to create files, so check that now. This also removes the remains of an
         // interrupted compaction.
         let new = path.join(NEW_FILE);
-        options()
-            .create(true)
-            .open(&new)
-            .and_then(|_| fs::remove_file(&new))
-            .map_err(unwritable)?;
-        dir.file = Some((options().open(&file).map_err(unwritable)?, header));
+        dir.fs.create(&new).and_then(|_| dir.fs.remove(&new)).map_err(unwritable)?;
+        dir.file = Some((dir.fs.open(&file).map_err(unwritable)?, header));
         Ok((dir, records))
     }
 
     /// Writes a batch, and returns when it is durable.
-    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
+    pub fn write(&mut self, batch: &Batch) -> Result<(), String> {
         let written = match batch {
             Batch::Append(records) => self.append(records),
             Batch::Replace(records) => self.replace(records),
@@ -78,16 +66,16 @@ impl StateDir {
         let (mut file, header) =
             self.file.take().ok_or_else(|| io::Error::other("the previous write failed"))?;
         // A write to a deleted file would succeed, but be lost at the next start.
-        fs::metadata(self.path.join(FILE))?;
+        self.fs.check_exists(&self.path.join(FILE))?;
         let body = encode(records);
         file.seek(SeekFrom::Start(HEADER_LEN + header.length))?;
         file.write_all(&body)?;
-        file.sync_data()?;
+        self.fs.sync_data(&file)?;
         // The header lies within one disk sector, so it is replaced atomically.
         let header = header.extend(&body);
         file.rewind()?;
         file.write_all(&header.encode())?;
-        file.sync_data()?;
+        self.fs.sync_data(&file)?;
         self.file = Some((file, header));
         Ok(())
     }
@@ -96,12 +84,12 @@ impl StateDir {
         self.file = None;
         let (new, body) = (self.path.join(NEW_FILE), encode(records));
         let header = Header::EMPTY.extend(&body);
-        let mut file = options().create(true).truncate(true).open(&new)?;
+        let mut file = self.fs.create(&new)?;
         file.write_all(&header.encode())?;
         file.write_all(&body)?;
-        file.sync_all()?;
-        fs::rename(&new, self.path.join(FILE))?;
-        sync_dir(&self.path)?;
+        self.fs.sync_all(&file)?;
+        self.fs.rename(&new, &self.path.join(FILE))?;
+        self.fs.sync_dir(&self.path)?;
         self.file = Some((file, header));
         Ok(())
     }
@@ -160,31 +148,6 @@ fn decode(bytes: &[u8]) -> Result<(Header, Vec<Record>), String> {
     Ok((header, Record::decode_all(body).map_err(|_| damaged("it has an invalid record"))?))
 }
 
-/// Returns the options to open a file for writing that only its owner can access.
-fn options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true);
-    #[cfg(unix)]
-    options.mode(0o600);
-    options
-}
-
-fn create_dir(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Ok(());
-    }
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    builder.mode(0o700);
-    builder.recursive(true).create(path)?;
-    sync_dir(&path.join(".."))
-}
-
-/// Makes the entries of a directory durable. Only Unix can open a directory for this.
-pub(super) fn sync_dir(path: &Path) -> io::Result<()> {
-    if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
-}
-
 const FILE: &str = "records";
 const NEW_FILE: &str = "records.new";
 const MAGIC: &[u8] = b"pico-records";
@@ -196,6 +159,7 @@ mod tests {
     use super::*;
     use pico_core::Wall;
     use pico_core::internal::records::Kind;
+    use std::fs;
 
     /// A file that was written in format 1. It must stay readable.
     const SAMPLE: &[u8] = include_bytes!("format-1.bin");

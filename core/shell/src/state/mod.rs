@@ -2,9 +2,11 @@
 //! (`spec/records.md`).
 
 mod directory;
+mod file_system;
 mod revocations_file;
 mod writer;
 
-pub(crate) use directory::StateDir;
+pub use directory::StateDir;
+pub use file_system::FileSystem;
 pub(crate) use revocations_file::RevocationsFile;
 pub(crate) use writer::{Storage, Writer};

@@ -1,6 +1,6 @@
 //! The text file that preserves revocations across restarts (`cluster.revocations-file`).
 
-use super::directory::sync_dir;
+use super::file_system::sync_dir;
 use pico_core::auth::{Revocation, Revoked};
 use pico_core::internal::records::{Batch, Kind, Record};
 use pico_core::internal::revocations::REVOCATIONS_MAX;
