@@ -83,6 +83,7 @@ scenarios! {
     "renewed-certificates": "nodes get new TLS certificates and restart gracefully, under load",
     "wrong-date": "the agents' clocks are years ahead, so every certificate appears expired",
     "revoked-agents": "nodes require tokens, and an operator revokes those of one of two agents",
+    "stored-revocations": "revocations are stored while disks fail and all nodes lose power",
     "shortcuts": "agents use direct and spliced shortcuts during a rolling restart of the nodes",
     "greedy-endpoints": "two endpoints hold all the calls they can, on the same links as a third",
     "tcp": "TCP connections cross a cluster while a node, an agent and a service fail",

@@ -130,6 +130,10 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
             |case| usize::from(case.shape.workers),
         );
         self.try_candidate(self.with(|case| case.shape.balancer = false));
+        self.try_candidate(self.with(|case| case.shape.disk = false));
+        self.try_candidate(self.with(|case| case.shape.history = false));
+        self.try_candidate(self.with(|case| case.shape.operator = false));
+        self.try_candidate(self.with(|case| case.shape.clock_skew = Span::default()));
         let usual = Shape::default();
         self.try_candidate(self.with(|case| case.shape.window_bytes = usual.window_bytes));
         self.try_candidate(self.with(|case| case.shape.outbox_bytes = usual.outbox_bytes));
@@ -187,9 +191,10 @@ enum Weaker {
     Halve(&'static str),
 }
 
-const WEAKER: [Weaker; 6] = [
+const WEAKER: [Weaker; 7] = [
     Weaker::Drop("both"),
     Weaker::Drop("renamed"),
+    Weaker::Drop("removed"),
     Weaker::Drop("flaps"),
     Weaker::Halve("lasts"),
     Weaker::Halve("back"),

@@ -26,7 +26,7 @@ mod workload;
 
 pub use balancer::{Backend, Balancer, ProxiedConn};
 pub use client::{Client, GIVE_UP};
-pub use operator::{Answer, Operator, Query};
+pub use operator::{Answer, CLUSTER_PATHS, Operator, Query, Request};
 pub use pace::Pace;
 pub use plan::{Abort, AfterResponse, Body, Plan};
 pub use record::{ActorClock, Arrival, End, Outcome, Record, ServiceId, Stray};

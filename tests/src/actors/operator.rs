@@ -1,10 +1,12 @@
-//! A simulated operator that queries each node's admin port, about that node or about other nodes.
+//! A simulated operator that queries each node's admin port, about that node or about other nodes,
+//! and changes the revocations.
 
 use super::record::ActorClock;
 use super::wire::{Event, Reader};
 use crate::draw::Draw as _;
 use core::net::SocketAddr;
 use core::time::Duration;
+use http::Method;
 use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Wire};
 use pico_core::id::ConnId;
 use pico_core::{Dice, Instant, Outbox, Seed};
@@ -24,8 +26,24 @@ pub struct Operator {
     every: Duration,
     /// When to stop sending requests, on the operator's clock.
     until: Instant,
+    sends_cluster_queries: bool,
+    /// The scripted requests, each with the time of its last retry on the operator's clock.
+    requests: Vec<(Request, Instant)>,
     queries: Vec<Query>,
     io: Io<Self>,
+}
+
+/// A message that makes the operator send a scripted request.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The request method.
+    pub method: Method,
+    /// The request path, including the query string.
+    pub path: String,
+    /// Index of the node to ask, or `None` for a random node in each attempt.
+    pub to: Option<usize>,
+    /// For how long the operator retries unless it gets the status 200.
+    pub retry_for: Duration,
 }
 
 /// A record of one admin API request and its result. All times are simulation time.
@@ -38,6 +56,10 @@ pub struct Query {
     /// Index of the node named by the `node` query parameter, if any. An index past the last node
     /// stands for an unknown node name.
     pub about: Option<usize>,
+    /// Whether the request is an attempt of a [`Request`].
+    pub is_scripted: bool,
+    /// The request method.
+    pub method: Method,
     /// The request path, including the query string.
     pub path: String,
     /// When the request started.
@@ -51,6 +73,16 @@ pub struct Query {
     pub ended: Option<Instant>,
     /// The result of the request.
     pub answer: Answer,
+    /// The JSON body of the response to a scripted request or a cluster-wide query.
+    pub body: Value,
+}
+
+impl Query {
+    /// Returns whether the request is a cluster-wide query.
+    pub fn is_cluster_wide(&self) -> bool {
+        let route = |path: &'static str| path.split('?').next();
+        CLUSTER_PATHS.into_iter().any(|path| route(path) == self.path.split('?').next())
+    }
 }
 
 /// The result of an admin API request.
@@ -73,6 +105,8 @@ pub enum Answer {
 #[derive(Debug)]
 pub struct Connection {
     query: usize,
+    /// Index of the scripted request, if the query is an attempt of one.
+    request: Option<usize>,
     reader: Reader,
     status: u16,
     body: Vec<u8>,
@@ -83,6 +117,7 @@ pub struct Connection {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
     Ask,
+    Retry(usize),
     GiveUp(ConnId),
 }
 
@@ -106,6 +141,8 @@ impl Operator {
             token: None,
             every,
             until: actor_clock.local() + until.since(Instant::ZERO),
+            sends_cluster_queries: false,
+            requests: Vec::new(),
             queries: Vec::new(),
             io,
         }
@@ -115,6 +152,12 @@ impl Operator {
     #[must_use]
     pub fn with_token(self, token: Option<String>) -> Self {
         Self { token, ..self }
+    }
+
+    /// Sets whether some of the random requests are cluster-wide queries.
+    #[must_use]
+    pub fn with_cluster_queries(self, sends_cluster_queries: bool) -> Self {
+        Self { sends_cluster_queries, ..self }
     }
 
     /// Returns all admin API requests, oldest first.
@@ -129,23 +172,45 @@ impl Operator {
         }
         self.io.timers.set(Key::Ask, now + self.every);
         let to = self.dice.index(self.nodes.len());
-        let mut path = (*self.dice.pick(&PATHS)).to_owned();
+        // A cluster-wide query costs a connection to each node, so large clusters get fewer.
+        let is_cluster_wide =
+            self.sends_cluster_queries && self.dice.chance(1, 2 + self.nodes.len() as u64);
+        let paths: &[&str] = if is_cluster_wide { &CLUSTER_PATHS } else { &PATHS };
+        let mut path = (*self.dice.pick(paths)).to_owned();
         let mut about = None;
-        if path.starts_with("/status/") && self.dice.chance(1, 2) {
+        let is_history = CLUSTER_PATHS[..HISTORY_PATHS].contains(&path.as_str());
+        if path.starts_with("/status/") && !is_history && self.dice.chance(1, 2) {
             let other = self.dice.index(self.nodes.len() + 1);
             let name = self.nodes.get(other).map_or("nobody", |(_, name)| name);
             let mark = if path.contains('?') { '&' } else { '?' };
             path = format!("{path}{mark}node={name}");
             about = Some(other);
         }
-        let mut outbox = Outbox::new();
-        outbox.put(format!("GET {path} HTTP/1.1\r\nHost: node\r\n").as_bytes());
+        self.send(Method::GET, path, (to, about), None);
+    }
+
+    fn attempt(&mut self, index: usize) {
+        let Request { method, path, to, .. } = self.requests[index].0.clone();
+        let to = to.unwrap_or_else(|| self.dice.index(self.nodes.len()));
+        self.send(method, path, (to, None), Some(index));
+    }
+
+    fn send(
+        &mut self,
+        method: Method,
+        path: String,
+        (to, about): (usize, Option<usize>),
+        request: Option<usize>,
+    ) {
+        let (now, mut outbox) = (self.io.clock.now(), Outbox::new());
+        outbox.put(format!("{method} {path} HTTP/1.1\r\nHost: node\r\n").as_bytes());
         if let Some(token) = &self.token {
             outbox.put(format!("Authorization: Bearer {token}\r\n").as_bytes());
         }
         outbox.put(b"\r\n");
         let connection = Connection {
             query: self.queries.len(),
+            request,
             reader: Reader::responses(),
             status: 0,
             body: Vec::new(),
@@ -158,24 +223,36 @@ impl Operator {
             conn,
             to,
             about,
+            is_scripted: request.is_some(),
+            method,
             path,
             began,
             connected: None,
             head: None,
             ended: None,
             answer: Answer::Open,
+            body: Value::Null,
         });
         self.io.timers.set(Key::GiveUp(conn), now + GIVE_UP);
     }
 
-    /// Records the result of a connection's request, unless it already has one.
+    /// Records the result of a connection's request, unless it already has one, and schedules the
+    /// retry of a scripted request that has failed.
     fn record_result(&mut self, conn: ConnId, answer: Answer) {
-        let at = self.actor_clock.read(self.io.clock.now());
-        let query = self.io.conns.get(conn).map(|connection| connection.query);
-        let query = query.and_then(|at| self.queries.get_mut(at));
-        if let Some(query) = query.filter(|query| query.ended.is_none()) {
-            (query.ended, query.answer) = (Some(at), answer);
+        let now = self.io.clock.now();
+        let Some(connection) = self.io.conns.get(conn) else { return };
+        let query = &mut self.queries[connection.query];
+        if query.ended.is_some() {
+            return;
         }
+        if query.is_scripted || query.is_cluster_wide() {
+            query.body = serde_json::from_slice(&connection.body).unwrap_or_default();
+        }
+        let failed = connection.request.filter(|_| !matches!(answer, Answer::Said(200, _)));
+        if let Some(index) = failed.filter(|index| now + RETRY < self.requests[*index].1) {
+            self.io.timers.set(Key::Retry(index), now + RETRY);
+        }
+        (query.ended, query.answer) = (Some(self.actor_clock.read(now)), answer);
     }
 
     fn received(&mut self, conn: ConnId, bytes: &[u8]) {
@@ -224,7 +301,7 @@ impl App for Operator {
     type Machine = Raw;
     type Own = Connection;
     type Key = Key;
-    type Letter = ();
+    type Letter = Request;
 
     fn io(&self) -> &Io<Self> {
         &self.io
@@ -234,7 +311,7 @@ impl App for Operator {
         &mut self.io
     }
 
-    fn react(&mut self, input: Input<()>) {
+    fn react(&mut self, input: Input<Request>) {
         if let Input::Connected { conn, .. } = input
             && let Some(connection) = self.io.conns.get(conn)
             && let Some(query) = self.queries.get_mut(connection.query)
@@ -243,6 +320,10 @@ impl App for Operator {
         } else if let Input::Unreachable { conn, .. } = input {
             self.end(conn, Answer::Unreachable);
             self.io.forget(conn);
+        } else if let Input::Letter(request) = input {
+            let until = self.io.clock.now() + request.retry_for;
+            self.requests.push((request, until));
+            self.attempt(self.requests.len() - 1);
         }
     }
 
@@ -264,6 +345,7 @@ impl App for Operator {
     fn fire(&mut self, key: Key) {
         match key {
             Key::Ask => self.ask(),
+            Key::Retry(index) => self.attempt(index),
             Key::GiveUp(conn) => {
                 self.end(conn, Answer::Silence);
                 self.close(conn);
@@ -284,6 +366,24 @@ const PATHS: [&str; 9] = [
     "/status/tunnels?limit=1",
     "/status/gossip",
 ];
+/// The cluster-wide queries.
+pub const CLUSTER_PATHS: [&str; 11] = [
+    "/status/agents",
+    "/status/offline",
+    "/status/history",
+    "/status/history/endpoint-0",
+    "/status/cluster",
+    "/status/certificates",
+    "/status/traffic?window=900",
+    "/status/traffic/endpoints?window=900",
+    "/status/traffic/endpoints/endpoint-0?window=900",
+    "/status/failures",
+    "/status/requests/none",
+];
+/// The number of leading `CLUSTER_PATHS` that query the history, and so take no `node` parameter.
+const HISTORY_PATHS: usize = 4;
+/// The delay before a scripted request is retried.
+const RETRY: Duration = Duration::from_millis(500);
 /// The operator's request timeout, which exceeds the time allowed for connecting and responding.
 const GIVE_UP: Duration = Duration::from_secs(30);
 /// How long the operator waits for the peer's FIN after sending its own.

@@ -91,6 +91,17 @@ pub enum Fault {
         /// How long the services fail.
         lasts: Span,
     },
+    /// A node's disk is full, fails or is slow.
+    Disk {
+        /// The nodes whose disks are affected.
+        who: String,
+        /// What is wrong with the disks.
+        how: DiskFault,
+        /// The start of the fault.
+        at: Span,
+        /// The duration of the fault.
+        lasts: Span,
+    },
     /// A host's clock runs fast or slow for the whole run.
     Drift {
         /// The hosts whose clocks drift.
@@ -108,7 +119,8 @@ pub enum Fault {
         /// How far the clock is set back.
         by: Span,
     },
-    /// A machine's wall clock is temporarily wrong, which affects certificate validation.
+    /// A machine's wall clock is temporarily wrong, which affects certificates, tokens and
+    /// records.
     WrongDate {
         /// The hosts whose wall clocks are wrong.
         who: String,
@@ -129,7 +141,8 @@ pub enum Fault {
         /// The time of the certificate renewal.
         at: Span,
     },
-    /// An operator revokes all tokens of an agent.
+    /// The operator revokes all tokens of an agent through the admin API, and retries on random
+    /// nodes until one confirms the revocation.
     Revoke {
         /// The agents whose tokens are revoked.
         who: String,
@@ -139,6 +152,9 @@ pub enum Fault {
         /// `heal`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         back: Option<Span>,
+        /// Whether the operator removes the revocation when the agent receives the new token.
+        #[serde(default, skip_serializing_if = "is_false")]
+        removed: bool,
     },
     /// A node restarts with the ID of another node, which creates a duplicate node ID.
     Namesake {
@@ -293,6 +309,18 @@ pub enum Way {
     Down,
 }
 
+/// What is wrong with a disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskFault {
+    /// Files cannot grow beyond their last sector.
+    Full,
+    /// A quarter of the operations fail with an I/O error.
+    Errors,
+    /// Each sync takes up to four seconds.
+    Slow,
+}
+
 /// The kind of traffic that a partition drops.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -379,6 +407,7 @@ impl Fault {
             | Self::Slow { at, .. }
             | Self::Overload { at, .. }
             | Self::Sick { at, .. }
+            | Self::Disk { at, .. }
             | Self::ClockBack { at, .. }
             | Self::WrongDate { at, .. }
             | Self::Renewal { at, .. }
@@ -406,6 +435,7 @@ impl Fault {
             | Self::Slow { lasts, .. }
             | Self::Overload { lasts, .. }
             | Self::Sick { lasts, .. }
+            | Self::Disk { lasts, .. }
             | Self::WrongDate { lasts, .. }
             | Self::Namesake { lasts, .. }
             | Self::Recycled { lasts, .. }
@@ -450,6 +480,7 @@ impl Fault {
             | Self::Slow { .. }
             | Self::Overload { .. }
             | Self::Sick { .. }
+            | Self::Disk { .. }
             | Self::Drift { .. }
             | Self::ClockBack { .. }
             | Self::WrongDate { .. }
@@ -481,6 +512,7 @@ impl Fault {
             | Self::Slow { who, .. }
             | Self::Overload { who, .. }
             | Self::Sick { who, .. }
+            | Self::Disk { who, .. }
             | Self::Drift { who, .. }
             | Self::ClockBack { who, .. }
             | Self::WrongDate { who, .. }

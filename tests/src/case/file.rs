@@ -128,6 +128,7 @@ impl Case {
             ("shape.drain-delay", shape.drain_delay),
             ("shape.grace-period", shape.grace_period),
             ("shape.retires-late", shape.retires_late),
+            ("shape.clock-skew", shape.clock_skew),
             ("load.every", self.load.every),
         ];
         if let Some((name, span)) = spans.iter().chain(&more).find(|(_, span)| *span > SPAN_MAX) {

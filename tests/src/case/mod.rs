@@ -12,7 +12,7 @@ mod shape;
 mod span;
 mod swarm;
 
-pub use fault::{Answer, Fault, Intrusion, Traffic, Way};
+pub use fault::{Answer, DiskFault, Fault, Intrusion, Traffic, Way};
 pub use file::CaseError;
 pub use link::{Chance, Link};
 pub use load::{Kind, Load};

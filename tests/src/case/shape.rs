@@ -44,6 +44,11 @@ pub struct Shape {
     pub health_checks: bool,
     /// Whether nodes keep a history and send a webhook.
     pub history: bool,
+    /// Whether nodes keep their records in a state directory, on a disk that outlives the process.
+    pub disk: bool,
+    /// The largest error of a node's wall clock. Each node is ahead or behind by a random number of
+    /// seconds for the whole run.
+    pub clock_skew: Span,
     /// Whether the endpoints carry TCP. Each request of the load is then a connection.
     pub tcp: bool,
     /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
@@ -54,6 +59,8 @@ pub struct Shape {
     pub balancer: bool,
     /// Whether an operator queries the nodes' admin ports every 250 ms.
     pub operator: bool,
+    /// Whether the operator also sends cluster-wide queries, and each of them once more at rest.
+    pub cluster_queries: bool,
     /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
     /// How long a node keeps accepting new requests after a graceful shutdown starts.
@@ -115,10 +122,13 @@ impl Default for Shape {
             http2: false,
             health_checks: false,
             history: false,
+            disk: false,
+            clock_skew: Span::default(),
             tcp: false,
             token_lifetime: Span::default(),
             balancer: false,
             operator: false,
+            cluster_queries: false,
             retires_late: Span::secs(3),
             drain_delay: Span::secs(5),
             grace_period: Span::secs(60),

@@ -7,6 +7,7 @@ use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::{Run, Tunnels};
 use core::time::Duration;
+use http::Method;
 use pico_core::Reason;
 use std::collections::BTreeMap;
 
@@ -25,7 +26,8 @@ impl InvariantChecker for Checker {
             number: 17,
             name: "authorized",
             description: "if nodes require tokens, requests without a valid token are rejected, \
-                       valid tokens are accepted, and revoked agents lose all tunnels within 3 s",
+                       valid tokens are accepted, and revoked agents lose all tunnels within 3 s \
+                          of the confirmation",
         }
     }
 
@@ -70,15 +72,25 @@ impl Checker {
         }
         self.read = notes.len();
         let now = run.world.now();
-        let due = |at| now > at + REVOCATION_DEADLINE;
-        for ended in run.revocations().iter().filter(|one| due(one.at) && now < one.until) {
-            let agent =
-                run.instances.current(ended.who).filter(|instance| instance.started < ended.at);
-            let Some(machine) =
-                agent.map(|instance| instance.machines[0]).filter(|_| is_plain(run))
-            else {
+        let confirmations = run.confirmations();
+        for ended in run.revocations().iter().filter(|one| now < one.until && is_plain(run)) {
+            let mut own = confirmations.iter().filter(|it| {
+                it.query.method == Method::POST
+                    && it.query.began >= ended.at
+                    && it.revocations[0].name.without_issuer().text() == ended.who.name()
+            });
+            let Some(confirmation) = own.next() else {
+                if now > ended.at + REVOCATION_DEADLINE {
+                    let detail =
+                        format!("no node confirmed the revocation of {}", ended.who.name());
+                    return Err(self.violation(run, detail));
+                }
                 continue;
             };
+            let is_due = now > confirmation.at + REVOCATION_DEADLINE
+                && run.covers(&confirmation.revocations[0], ended.who);
+            let Some(agent) = run.instances.current(ended.who).filter(|_| is_due) else { continue };
+            let machine = agent.machines[0];
             if self.tunnels.get(&machine).is_some_and(Tunnels::is_online) {
                 let detail =
                     format!("{} still has a tunnel after its token was revoked", ended.who.name());

@@ -49,6 +49,17 @@ fn gossiper<'a>(run: &'a Run, instance: &Instance) -> Option<Gossiper<'a>> {
     run.gossip(instance).map(|gossip| Gossiper { machine, up, gossip })
 }
 
+/// Returns the running nodes of the cluster.
+pub fn running(run: &Run) -> Vec<&Instance> {
+    run.instances.of(Role::Node).filter(|node| node.is_alive() && !node.foreign).collect()
+}
+
+/// Returns whether the running nodes are expected to have discovered each other.
+pub(super) fn is_one_cluster(run: &Run) -> bool {
+    let live: Vec<_> = all(run).into_iter().filter(|one| one.up).collect();
+    live.first().is_none_or(|one| reachable_members(run, one, &live).len() == live.len())
+}
+
 /// Maps each instance ID to the node process that it identifies.
 pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<Boot, Gossiper<'a>> {
     all.iter().map(|one| (one.gossip.me().boot, *one)).collect()

@@ -1,8 +1,10 @@
 //! Invariant 21: the history and the webhook agree with what happened.
 
-use super::{Invariant, InvariantChecker, Violation};
-use crate::case::Role;
-use crate::run::{Phase, Run};
+use super::{Invariant, InvariantChecker, Violation, gossipers};
+use crate::case::{Fault, Role};
+use crate::run::{Instance, Phase, Run, Tunnels};
+use crate::sometimes;
+use core::time::Duration;
 use pico_core::internal::history::{AgentFilter, OfflineFilter, Window};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,33 +19,46 @@ impl InvariantChecker for Checker {
             number: 21,
             name: "history",
             description: "at rest, all nodes have the same history, which lists each connected agent \
-                       once, and the webhook has reported the end of every outage that it reported",
+                       once, and the webhook's last event matches each endpoint's state",
         }
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        if run.phase != Phase::Idle || !run.case.shape.history {
+        if run.phase != Phase::Idle || !run.case.shape.history || !gossipers::is_one_cluster(run) {
             return Ok(());
         }
-        check_histories(run)
-            .and_then(|()| check_webhook(run))
+        let agents = connected_agents(run);
+        let online = agents.iter().map(|agent| run.endpoint_of(agent.member)).collect();
+        check_histories(run, agents.len(), &online)
+            .and_then(|()| check_webhook(run, &online))
             .map_err(|why| self.violation(run, why))
     }
 }
 
-fn check_histories(run: &Run) -> Result<(), String> {
-    let agents = run.instances.of(Role::Agent).filter(|instance| instance.is_alive()).count();
+/// Returns the agents that have a tunnel, according to their own log events.
+pub(super) fn connected_agents(run: &Run) -> Vec<&Instance> {
+    let is_connected = |agent: &&Instance| {
+        let mut tunnels = Tunnels::default();
+        let notes = run.world.notes().iter().filter(|(_, by, _)| *by == agent.machines[0]);
+        notes.for_each(|(.., note)| _ = tunnels.apply(note));
+        tunnels.is_online()
+    };
+    run.instances.of(Role::Agent).filter(|agent| agent.is_alive()).filter(is_connected).collect()
+}
+
+fn check_histories(run: &Run, agents: usize, online: &BTreeSet<&str>) -> Result<(), String> {
     let mut first: Option<Vec<Value>> = None;
-    for instance in
-        run.instances.of(Role::Node).filter(|instance| instance.is_alive() && !instance.foreign)
-    {
+    for instance in gossipers::running(run) {
         let Some(history) = run.node(instance).and_then(|node| node.history()) else { continue };
         let (now, all) = (run.world.local(instance.process), Window::default());
         let fleet = json!(history.agents(now, &AgentFilter::default(), usize::MAX));
         let offline = json!(history.offline(now, &OfflineFilter::default(), all));
-        if fleet["total"] != agents || offline["total"] != 0 {
+        let mut listed = offline["items"].as_array().into_iter().flatten();
+        if fleet["total"] != agents
+            || listed.any(|it| online.iter().any(|id| it["endpoint"] == *id))
+        {
             return Err(format!(
-                "{agents} agents run, but {} lists {fleet} and {offline}",
+                "{agents} agents are connected, but {} lists {fleet} and {offline}",
                 instance.name
             ));
         }
@@ -58,23 +73,48 @@ fn check_histories(run: &Run) -> Result<(), String> {
     Ok(())
 }
 
-fn check_webhook(run: &Run) -> Result<(), String> {
+fn check_webhook(run: &Run, online: &BTreeSet<&str>) -> Result<(), String> {
     let (mut seen, mut last) = (BTreeSet::new(), BTreeMap::new());
     for attempt in run.webhook_attempts().iter().filter(|attempt| attempt.is_accepted) {
         let (id, endpoint) = (&attempt.delivery.id, &attempt.delivery.endpoint);
         if !seen.insert(id.clone()) {
             continue;
         }
-        if id
-            .strip_suffix("offline")
-            .is_some_and(|outage| seen.contains(&format!("{outage}online")))
-        {
+        let outage = id.strip_suffix("offline");
+        if outage.is_some_and(|it| seen.contains(&format!("{it}online"))) && notices_spread(run) {
             return Err(format!("{id} reports an outage of {endpoint} after its end"));
         }
-        last.insert(endpoint, id);
+        last.insert(endpoint, attempt);
     }
-    match last.into_iter().find(|(_, id)| id.ends_with("offline")) {
-        Some((endpoint, id)) => Err(format!("{endpoint} is online, but its last event is {id}")),
-        None => Ok(()),
+    for (endpoint, attempt) in last {
+        let (id, is_online) = (&attempt.delivery.id, online.contains(endpoint.as_str()));
+        let is_kept = run.instances.owner_of(attempt.machine).is_some_and(Instance::is_alive);
+        sometimes!(OutageReported if id.ends_with("online"));
+        if id.ends_with("online") != is_online && (is_kept || notices_spread(run)) {
+            let state = if is_online { "online" } else { "offline" };
+            return Err(format!("{endpoint} is {state}, but its last event is {id}"));
+        }
     }
+    Ok(())
 }
+
+/// Returns whether each sender's notices reach the next sender, as the webhook's guarantees
+/// require: nothing separates the nodes, and each node that stopped had a peer for some time before
+/// and after.
+fn notices_spread(run: &Run) -> bool {
+    let nodes = || run.instances.of(Role::Node);
+    let has_peer = |ended| {
+        nodes().any(|it| {
+            it.started + OVERLAP < ended && it.ended.is_none_or(|at| ended + OVERLAP < at)
+        })
+    };
+    let is_harmless = |fault: &Fault| {
+        matches!(fault, Fault::Crash { .. } | Fault::PowerLoss { .. } | Fault::Stop { .. })
+            || matches!(fault, Fault::Disk { .. } | Fault::Revoke { .. } | Fault::Renewal { .. })
+            || fault.names().iter().all(|name| name.starts_with("agent"))
+    };
+    run.case.faults.iter().all(is_harmless) && nodes().filter_map(|node| node.ended).all(has_peer)
+}
+
+/// The time in which a node joins the cluster and pulls the records.
+const OVERLAP: Duration = Duration::from_secs(10);

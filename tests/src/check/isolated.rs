@@ -80,6 +80,7 @@ fn check_packet_counts(run: &Run, one: &Gossiper<'_>) -> Result<(), Finding> {
         | Fault::Overload { .. }
         | Fault::Sick { .. }
         | Fault::Drift { .. }
+        | Fault::Disk { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }
         | Fault::Renewal { .. }

@@ -5,6 +5,7 @@ mod answered;
 mod authorized;
 mod bounded;
 mod bytes;
+mod cluster_queries;
 mod conserved;
 mod counted;
 mod drained;
@@ -18,9 +19,11 @@ mod once;
 mod placed;
 pub mod prefix;
 mod quiet;
+mod replicated;
 mod rest;
 mod retried;
 mod returned;
+mod revoked;
 mod streams;
 mod told;
 pub(crate) mod truth;
@@ -153,6 +156,8 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<handshakes::Checker>::default(),
         Box::<authorized::Checker>::default(),
         Box::<retried::Checker>::default(),
+        Box::<revoked::Checker>::default(),
+        Box::<replicated::Checker>::default(),
         Box::<history::Checker>::default(),
         Box::<counted::Checker>::default(),
     ]

@@ -177,7 +177,10 @@ fn only_node_exits(run: &Run) -> bool {
             let hosts = run.case.shape.hosts();
             hosts.iter().filter(|host| run.case.shape.selects(who, **host)).all(is_node)
         }
-        Fault::ClockBack { .. } | Fault::Renewal { .. } | Fault::Intruder { .. } => true,
+        Fault::ClockBack { .. }
+        | Fault::Disk { .. }
+        | Fault::Renewal { .. }
+        | Fault::Intruder { .. } => true,
         Fault::Pause { .. }
         | Fault::Slow { .. }
         | Fault::Overload { .. }

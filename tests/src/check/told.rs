@@ -1,6 +1,6 @@
-//! Invariant 15: status API queries get a timely response.
+//! Invariant 15: status API queries get a timely and truthful response.
 
-use super::{Cursor, Invariant, InvariantChecker, Violation};
+use super::{Cursor, Invariant, InvariantChecker, Violation, cluster_queries};
 use crate::actors::{Answer, Operator, Query};
 use crate::case::{Fault, Member, Role};
 use crate::kernel::MachineId;
@@ -23,7 +23,7 @@ impl InvariantChecker for Checker {
             name: "told",
             description: "a status API query about any node gets a complete response or one clean \
                        error within the API's timeouts, and a complete response once all faults \
-                       have healed",
+                       have healed; a cluster-wide query names exactly the missing nodes",
         }
     }
 
@@ -38,8 +38,8 @@ impl InvariantChecker for Checker {
                 let query = &all[at];
                 if query.ended.is_none() {
                     self.open.push(at);
-                } else if !is_permitted(run, machine, query) {
-                    let violation = self.violation(run, verdict(query));
+                } else if let Err(detail) = check_query(run, machine, query) {
+                    let violation = self.violation(run, detail);
                     let violation = violation.seen(format_args!("{query:?}"));
                     let ended = query.ended.unwrap_or(query.began);
                     return Err(violation.at(ended).by(machine));
@@ -53,6 +53,17 @@ impl InvariantChecker for Checker {
         }
         Ok(())
     }
+}
+
+fn check_query(run: &Run, machine: MachineId, query: &Query) -> Result<(), String> {
+    if !is_permitted(run, machine, query) {
+        return Err(verdict(query));
+    }
+    if !matches!(query.answer, Answer::Said(200, _)) || query.body.is_null() {
+        return Ok(());
+    }
+    let checked = cluster_queries::check(run, query, calm(run, query.began));
+    checked.map_err(|why| format!("{}, and the response {why}", verdict(query)))
 }
 
 /// Returns whether the outcome of a query is permitted in this run.
@@ -80,7 +91,7 @@ fn is_permitted(run: &Run, machine: MachineId, query: &Query) -> bool {
 
 /// Describes a query and its outcome.
 fn verdict(query: &Query) -> String {
-    let Query { to, path, began, ended, answer, .. } = query;
+    let Query { to, method, path, began, ended, answer, .. } = query;
     let took = ended.unwrap_or(*began).since(*began);
     let how = match answer {
         Answer::Open => "is still in progress".into(),
@@ -92,14 +103,17 @@ fn verdict(query: &Query) -> String {
         Answer::Silence => "timed out".into(),
         Answer::Wrong(why) => format!("got an incorrect response: {why}"),
     };
-    format!("GET {path} at node-{to} {how}, after {took:.1?}")
+    format!("{method} {path} at node-{to} {how}, after {took:.1?}")
 }
 
 /// Returns whether the response arrived within the applicable status timeouts plus the network
 /// delay.
 fn is_timely(query: &Query, ended: Instant) -> bool {
     let limits = Limits::default();
-    let remote = query.about.map_or(Duration::ZERO, |_| limits.status_remote_timeout);
+    // A cluster-wide query can take two rounds, and a change of the revocations waits for the disk.
+    let waits = query.about.is_some() || query.method != http::Method::GET;
+    let rounds = if query.is_cluster_wide() { 2 } else { u32::from(waits) };
+    let remote = limits.status_remote_timeout * rounds;
     let began = query.connected.unwrap_or(query.began);
     query.head.unwrap_or(ended).since(began) <= limits.status_timeout + remote + NETWORK_DELAY
 }
@@ -127,8 +141,9 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
     // even for its own name. The same applies to a node that cannot reach any join address.
     let lonely = run.case.shape.nodes == 1 || !run.can_be_joined();
     let alone = query.about.is_some() && lonely;
-    let endpoint = status == 404 && query.path.starts_with("/status/endpoints/");
-    nobody || gone || alone || endpoint
+    let endpoint = status == 404 && query.path.contains("/endpoints/");
+    let history = status == 501 && !run.case.shape.history;
+    nobody || gone || alone || endpoint || history
 }
 
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
@@ -155,6 +170,7 @@ fn may_be_slow(run: &Run, member: Member) -> bool {
         | Fault::Overload { .. }
         | Fault::Sick { .. }
         | Fault::Drift { .. }
+        | Fault::Disk { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }
         | Fault::Renewal { .. }

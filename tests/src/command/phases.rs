@@ -245,6 +245,7 @@ fn spans(run: &Run, fault: &Fault) -> Vec<(Instant, Instant)> {
         | Fault::Overload { .. }
         | Fault::Sick { .. }
         | Fault::Drift { .. }
+        | Fault::Disk { .. }
         | Fault::WrongDate { .. }
         | Fault::Revoke { .. }
         | Fault::Namesake { .. }

@@ -3,7 +3,7 @@
 use crate::actors::{
     Abort, AfterResponse, Arrival, Body, End, GIVE_UP, Outcome, Pace, Plan, Record,
 };
-use crate::case::{Answer, Fault, Intrusion, Kind, Link, Traffic, Way};
+use crate::case::{Answer, DiskFault, Fault, Intrusion, Kind, Link, Traffic, Way};
 use core::fmt::{Arguments, Write as _};
 use pico_core::Instant;
 use pico_core::note::{Gone, Note, Why};
@@ -191,6 +191,9 @@ pub fn fault(fault: &Fault) -> String {
         Fault::Slow { who, times, .. } => format!("{who} runs {times} times slower"),
         Fault::Overload { who, .. } => format!("the workers of {who} are saturated"),
         Fault::Sick { who, .. } => format!("{who} responds to every request with 503"),
+        Fault::Disk { who, how: DiskFault::Full, .. } => format!("the disk of {who} is full"),
+        Fault::Disk { who, how: DiskFault::Errors, .. } => format!("the disk of {who} fails"),
+        Fault::Disk { who, how: DiskFault::Slow, .. } => format!("the disk of {who} is slow"),
         Fault::Drift { who, ppm } => format!("the clock of {who} is {ppm} ppm fast"),
         Fault::ClockBack { who, by, .. } => format!("the wall clock of {who} is set back by {by}"),
         Fault::WrongDate { who, by, back, .. } => {

@@ -2,10 +2,10 @@
 
 use super::clock::{ClockError, WallClock};
 use super::cpu::Cpu;
-use crate::case::{Answer, Case, Fault, Link, Member, Shape, Span, Traffic, Way};
+use crate::case::{Answer, Case, Fault, Link, Member, Role, Shape, Span, Traffic, Way};
 use core::cell::Cell;
 use core::time::Duration;
-use pico_core::Instant;
+use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The faults and settings of a simulation case that the simulator's kernel applies.
@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) struct Plan {
     faults: Vec<Fault>,
     shape: Shape,
+    seed: u64,
     /// The end of the fault phase (the heal time), after which no new fault takes effect.
     pub(super) heal: Instant,
 }
@@ -93,7 +94,7 @@ pub(super) struct Sides {
 impl Plan {
     pub(super) fn new(case: &Case) -> Self {
         let heal = Instant::ZERO + case.heal.0;
-        Self { faults: case.faults.clone(), shape: case.shape.clone(), heal }
+        Self { faults: case.faults.clone(), shape: case.shape.clone(), seed: case.seed, heal }
     }
 
     pub(super) const fn has_production_order(&self) -> bool {
@@ -146,7 +147,13 @@ impl Plan {
             let ahead = if *back { -by } else { by };
             self.shape.selects(who, member).then_some(ClockError { from, to, ahead })
         });
-        WallClock::new(wrong.collect())
+        let most = if member.role == Role::Node { self.shape.clock_skew.0.as_secs() } else { 0 };
+        let skew = (most > 0).then(|| {
+            let mut dice = Seed::from_u64(self.seed).fork("skew").fork(&member.name()).roll();
+            let ahead = dice.below(2 * most + 1).cast_signed() - most.cast_signed();
+            ClockError { from: Instant::ZERO, to: Instant::from_nanos(u64::MAX), ahead }
+        });
+        WallClock::new(wrong.chain(skew).collect())
     }
 
     pub(super) fn dns_faults(&self, member: Member) -> Vec<DnsFault> {
@@ -255,6 +262,7 @@ fn targeted_dial(fault: &Fault) -> Option<(&str, u64)> {
         | Fault::Overload { .. }
         | Fault::Sick { .. }
         | Fault::Drift { .. }
+        | Fault::Disk { .. }
         | Fault::ClockBack { .. }
         | Fault::WrongDate { .. }
         | Fault::Renewal { .. }

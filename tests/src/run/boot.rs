@@ -194,10 +194,12 @@ impl Run {
         let until = Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL;
         let place = Place { process, address: Address::Node };
         let (wire, token) = (self.wire(), self.operator_token());
+        let cluster_queries = self.case.shape.cluster_queries;
         let machine = self.world.add_machine(place, name, |seed, now| {
             let actor_clock = ActorClock::new(now, started);
             Operator::new(actor_clock, seed, (nodes, wire), OPERATOR_INTERVAL, until)
                 .with_token(token)
+                .with_cluster_queries(cluster_queries)
         });
         self.enable_tls_client(machine)
     }

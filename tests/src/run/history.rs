@@ -75,8 +75,8 @@ impl Run {
         &self.webhook_attempts
     }
 
-    /// Answers the pending requests of all nodes. The receiver rejects a third of them, and its
-    /// response to another third is lost.
+    /// Answers the pending requests of all nodes. Until a minute after `heal`, the receiver rejects
+    /// a third of them, and its response to another third is lost.
     pub(super) fn receive_webhooks(&mut self) {
         let instances = &self.instances;
         self.webhook_senders
@@ -84,7 +84,9 @@ impl Run {
         for &(machine, sender) in &self.webhook_senders {
             while let Some(delivery) = self.world.host_mut::<Outgoing>(sender).1.pop_front() {
                 let (at, endpoint) = (self.world.now(), delivery.endpoint.clone());
-                let outcome = fnv1a(format!("{} {at:?}", delivery.id).as_bytes()) % 3;
+                let is_reliable = at > super::at(self.case.heal) + Duration::from_mins(1);
+                let random = fnv1a(format!("{} {at:?}", delivery.id).as_bytes()) % 3;
+                let outcome = if is_reliable { 2 } else { random };
                 self.webhook_attempts.push(Attempt {
                     at,
                     machine,

@@ -40,6 +40,11 @@ impl Instance {
         self.ended.is_none()
     }
 
+    /// Returns whether the process ran at any time from `from` to `to`.
+    pub fn ran_within(&self, from: Instant, to: Instant) -> bool {
+        self.started <= to && self.ended.is_none_or(|ended| ended > from)
+    }
+
     /// Returns a node's workers, or an empty slice for other roles.
     pub fn workers(&self) -> &[MachineId] {
         match self.member.role {

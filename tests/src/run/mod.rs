@@ -12,11 +12,13 @@
 
 mod boot;
 mod churn;
+mod disks;
 pub mod distance;
 mod history;
 mod instances;
 mod intruder;
 mod nodes;
+mod revocations;
 mod schedule;
 mod stats;
 mod tcp;
@@ -26,12 +28,13 @@ mod tunnels;
 
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Instance, Instances};
+pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
 pub use stats::{ClusterStats, GossipStats, Reconnection};
 pub use tls::HANDSHAKES;
-pub use tokens::{Credentials, RevocationRecord};
+pub use tokens::Credentials;
 pub use tunnels::Tunnels;
 
-use crate::actors::{Balancer, Client, ProxiedConn, Workload};
+use crate::actors::{Balancer, CLUSTER_PATHS, Client, ProxiedConn, Request, Workload};
 use crate::case::{Case, Fault, Kind, Member, Role, Span};
 use crate::check::{self, InvariantChecker, Violation};
 use crate::gossip::Peer;
@@ -69,8 +72,11 @@ pub struct Run {
     tcp_machines: Vec<(Member, MachineId)>,
     /// When the agents' tokens are next renewed.
     tokens_due: Instant,
+    /// The issue time (`iat`) of each agent's latest token.
+    issued: BTreeMap<Member, u64>,
     /// The token revocations so far.
     revocations: Vec<RevocationRecord>,
+    disks: disks::Disks,
     webhook_attempts: Vec<Attempt>,
     /// The control plane of each running node, and the sender of its webhook.
     webhook_senders: Vec<(MachineId, MachineId)>,
@@ -106,6 +112,7 @@ impl Run {
         if case.shape.http2 {
             case.load.kinds.retain(|kind| !kind.is_http1_only());
         }
+        case.shape.operator |= case.faults.iter().any(|it| matches!(it, Fault::Revoke { .. }));
         let seed = Seed::from_u64(case.seed);
         let endpoints = (0..case.shape.endpoints).map(|at| format!("endpoint-{at}")).collect();
         let mut http = case.load.clone();
@@ -123,7 +130,9 @@ impl Run {
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),
             tokens_due: Instant::ZERO,
+            issued: BTreeMap::new(),
             revocations: Vec::new(),
+            disks: BTreeMap::new(),
             webhook_attempts: Vec::new(),
             webhook_senders: Vec::new(),
             churned: 0,
@@ -186,14 +195,22 @@ impl Run {
         self.run_fault_phase();
         self.heal();
         self.phase = Phase::Healed;
-        self.until(Span(self.case.heal.0 + RECOVERY));
+        self.until(Span(self.case.heal.0 + RECOVERY + self.reinstatement_delay()));
         self.until_clients_are_done();
         self.add_clients(true);
         self.until_clients_are_done();
         // Stay idle until half-open connections are closed. That takes two heartbeats for a tunnel,
         // and the idle timeout for a client connection.
         let stable_period = STABLE_PERIOD + check::gossipers::bound(self);
-        self.advance(if self.case.shape.gossip_only { stable_period } else { REST });
+        if self.case.shape.gossip_only {
+            self.advance(stable_period);
+        } else if self.case.shape.cluster_queries {
+            self.advance(REST / 2);
+            self.send_all_queries();
+            self.advance(REST / 2);
+        } else {
+            self.advance(REST);
+        }
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
         // it.
         let latest = self.world.now() + RETRANSMIT_MAX;
@@ -223,6 +240,16 @@ impl Run {
         self.warm_up();
         self.add_clients(false);
         self.until(self.case.heal);
+    }
+
+    /// Makes the operator send each cluster-wide query, to the running nodes in turn.
+    fn send_all_queries(&mut self) {
+        let nodes: Vec<_> = check::gossipers::running(self).iter().map(|it| it.member.at).collect();
+        let paths = CLUSTER_PATHS.into_iter().chain(["/status/revocations"]);
+        for (path, node) in paths.zip(nodes.iter().cycle()) {
+            let (method, path, to) = (http::Method::GET, path.into(), Some(*node));
+            self.request(Request { method, path, to, retry_for: Duration::ZERO });
+        }
     }
 
     /// Returns whether all started clients have finished all their requests.
@@ -306,9 +333,9 @@ impl Run {
         self.instances.owner_of(peer).map(|instance| instance.member)
     }
 
-    /// Returns the token revocations so far.
-    pub fn revocations(&self) -> &[RevocationRecord] {
-        &self.revocations
+    /// Returns the endpoint that an agent serves.
+    pub fn endpoint_of(&self, agent: Member) -> &str {
+        &self.work.endpoints[agent.at % self.work.endpoints.len()]
     }
 
     /// Returns the number of forged and replayed gossip datagrams that the simulated intruder has

@@ -10,7 +10,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::internal::server::Assembly;
+use pico_core::internal::server::{Assembly, Message};
 use pico_core::server::{Membership, Settings};
 use std::sync::Arc;
 
@@ -28,7 +28,9 @@ impl Run {
         if self.case.shape.gossip_only {
             return vec![self.add_gossip_peer(member, process, name, foreign)];
         }
-        let tokens = self.verifier(process, name);
+        let (verifier, tokens) = self.verifier(process, name);
+        // A node of another cluster runs on another machine.
+        let storage = if foreign { None } else { self.open_disk(member, process, name) };
         let shape = &self.case.shape;
         let settings = Arc::new(Settings {
             tokens,
@@ -54,15 +56,22 @@ impl Run {
             settings: Arc::clone(&settings),
             options: Arc::default(),
             membership: among,
-            storage: None,
+            storage,
             acme: false,
             certificate_files: Arc::default(),
             history: shape.history.then(super::history::options),
             endpoint_metrics: usize::MAX,
             render: Some(pico_shell::admin::render),
         };
-        let make = |seed: &Seed, now| assembly.control_plane(now, seed);
-        let mut machines = vec![self.world.add_machine(place, name, make)];
+        let mut restored = None;
+        let mut machines = vec![self.world.add_machine(place, name, |seed, now| {
+            let mut node = assembly.control_plane(now, seed);
+            restored = node.take_revocation_update();
+            node
+        })];
+        if let Some((verifier, update)) = verifier.zip(restored) {
+            self.world.send(verifier, Message::Verifier(update));
+        }
         for id in (0..workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };
             let make = |seed: &Seed, now| assembly.worker(now, id, seed);
@@ -113,9 +122,11 @@ impl Run {
         pad(name, self.case.shape.name_bytes)
     }
 
-    /// Returns the instance ID for a node that starts now, or zero for a standalone node.
+    /// Returns the instance ID for a node that starts now, or zero for a standalone node. A single
+    /// node that keeps records is a cluster of one, as in production.
     fn instance_id(&self, member: Member) -> Boot {
-        if self.case.shape.nodes == 1 && !self.case.shape.gossip_only {
+        let shape = &self.case.shape;
+        if shape.nodes == 1 && !(shape.gossip_only || shape.history || shape.disk) {
             return Boot(0);
         }
         let starts = self.instances.start_count(member) as u64;
@@ -186,6 +197,7 @@ impl Run {
 
     fn join(&self) -> Vec<(String, u16)> {
         match self.case.shape.join {
+            Join::First | Join::Name if self.case.shape.nodes == 1 => Vec::new(),
             Join::First => {
                 self.seeds().into_iter().map(|node| (node.ip().to_string(), GOSSIP)).collect()
             }

@@ -62,6 +62,7 @@ enum ProcessAction {
     /// Revoke the agent's tokens.
     Revoke {
         back: Option<Span>,
+        removed: bool,
     },
     /// Give the agent a new token.
     IssueToken,
@@ -126,11 +127,14 @@ impl Schedule {
                     (who, ProcessAction::PowerOff { back: *back })
                 }
                 Fault::Stop { who, back, .. } => (who, ProcessAction::Stop { back: *back }),
-                Fault::Revoke { who, back, .. } => (who, ProcessAction::Revoke { back: *back }),
+                Fault::Revoke { who, back, removed, .. } => {
+                    (who, ProcessAction::Revoke { back: *back, removed: *removed })
+                }
                 Fault::Pause { .. }
                 | Fault::Slow { .. }
                 | Fault::Sick { .. }
                 | Fault::Drift { .. }
+                | Fault::Disk { .. }
                 | Fault::ClockBack { .. }
                 | Fault::WrongDate { .. }
                 | Fault::Intruder { .. }
@@ -177,6 +181,7 @@ impl Run {
             super::SIMULATED.store(pause.as_nanos(), Ordering::Relaxed);
             self.churn();
             self.renew_tokens();
+            self.replace_revoked_tokens();
             self.intrude();
             self.reap();
             self.receive_webhooks();
@@ -210,6 +215,7 @@ impl Run {
                 Fault::Pause { who, at: from, lasts }
                 | Fault::Slow { who, at: from, lasts, .. }
                 | Fault::Sick { who, at: from, lasts }
+                | Fault::Disk { who, at: from, lasts, .. }
                 | Fault::WrongDate { who, at: from, lasts, .. } => {
                     let (from, to) = (at(*from), at(*from) + lasts.0);
                     let there = |instance: &super::Instance| {
@@ -283,6 +289,7 @@ impl Run {
                 let Some(instance) = self.instances.current_mut(member) else { return };
                 instance.ended = Some(now);
                 self.world.power_off(instance.process);
+                self.disk(member).inspect(|disk| disk.lose_power());
                 self.schedule_restart(member, back, false);
             }
             ProcessAction::Stop { back } => self.stop(member, back),
@@ -307,14 +314,12 @@ impl Run {
                     self.world.notify(*worker, Notice::Overloaded { since });
                 }
             }
-            ProcessAction::Revoke { back } => {
-                if member.role == Role::Agent && self.revoke(member, back) {
-                    let until =
-                        self.revocations.last().expect("the revocation was just recorded").until;
+            ProcessAction::Revoke { back, removed } => {
+                if let Some(until) = self.revoke(member, back, removed) {
                     self.schedule.add(until, member, ProcessAction::IssueToken, None);
                 }
             }
-            ProcessAction::IssueToken => self.issue_token(member),
+            ProcessAction::IssueToken => self.reinstate(member),
             ProcessAction::RestartAs(_) | ProcessAction::Resume => {}
         }
     }
@@ -366,6 +371,7 @@ impl Run {
         for (member, back) in stopping {
             let done = self.instances.current(member).is_none_or(|instance| {
                 instance.machines.iter().all(|machine| self.world.is_done(*machine))
+                    && !self.is_writing(instance)
             });
             if !done {
                 self.schedule.stopping.push((member, back));

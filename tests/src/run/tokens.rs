@@ -1,30 +1,15 @@
-//! Token authentication in a run: starts verifiers, and issues, renews and revokes tokens.
+//! Token authentication in a run: starts verifiers, and issues and renews tokens.
 
-use super::{Instance, Run, at};
-use crate::case::{Member, Role, Span};
-use crate::kernel::{Place, ProcessId, START_UNIX_SECS};
+use super::{Run, at};
+use crate::case::{Member, Role};
+use crate::kernel::{MachineId, Place, ProcessId, START_UNIX_SECS};
 use core::time::Duration;
-use pico_core::Instant;
-use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
 use pico_core::internal::agent;
-use pico_core::internal::records::{Kind, NEVER, Record};
-use pico_core::internal::server::{Message, ToNode};
 use pico_shell::auth::{AuthPort, sign};
 use pico_shell::internal::Verifier;
 use serde_json::json;
-
-/// A record of one revocation of an agent's tokens.
-#[derive(Clone, Debug)]
-pub struct RevocationRecord {
-    /// The agent whose tokens were revoked.
-    pub who: Member,
-    /// When the tokens were revoked.
-    pub at: Instant,
-    /// When the agent gets a new token.
-    pub until: Instant,
-}
 
 /// The tokens that a client can present.
 #[derive(Clone, Debug, Default)]
@@ -41,23 +26,29 @@ impl Run {
         !self.case.shape.token_lifetime.0.is_zero() && !self.case.shape.gossip_only
     }
 
-    /// Starts a node's token verifier if the case uses tokens. Returns the ports that require them.
-    pub(super) fn verifier(&mut self, process: ProcessId, name: &str) -> Vec<Port> {
+    /// Starts a node's token verifier if the case uses tokens. Returns the verifier, and the ports
+    /// that require tokens.
+    pub(super) fn verifier(
+        &mut self,
+        process: ProcessId,
+        name: &str,
+    ) -> (Option<MachineId>, Vec<Port>) {
         if !self.requires_tokens() {
-            return Vec::new();
+            return (None, Vec::new());
         }
         let keys = [KEY].into_iter().collect();
         let ports = PORTS.map(|(name, port)| AuthPort::ready(name, port, &keys));
         let workers = self.case.shape.workers;
         let place = Place { process, address: Address::Verifier };
         let make = |_: &_, now| Verifier::offline(now, ports.to_vec(), workers);
-        self.world.add_machine(place, &format!("{name}/verifier"), make);
-        PORTS.map(|(_, port)| port).into()
+        let verifier = self.world.add_machine(place, &format!("{name}/verifier"), make);
+        (Some(verifier), PORTS.map(|(_, port)| port).into())
     }
 
     /// Issues a token for an agent, if the case uses tokens.
-    pub(super) fn agent_token(&self, member: Member) -> Option<String> {
-        let endpoint = &self.work.endpoints[member.at % self.work.endpoints.len()];
+    pub(super) fn agent_token(&mut self, member: Member) -> Option<String> {
+        self.issued.insert(member, self.unix() + 1);
+        let endpoint = self.endpoint_of(member);
         // After the fault phase, issue long-lived tokens, so that token renewals do not keep
         // tunnels from becoming idle.
         let healed = self.world.now() >= at(self.case.heal);
@@ -103,7 +94,7 @@ impl Run {
     }
 
     /// Returns the true wall-clock time, in seconds since the Unix epoch.
-    fn unix(&self) -> u64 {
+    pub(super) fn unix(&self) -> u64 {
         START_UNIX_SECS + self.world.now().as_nanos() / 1_000_000_000
     }
 
@@ -134,42 +125,6 @@ impl Run {
         if let Some((machine, token)) = machine.zip(self.agent_token(member)) {
             self.world.send(machine, agent::Message::Token(agent::Token(token)));
         }
-    }
-
-    /// Revokes an agent's tokens at the first available node. Returns `false` if there is no such
-    /// node or the case does not use tokens.
-    pub(super) fn revoke(&mut self, member: Member, back: Option<Span>) -> bool {
-        let can = |instance: &&Instance| {
-            instance.member.role == Role::Node
-                && !instance.foreign
-                && instance.stop_requested.is_none()
-        };
-        let node = self.instances.alive().find(can).map(|instance| instance.machines[0]);
-        let Some(node) = node.filter(|_| self.requires_tokens()) else { return false };
-        let now = self.unix();
-        let [at_unix, until] = [now, now + 86_400]
-            .map(|time| u32::try_from(time).expect("the Unix time fits in a u32 until 2106"));
-        // Every other revocation names the issuer, and can then spread only as a record.
-        let mut name = RevokedName::new(&member.name());
-        if self.revocations.len().is_multiple_of(2) {
-            name = name.with_issuer(&RevokedName::no_issuer());
-        }
-        let revocation = Revocation { of: Revoked::Subject, name, at: at_unix, until };
-        self.world.send(node, Message::Node(ToNode::Revoked(revocation)));
-        // Revocations also spread through the gossip directory. Add a record that can spread only
-        // by replication, and that conflicts with those of other revocations.
-        let record = Record {
-            kind: Kind::new(7).expect("7 is a valid kind"),
-            key: b"last-revoked"[..].into(),
-            version: now,
-            expires: NEVER,
-            value: Some(member.name().as_bytes().into()),
-        };
-        self.world.send(node, Message::Node(ToNode::Restore(vec![record])));
-        let (from, heal) = (self.world.now(), at(self.case.heal));
-        let until = back.map_or(heal, |back| (from + back.0).min(heal));
-        self.revocations.push(RevocationRecord { who: member, at: from, until });
-        true
     }
 }
 

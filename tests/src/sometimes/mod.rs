@@ -129,6 +129,32 @@ points! {
         "an attacker replayed old packets";
     Deaf: "datagrams-blocked",
         "UDP between two nodes was blocked for ten seconds, and neither was declared dead";
+    DiskFull: "disk-full",
+        "a node's write failed because its disk was full";
+    DiskError: "disk-error",
+        "an operation on a node's disk failed with an I/O error";
+    StateRewritten: "state-rewritten",
+        "a node replaced its records file, as it does after a failed write";
+    WriteInterrupted: "write-interrupted",
+        "a node died during a write to its disk, and restarted";
+    WriteLost: "unsynced-write-lost",
+        "a power loss discarded a sector that was written but not synced";
+    RecordsRecovered: "records-recovered",
+        "a node restarted with records from its disk";
+    RevocationKept: "revocation-outlived-all-nodes",
+        "a confirmed revocation was in effect after all nodes had restarted";
+    RemovalKept: "removal-outlived-its-node",
+        "a node confirmed the removal of a revocation, and restarted";
+    RevokedLate: "revoked-by-a-late-clock",
+        "a node whose wall clock was behind confirmed a revocation";
+    OutageReported: "outage-reported",
+        "the webhook reported the end of an outage";
+    DeadNodeMissing: "cluster-query-named-a-dead-node",
+        "a cluster-wide query listed a dead node as missing";
+    SilentNodeMissing: "cluster-query-timed-out-a-node",
+        "a cluster-wide query listed a node that did not respond in time";
+    QueriedAtRest: "cluster-query-at-rest",
+        "the response to a query was compared with the state of an idle cluster";
     Splice: "spliced-shortcut",
         "a shortcut was spliced through another node";
     ToldAcross: "operator-told-of-another-node",
@@ -141,7 +167,7 @@ points! {
 
 /// A set of coverage points that were reached.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Reached(u64);
+pub struct Reached(u128);
 
 impl Reached {
     /// Adds a point to the set.
@@ -197,11 +223,11 @@ macro_rules! sometimes {
     };
 }
 
-const fn bit(point: Point) -> u64 {
-    1 << point as u64
+const fn bit(point: Point) -> u128 {
+    1 << point as u32
 }
 
-const _: () = assert!(Point::ALL.len() <= 64, "`Reached` has only 64 bits");
+const _: () = assert!(Point::ALL.len() <= 128, "`Reached` has only 128 bits");
 
 thread_local! {
     static SEEN: Cell<Reached> = const { Cell::new(Reached(0)) };

@@ -47,8 +47,12 @@ fn only_requests_without_a_valid_token_are_rejected() {
 
 #[test]
 fn a_revoked_agent_has_no_tunnel_until_it_has_another_token() {
-    let revoke =
-        Fault::Revoke { who: "agent-0".into(), at: Span::secs(20), back: Some(Span::secs(20)) };
+    let revoke = Fault::Revoke {
+        who: "agent-0".into(),
+        at: Span::secs(20),
+        back: Some(Span::secs(20)),
+        removed: false,
+    };
     let run = play(case(Span::secs(86_400), vec![revoke]));
     let all = records(&run);
     let lost: Vec<_> = all.iter().filter(|record| !complete(record)).map(|one| one.began).collect();

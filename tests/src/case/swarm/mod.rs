@@ -2,6 +2,7 @@
 
 mod cluster;
 mod overload;
+mod state;
 mod tls;
 mod tokens;
 
@@ -72,6 +73,7 @@ impl Case {
         shape.operator = root.fork("operator").roll().chance(1, 3);
         let mut load = load(&mut root.fork("load").roll(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
+        state::shape(&root, &mut shape);
         let lossy = swarm.faults > 0;
         let link = link(&mut root.fork("link").roll(), lossy);
         let warm = match (shape.nodes, shape.balancer) {
@@ -96,7 +98,7 @@ impl Case {
     }
 }
 
-/// Generates host and link faults, followed by cluster, TLS, token and overload faults.
+/// Generates host and link faults, followed by cluster, TLS, token, state and overload faults.
 fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     let mut all = faults(case, most, root);
     all.extend(cluster::faults(case, most, root));
@@ -105,6 +107,9 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     }
     if !case.shape.token_lifetime.0.is_zero() && most > 0 {
         all.extend(tokens::faults(case, root));
+    }
+    if most > 0 {
+        all.extend(state::faults(case, &all, root));
     }
     if case.shape.production_order && !case.shape.gossip_only && most > 0 {
         all.extend(overload::fault(case, root));

@@ -19,10 +19,12 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
 pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("token-faults").roll();
     let mut begins = root.fork("token-begins").roll();
+    let mut removals = root.fork("token-removals").roll();
     let count = if is_shutdown_only(root) { 0 } else { dice.below(3) };
     let mut draw = || {
         let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
-        Fault::Revoke { who: host(case, &["agent"], &mut dice), at, back: Some(lasts) }
+        let (who, removed) = (host(case, &["agent"], &mut dice), removals.chance(1, 2));
+        Fault::Revoke { who, at, back: Some(lasts), removed }
     };
     (0..count).map(|_| draw()).collect()
 }

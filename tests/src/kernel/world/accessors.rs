@@ -5,10 +5,10 @@ use crate::kernel::driver::Driver;
 use crate::kernel::net::Net;
 use crate::kernel::trace::Trace;
 use crate::kernel::{MachineId, ProcessId};
-use pico_core::Instant;
 use pico_core::host::{Host, Port};
 use pico_core::id::ConnId;
 use pico_core::note::Note;
+use pico_core::{Instant, Wall};
 
 impl World {
     /// Returns the current simulation time.
@@ -67,6 +67,11 @@ impl World {
     /// Returns the current time on a process's monotonic clock.
     pub fn local(&self, process: ProcessId) -> Instant {
         self.processes[process.0].clock.local(self.now)
+    }
+
+    /// Returns the current time on the wall clock of a process's host.
+    pub fn wall(&self, process: ProcessId) -> Wall {
+        self.plan.wall_clock(self.processes[process.0].member).read(self.now)
     }
 
     /// Returns the events that the state machines have reported for logging.

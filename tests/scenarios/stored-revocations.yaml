@@ -1,0 +1,28 @@
+# An operator revokes the tokens of two agents while the nodes' disks are full, fail and are slow,
+# and removes one revocation again. All nodes lose power twice. Their clocks differ by up to 40 s.
+seed: 1
+shape:
+  nodes: 3
+  workers: 1
+  agents: 3
+  endpoints: 1
+  clients: 1
+  token-lifetime: 1day
+  history: true
+  disk: true
+  clock-skew: 20s
+  operator: true
+  cluster-queries: true
+load: { requests: 130, every: 1s, body-bytes: 200, kinds: [] }
+warm-up: 10s
+heal: 140s
+faults:
+  - { fault: disk, who: nodes, how: full, at: 28s, lasts: 5s }
+  - { fault: revoke, who: agent-0, at: 30s, back: 100s }
+  - { fault: disk, who: nodes, how: errors, at: 38s, lasts: 10s }
+  - { fault: revoke, who: agent-1, at: 40s, back: 50s, removed: true }
+  - { fault: disk, who: nodes, how: slow, at: 50s, lasts: 20s }
+  - { fault: crash, who: agent-2, at: 57s, back: 1s }
+  - { fault: power-loss, who: nodes, at: 60s, back: 5s }
+  - { fault: power-loss, who: node-2, at: 75s, back: 20s }
+  - { fault: power-loss, who: nodes, at: 110s, back: 2s }

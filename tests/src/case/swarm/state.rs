@@ -1,0 +1,62 @@
+//! Generates the settings and faults that concern a node's state, from separate RNG streams: the
+//! history, disks and wall clocks.
+
+use super::{When, host, is_shutdown_only};
+use crate::case::{Case, DiskFault, Fault, Shape, Span};
+use crate::draw::Draw as _;
+use pico_core::Seed;
+
+/// Gives most nodes a history, as in production, and a disk.
+pub(super) fn shape(root: &Seed, shape: &mut Shape) {
+    if shape.gossip_only {
+        return;
+    }
+    let mut dice = root.fork("state").roll();
+    (shape.history, shape.disk) = (dice.chance(7, 8), dice.chance(2, 3));
+    shape.clock_skew = Span::secs(*dice.pick(&[0, 0, 0, 0, 2, 20]));
+    shape.cluster_queries = shape.operator;
+}
+
+/// Generates disk faults and clock jumps, and outages that follow them or one of the `earlier`
+/// faults' revocations closely.
+pub(super) fn faults(case: &Case, earlier: &[Fault], root: &Seed) -> Vec<Fault> {
+    if case.shape.gossip_only || is_shutdown_only(root) {
+        return Vec::new();
+    }
+    let (mut dice, mut begins) =
+        (root.fork("state-faults").roll(), root.fork("state-begins").roll());
+    let revocations = earlier.iter().filter(|fault| matches!(fault, Fault::Revoke { .. }));
+    let mut moments: Vec<_> = revocations.filter_map(Fault::at).collect();
+    let mut all = Vec::new();
+    for _ in 0..if case.shape.disk { dice.below(3) } else { 0 } {
+        let When { mut at, lasts } = When::draw(case, &mut dice, &mut begins);
+        if !moments.is_empty() && dice.chance(1, 2) {
+            at = *dice.pick(&moments);
+        }
+        let who = if dice.chance(1, 2) { "nodes".into() } else { host(case, &["node"], &mut dice) };
+        let how = *dice.pick(&[DiskFault::Full, DiskFault::Errors, DiskFault::Slow]);
+        all.push(Fault::Disk { who, how, at, lasts });
+        moments.push(at);
+    }
+    if case.shape.disk && !moments.is_empty() && dice.chance(1, 2) {
+        let delay = dice.pick(&[Span::millis(100), Span::secs(8)]).0;
+        let at = Span(dice.pick(&moments).0 + dice.span(Span::default().0, delay));
+        let who = if dice.chance(2, 3) { "nodes".into() } else { host(case, &["node"], &mut dice) };
+        let back = Some(Span::millis(dice.between(50, 4_000)));
+        let outage = if dice.chance(2, 3) {
+            Fault::PowerLoss { who, at, back }
+        } else {
+            Fault::Crash { who, at, back, renamed: false }
+        };
+        all.extend((at < case.heal).then_some(outage));
+    }
+    if dice.chance(1, 5) {
+        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
+        // A jump is small, or exceeds the lifetime of all tokens and the retention of the history.
+        // One in between would let a revocation apply to the tokens of the rest of the run.
+        let by = Span::secs(*dice.pick(&[3, 10, 30 * 86_400]));
+        let who = host(case, &["node"], &mut dice);
+        all.push(Fault::WrongDate { who, at, lasts, by, back: dice.chance(1, 2) });
+    }
+    all
+}

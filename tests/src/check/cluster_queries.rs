@@ -1,0 +1,157 @@
+//! The part of invariant 15 that concerns the contents of cluster-wide queries.
+
+use super::gossipers;
+use super::history::connected_agents;
+use crate::actors::Query;
+use crate::case::Role;
+use crate::run::{Instance, Run, parse_revocation};
+use crate::sometimes;
+use core::time::Duration;
+use pico_core::Instant;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The reason for each missing node, by name.
+type Missing<'a> = BTreeMap<&'a str, &'a str>;
+
+/// Checks a successful response. `is_calm` tells whether the cluster had recovered from all faults.
+pub(super) fn check(run: &Run, query: &Query, is_calm: bool) -> Result<(), String> {
+    let Some(node) = run.receiver(query) else { return Ok(()) };
+    let body = &query.body;
+    let missing = list(&body["missing"]).map(|it| (text(&it["node"]), text(&it["reason"])));
+    let missing: Missing<'_> = missing.collect();
+    if query.is_cluster_wide() {
+        expect("node", &body["node"], &json!(node.name))?;
+        expect("complete", &body["complete"], &json!(missing.is_empty()))?;
+        check_missing(run, query, &missing, is_calm)?;
+    }
+    let has_all_parts = missing.values().all(|reason| *reason == "dead");
+    if query.is_scripted && has_all_parts && gossipers::is_one_cluster(run) {
+        sometimes!(QueriedAtRest);
+        check_truth(run, node, query)?;
+    }
+    Ok(())
+}
+
+/// Checks that the response lists exactly the nodes whose data it lacks, with plausible reasons.
+fn check_missing(
+    run: &Run,
+    query: &Query,
+    missing: &Missing<'_>,
+    is_calm: bool,
+) -> Result<(), String> {
+    let ended = query.ended.unwrap_or(query.began);
+    let ran = |name: &str| {
+        let mut nodes = run.instances.of(Role::Node).filter(|node| !node.foreign);
+        nodes.any(|node| node.name == name && node.ran_within(query.began, ended))
+    };
+    for (name, reason) in missing {
+        sometimes!(DeadNodeMissing if *reason == "dead");
+        sometimes!(SilentNodeMissing if *reason == "timeout");
+        // All nodes run the same version.
+        let is_possible = !["unsupported", "failed"].contains(reason);
+        if !is_possible || is_calm && (ran(name) || *reason != "dead") {
+            return Err(format!("lists {name} as missing: {reason}"));
+        }
+    }
+    if query.path != "/status/cluster" {
+        return Ok(());
+    }
+    for row in list(&query.body["nodes"]) {
+        let (name, has_data) = (text(&row["id"]), !row["health"].is_null());
+        let is_missing = missing.get(name).is_some_and(|reason| *reason != "partial");
+        // A node that was discovered or restarted during the query has not been asked.
+        let took = ended.since(query.began).as_secs();
+        let is_new = row["age_seconds"].as_u64().is_none_or(|age| age <= took + 1);
+        if has_data && (is_missing || !ran(name)) {
+            return Err(format!("has data of {name}, which cannot have responded"));
+        }
+        if !has_data && !is_missing && !is_new && row["state"] != "left" {
+            return Err(format!("lacks the data of {name}, but does not list it as missing"));
+        }
+    }
+    Ok(())
+}
+
+/// Compares a response from a cluster at rest with the state of the simulation.
+fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> {
+    let (body, nodes, agents) = (&query.body, gossipers::running(run), connected_agents(run));
+    let names: BTreeSet<_> = nodes.iter().map(|node| node.name.as_str()).collect();
+    let online: BTreeSet<_> = agents.iter().map(|agent| run.endpoint_of(agent.member)).collect();
+    let column = |items: &str, field: &str| -> BTreeSet<&str> {
+        list(&body[items]).map(|item| text(&item[field])).collect()
+    };
+    // Compares the traffic in a row with the counters that invariant 22 checks.
+    let check_requests = |row: &Value, endpoint: Option<&str>| {
+        let all = nodes.iter().filter_map(|it| run.node(it)).flat_map(|it| it.endpoint_metrics());
+        let is_wanted = |id: &_| endpoint.is_none_or(|name| *id == name.parse().ok());
+        let sum: u64 = all.filter(|(id, _)| is_wanted(id)).map(|(_, it)| it.requests()).sum();
+        let is_in_window = run.world.now() < Instant::ZERO + TRAFFIC_WINDOW;
+        if is_in_window {
+            expect("requests", &row["traffic"]["requests"], &json!(sum))
+        } else {
+            Ok(())
+        }
+    };
+    match query.path.split('?').next().unwrap_or_default() {
+        "/status/cluster" => {
+            let ready = list(&body["nodes"]).filter(|row| row["health"]["ready"] == true);
+            let ready: BTreeSet<_> = ready.map(|row| text(&row["id"])).collect();
+            let mut rows = list(&body["nodes"]);
+            let is_failing = rows.any(|row| row["health"]["storage_failing"] == true);
+            expect("ready nodes", &ready, &names)?;
+            expect("storage_failing", &is_failing, &false)?;
+            expect("endpoints", &body["endpoints"], &json!(online.len()))
+        }
+        "/status/agents" => {
+            let names = agents.iter().map(|agent| agent.name.as_str()).collect();
+            expect("total", &body["total"], &json!(agents.len()))?;
+            expect("agents", &column("items", "name"), &names)
+        }
+        "/status/offline" => {
+            let wrong = &column("items", "endpoint") & &online;
+            expect("online endpoints", &wrong, &BTreeSet::new())
+        }
+        "/status/history" => {
+            let stopped = list(&body["items"]).filter(|item| item["event"] == "node_stopped");
+            let count = run.instances.of(Role::Node).count() - nodes.len();
+            expect("too many stopped nodes", &(stopped.count() > count), &false)
+        }
+        "/status/history/endpoint-0" => {
+            expect("online", &(body["state"] == "online"), &online.contains("endpoint-0"))
+        }
+        "/status/traffic" => check_requests(body, None),
+        "/status/traffic/endpoints/endpoint-0" => check_requests(body, Some("endpoint-0")),
+        "/status/traffic/endpoints" => {
+            let served = list(&body["endpoints"]).filter(|row| row["upstreams"] != 0);
+            expect("served endpoints", &served.map(|it| text(&it["endpoint"])).collect(), &online)?;
+            let mut rows = list(&body["endpoints"]);
+            rows.try_for_each(|row| check_requests(row, Some(text(&row["endpoint"]))))
+        }
+        "/status/failures" => {
+            expect("stopped nodes", &(&column("requests", "node") - &names), &BTreeSet::new())
+        }
+        "/status/requests/none" => expect("requests", &body["requests"], &json!([])),
+        "/status/revocations" => {
+            let listed: BTreeSet<_> =
+                list(&body["revocations"]).filter_map(parse_revocation).collect();
+            expect("revocations", &listed, &run.revocations_at(node).into_iter().collect())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn expect<T: PartialEq + core::fmt::Debug>(what: &str, found: &T, truth: &T) -> Result<(), String> {
+    if found == truth { Ok(()) } else { Err(format!("has {what} {found:?} instead of {truth:?}")) }
+}
+
+fn list(json: &Value) -> impl Iterator<Item = &Value> {
+    json.as_array().into_iter().flatten()
+}
+
+fn text(json: &Value) -> &str {
+    json.as_str().unwrap_or_default()
+}
+
+/// The window of the operator's traffic queries.
+const TRAFFIC_WINDOW: Duration = Duration::from_mins(15);

@@ -1,0 +1,104 @@
+//! Invariant 24: records reach all nodes and all disks.
+
+use super::{Invariant, InvariantChecker, Violation, gossipers};
+use crate::case::Role;
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
+use core::time::Duration;
+use pico_core::Instant;
+use pico_core::internal::records::{Kind, Record};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The winning version of each record, by kind and key.
+pub(super) type Records = BTreeMap<(Kind, Arc<[u8]>), Record>;
+
+/// Compares the nodes and disks with an earlier snapshot, because the history is written at rest
+/// too, and so some change may always be on its way.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    taken: Instant,
+    /// The records that each control plane must have by the next check.
+    expected: BTreeMap<MachineId, Records>,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 24,
+            name: "replicated",
+            description: "after the faults, each record reaches all nodes and their disks within \
+                          45 s, and a node that shuts down stores all its records",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        if run.phase == Phase::Over {
+            // The nodes of the last snapshot have shut down while no fault was active.
+            let nodes = run.instances.of(Role::Node);
+            let mut stopped = nodes.filter(|node| self.expected.contains_key(&node.machines[0]));
+            return stopped.try_for_each(|node| self.compare(run, node, &records(run, node)));
+        }
+        let now = run.world.now();
+        let is_settled = |since| now >= since + gossipers::bound(run);
+        if run.case.shape.gossip_only
+            || now < self.taken + DEADLINE
+            || !gossipers::stable_since(run).is_some_and(is_settled)
+        {
+            return Ok(());
+        }
+        let nodes = gossipers::running(run);
+        for node in &nodes {
+            if let Some(expected) = self.expected.get(&node.machines[0]) {
+                self.compare(run, node, expected)?;
+            }
+        }
+        let all = nodes.iter().flat_map(|node| records(run, node).into_values());
+        let shared: Vec<_> = all.filter(|it| run.case.shape.keys || !it.kind.is_secret()).collect();
+        let shared = if gossipers::is_one_cluster(run) { &shared[..] } else { &[] };
+        let expected = |node: &&Instance| {
+            let own = records(run, node).into_values();
+            (node.machines[0], newest(own.chain(shared.iter().cloned())))
+        };
+        (self.taken, self.expected) = (now, nodes.iter().map(expected).collect());
+        Ok(())
+    }
+}
+
+impl Checker {
+    /// Checks that a node and its disk have the expected records, or newer versions.
+    fn compare(&self, run: &Run, node: &Instance, expected: &Records) -> Result<(), Violation> {
+        let disk =
+            run.disk(node.member).map(|disk| ("the disk of ", newest(disk.durable_records())));
+        for (place, found) in [("", records(run, node))].into_iter().chain(disk) {
+            for (key, record) in expected {
+                if found.get(key).is_none_or(|found| record.supersedes(found)) {
+                    let (name, version) = (String::from_utf8_lossy(&record.key), record.version);
+                    let detail = format!("{place}{} lacks version {version} of {name}", node.name);
+                    return Err(self.violation(run, detail).by(node.machines[0]));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn records(run: &Run, node: &Instance) -> Records {
+    let of_kind = |kind| run.node(node).into_iter().flat_map(move |it| it.records().iter(kind));
+    newest((0..).map_while(Kind::new).flat_map(of_kind).cloned())
+}
+
+/// Merges versions of records as a node does.
+pub(super) fn newest(versions: impl IntoIterator<Item = Record>) -> Records {
+    let mut all = Records::new();
+    for record in versions {
+        let key = (record.kind, Arc::clone(&record.key));
+        if all.get(&key).is_none_or(|old| record.supersedes(old)) {
+            all.insert(key, record);
+        }
+    }
+    all
+}
+
+/// The time within which a record must spread. It exceeds the longest backoff of a failed write.
+const DEADLINE: Duration = Duration::from_secs(45);
