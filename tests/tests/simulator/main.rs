@@ -7,6 +7,7 @@ mod checkers;
 mod command;
 mod coverage;
 mod dead_service;
+mod disk;
 mod found;
 mod history;
 mod installation;

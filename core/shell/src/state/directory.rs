@@ -49,6 +49,9 @@ impl<F: FileSystem> StateDir<F> {
         // interrupted compaction.
         let new = path.join(NEW_FILE);
         dir.fs.create(&new).and_then(|_| dir.fs.remove(&new)).map_err(unwritable)?;
+        // The previous process may have died between a compaction's rename and its sync. A power
+        // loss would then bring back the old file, without the records that this process appends.
+        dir.fs.sync_dir(path).map_err(unwritable)?;
         dir.file = Some((dir.fs.open(&file).map_err(unwritable)?, header));
         Ok((dir, records))
     }
