@@ -1,6 +1,5 @@
 //! TLS for an agent's connections to its server and services: trusted CAs and client certificates.
 
-use super::alias::WithAlias;
 use super::files::file_error;
 use super::pem::Pem;
 use super::verifier::Verifier;
@@ -179,9 +178,8 @@ impl ClientTls {
             Verifier::insecure(Arc::clone(&provider))
         } else {
             let pinned = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
-            Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned)?
+            Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned, alias)?
         };
-        let verifier = WithAlias { verifier, alias };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
             (Some(cert), Some(file)) => Some(

@@ -1,7 +1,6 @@
 //! TLS configuration (`spec/tls.md`): server certificates, client certificate verification (mTLS),
 //! outgoing connections, and reloading when files change.
 
-mod alias;
 mod choice;
 mod client;
 mod client_verifier;

@@ -23,6 +23,10 @@ use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
 pub(super) struct Verifier {
     provider: Arc<CryptoProvider>,
     pinned: Vec<CertificateDer<'static>>,
+    /// A name that a certificate may have instead of the name in SNI. A listener with a fixed
+    /// `Host` header sends that name as SNI, but the service's certificate may name only the host
+    /// that the agent dials.
+    alias: Option<ServerName<'static>>,
     /// The verifier for CA-issued certificates and its CAs, or `None` if verification is disabled.
     issued: Option<(Arc<WebPkiServerVerifier>, Arc<RootCertStore>)>,
 }
@@ -33,18 +37,19 @@ impl Verifier {
         provider: Arc<CryptoProvider>,
         roots: RootCertStore,
         pinned: Vec<CertificateDer<'static>>,
+        alias: Option<ServerName<'static>>,
     ) -> Result<Self, String> {
         let roots = Arc::new(roots);
         let issued =
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let issued = issued.build().map_err(|error| error.to_string())?;
-        Ok(Self { provider, pinned, issued: Some((issued, roots)) })
+        Ok(Self { provider, pinned, alias, issued: Some((issued, roots)) })
     }
 
     /// Creates a verifier that accepts any certificate. The peer must still prove that it has the
     /// private key.
     pub(super) const fn insecure(provider: Arc<CryptoProvider>) -> Self {
-        Self { provider, pinned: Vec::new(), issued: None }
+        Self { provider, pinned: Vec::new(), alias: None, issued: None }
     }
 }
 
@@ -60,19 +65,21 @@ impl ServerCertVerifier for Verifier {
         let Some((issued, roots)) = &self.issued else {
             return Ok(ServerCertVerified::assertion());
         };
-        if !self.pinned.contains(end_entity) {
-            return issued.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(
-                |error| {
-                    if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
-                        return CertificateError::UnknownIssuer.into();
-                    }
-                    blame_key(error, once(end_entity).chain(chain), Some(roots))
-                },
-            );
-        }
-        verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
-        check_dates(end_entity, now)?;
-        Ok(ServerCertVerified::assertion())
+        let verify = |name: &ServerName<'_>| -> Result<_, Error> {
+            if self.pinned.contains(end_entity) {
+                verify_server_name(&ParsedCertificate::try_from(end_entity)?, name)?;
+                check_dates(end_entity, now)?;
+                return Ok(ServerCertVerified::assertion());
+            }
+            issued.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(|error| {
+                if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
+                    return CertificateError::UnknownIssuer.into();
+                }
+                blame_key(error, once(end_entity).chain(chain), Some(roots))
+            })
+        };
+        verify(name)
+            .or_else(|error| self.alias.as_ref().and_then(|alias| verify(alias).ok()).ok_or(error))
     }
 
     // Both methods use only the certificate's key. The functions in rustls parse the whole
