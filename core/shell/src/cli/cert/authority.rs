@@ -4,7 +4,7 @@
 //! CA certificate.
 
 use super::subject::{Name, Subject};
-use crate::transport::tls::certificate_expiry;
+use crate::transport::tls::validity;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
@@ -55,7 +55,7 @@ impl Authority {
                 "no PEM private key found; restore the file, or create a new CA with another --dir",
             )
         })?;
-        let expires = certificate_expiry(&own).ok_or(InvalidFile::Cert(
+        let (_, expires) = validity(&own).ok_or(InvalidFile::Cert(
             "the CA certificate is malformed; restore the file, or create a new CA with another \
              --dir",
         ))?;

@@ -1,6 +1,6 @@
 //! When certificates expire, and when their renewal is overdue.
 
-use super::pair::certificate_expiry;
+use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage};
@@ -25,15 +25,12 @@ pub(crate) enum Urgency {
 impl Expiry {
     /// Returns the deadlines of a chain, or `None` if none of its certificates can be parsed.
     pub(super) fn of(chain: &[CertificateDer<'static>]) -> Option<Self> {
-        let one = |certificate| {
-            Some(Self::new(not_before(certificate), certificate_expiry(certificate)?))
-        };
-        chain.iter().filter_map(one).reduce(Self::earliest)
+        chain.iter().filter_map(validity).map(Self::new).reduce(Self::earliest)
     }
 
     /// ACME clients and cert-manager renew a certificate when a third of its lifetime remains, or
     /// earlier. The renewal is therefore overdue when a quarter remains.
-    fn new(not_before: u64, at: u64) -> Self {
+    fn new((not_before, at): (u64, u64)) -> Self {
         Self { at, renew_by: at - (at.saturating_sub(not_before) / 4).min(NOTICE_MAX) }
     }
 
@@ -60,16 +57,39 @@ impl Expiry {
     }
 }
 
-/// Returns the start of a certificate's validity. webpki exposes it only in an error, so this
-/// verifies the certificate at the Unix epoch.
-pub(super) fn not_before(certificate: &CertificateDer<'static>) -> u64 {
-    let epoch = UnixTime::since_unix_epoch(Duration::ZERO);
-    let verified = EndEntityCert::try_from(certificate).and_then(|parsed| {
-        parsed.verify_for_usage(&[], &[], &[], epoch, KeyUsage::server_auth(), None, None).map(drop)
-    });
-    match verified {
-        Err(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
+/// Returns the start and the end of a certificate's validity in Unix seconds, or `None` if webpki
+/// rejects the certificate or its dates.
+pub(crate) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
+    // webpki exposes the dates only in errors, so check at the earliest and the latest time.
+    let check = |at| check_dates(certificate, UnixTime::since_unix_epoch(at));
+    let Err(CertificateError::ExpiredContext { not_after, .. }) = check(Duration::MAX) else {
+        return None;
+    };
+    let start = match check(Duration::ZERO) {
+        Err(CertificateError::NotValidYetContext { not_before, .. }) => not_before.as_secs(),
         Ok(()) | Err(_) => 0,
+    };
+    Some((start, not_after.as_secs()))
+}
+
+/// Checks that `now` is within the certificate's validity period.
+///
+/// This runs webpki's verification without any CAs and inspects the error. webpki checks the dates
+/// before the issuer, so any error other than "expired" or "not valid yet" means that the dates are
+/// valid.
+pub(super) fn check_dates(
+    certificate: &CertificateDer<'_>,
+    now: UnixTime,
+) -> Result<(), CertificateError> {
+    let parsed = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    match parsed.verify_for_usage(&[], &[], &[], now, KeyUsage::server_auth(), None, None) {
+        Err(webpki::Error::CertExpired { time, not_after }) => {
+            Err(CertificateError::ExpiredContext { time, not_after })
+        }
+        Err(webpki::Error::CertNotValidYet { time, not_before }) => {
+            Err(CertificateError::NotValidYetContext { time, not_before })
+        }
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -89,7 +89,7 @@ impl Files {
         self.cert.iter().filter(move |file| {
             let bytes = read(file).unwrap_or_default();
             let found = Pem::read(&bytes).unwrap_or_default().certificates;
-            found.iter().filter_map(pair::certificate_expiry).any(|end| end < now)
+            found.iter().filter_map(super::validity).any(|(_, end)| end < now)
         })
     }
 

@@ -18,10 +18,10 @@ pub(crate) mod x509;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
-pub(crate) use expiry::{Expiry, Urgency};
+pub(crate) use expiry::{Expiry, Urgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
-pub(crate) use pair::{Summary, certificate_expiry};
+pub(crate) use pair::Summary;
 pub(crate) use rejection::Rejection;
 
 use crate::sys::reload::{Change, Reloaded};

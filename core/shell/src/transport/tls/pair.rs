@@ -1,16 +1,15 @@
 //! A certificate chain paired with its private key.
 
 use super::Expiry;
-use super::expiry::not_before;
+use super::expiry::validity;
 use super::rejection::Rejection;
 use super::x509;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 use std::sync::Arc;
-use std::time::Duration;
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 
 /// A server certificate chain with its private key, names and expiry time.
 #[derive(Debug)]
@@ -40,7 +39,7 @@ impl Pair {
         let first = EndEntityCert::try_from(leaf).map_err(|error| describe(&error))?;
         let names = first.valid_dns_names().map(str::to_ascii_lowercase).collect();
         let expiry = Expiry::of(chain).ok_or(BAD_DATES)?;
-        let validity = (not_before(leaf), certificate_expiry(leaf).unwrap_or(expiry.at));
+        let validity = validity(leaf).unwrap_or((0, expiry.at));
         let certified = certify(chain, keys)?;
         Ok(Self { certified: Arc::new(certified), summary: Summary { names, validity, expiry } })
     }
@@ -110,18 +109,6 @@ pub(super) fn trust(roots: &mut RootCertStore, ca: &CertificateDer<'_>) -> Resul
 
 fn describe(error: &webpki::Error) -> String {
     Rejection::of_webpki(error).to_string()
-}
-
-/// Returns a certificate's expiry time in Unix seconds. webpki exposes it only in an error, so this
-/// verifies the certificate at a time in the far future.
-pub(crate) fn certificate_expiry(certificate: &CertificateDer<'static>) -> Option<u64> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    let never = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    let usage = KeyUsage::server_auth();
-    match certificate.verify_for_usage(&[], &[], &[], never, usage, None, None) {
-        Err(webpki::Error::CertExpired { not_after, .. }) => Some(not_after.as_secs()),
-        Ok(_) | Err(_) => None,
-    }
 }
 
 /// The error message for a `cert` file without a certificate.

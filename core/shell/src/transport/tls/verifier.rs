@@ -1,5 +1,6 @@
 //! Server certificate verification for outgoing connections.
 
+use super::expiry::check_dates;
 use super::rejection::blame_key;
 use super::x509;
 use rustls::client::WebPkiServerVerifier;
@@ -13,7 +14,7 @@ use rustls::{
 };
 use std::iter::once;
 use std::sync::Arc;
-use webpki::{EndEntityCert, KeyUsage, RawPublicKeyEntity};
+use webpki::RawPublicKeyEntity;
 
 /// Accepts certificates issued by a trusted CA, and certificates listed directly in `root-cas`.
 ///
@@ -129,22 +130,4 @@ impl ServerCertVerifier for Verifier {
 fn is_ca_certificate(error: &Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
     matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
-}
-
-/// Checks that `now` is within the certificate's validity period.
-///
-/// This runs webpki's verification without any CAs and inspects the error. webpki checks the dates
-/// before the issuer, so any error other than "expired" or "not valid yet" means that the dates are
-/// valid.
-fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let parsed = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    match parsed.verify_for_usage(&[], &[], &[], now, KeyUsage::server_auth(), None, None) {
-        Err(webpki::Error::CertExpired { time, not_after }) => {
-            Err(CertificateError::ExpiredContext { time, not_after })
-        }
-        Err(webpki::Error::CertNotValidYet { time, not_before }) => {
-            Err(CertificateError::NotValidYetContext { time, not_before })
-        }
-        Ok(_) | Err(_) => Ok(()),
-    }
 }
