@@ -21,8 +21,6 @@ use host_header::host_header_of;
 use http_version::HttpVersion;
 use in_process::InProcessServices;
 use inspector::InspectorSettings;
-pub(super) use items::missing_key;
-use items::unknown_key;
 pub(crate) use keys::KEYS;
 use profiles::show_proxy;
 use tcp::TcpListeners;

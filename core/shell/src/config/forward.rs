@@ -1,16 +1,16 @@
 //! The configuration of `pico forward`.
 
-use super::agent::{missing_key, tcp_endpoint};
+use super::agent::tcp_endpoint;
 use super::key::{Key, Keys};
-use super::layers::{ListenerItem, Sources};
+use super::layers::Sources;
+use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, file};
 use super::value::{address, duration, positive};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
-use crate::parse::suggest::unknown;
-use crate::parse::yaml::{Entry, LISTENERS};
+use crate::parse::yaml::LISTENERS;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::transport::wire::{ConnectRequest, DialProfile};
@@ -193,22 +193,18 @@ fn item_listener(
     item: &ListenerItem,
     errors: &mut ConfigErrors,
 ) -> Option<(EndpointId, SocketAddr)> {
-    let locate = |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
     for entry in &item.entries {
-        if !KEYS.listener.contains(&entry.name.as_str()) {
-            let why = unknown(&entry.name, KEYS.listener.iter().copied());
-            errors.add(format!("{}: {why}", item.location(entry.key)));
+        if !KEYS.is_listener_key(&entry.name) {
+            errors.add(item.unknown_key(entry, KEYS.listener));
         } else if entry.listed {
-            errors.add(locate(entry, format!("expected one value; add an item to {LISTENERS}")));
+            errors
+                .add(item.error(entry, format!("expected one value; add an item to {LISTENERS}")));
         }
     }
-    let [endpoint, addr] = ["endpoint", "addr"].map(|name| {
-        let entry = item.entries.iter().find(|entry| entry.name == name);
-        errors.take(entry.ok_or_else(|| missing_key(item, name)))
-    });
+    let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
     let (endpoint, addr) = (endpoint?, addr?);
-    let id = errors.take(tcp_endpoint(&endpoint.text).map_err(|why| locate(endpoint, why)));
-    id.zip(errors.take(local_address(&addr.text).map_err(|why| locate(addr, why))))
+    let id = item.parse(endpoint, errors, tcp_endpoint);
+    id.zip(item.parse(addr, errors, local_address))
 }
 
 /// The transport that refers to [`Forward::profile`].

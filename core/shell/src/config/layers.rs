@@ -2,6 +2,7 @@
 //! value.
 
 use super::key::{Key, Keys};
+use super::listener_item::ListenerItem;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
 use crate::parse::yaml::{self, Blank, Entry};
@@ -127,23 +128,6 @@ impl Layers {
         if !errors.0.is_empty() {
             errors.0.splice(..0, self.invisible.iter().cloned());
         }
-    }
-}
-
-/// One item of the `listeners` list in the configuration file.
-pub(super) struct ListenerItem {
-    /// The path of the configuration file.
-    pub(super) file: String,
-    /// The position at which the item starts.
-    pub(super) at: yaml::Position,
-    /// The item's keys and values.
-    pub(super) entries: Vec<Entry>,
-}
-
-impl ListenerItem {
-    /// Formats a position in the item's file as `file:line:column`.
-    pub(super) fn location(&self, at: yaml::Position) -> String {
-        format!("{}:{at}", self.file)
     }
 }
 

@@ -16,6 +16,7 @@ mod key;
 #[cfg(feature = "cli")]
 mod kind;
 mod layers;
+mod listener_item;
 mod profile;
 #[cfg(feature = "cli")]
 mod reference;

@@ -1,7 +1,7 @@
 //! Listeners that serve a local folder (`spec/folder.md`).
 
-use super::{Agent, HttpVersion, KEYS, missing_key, unknown_key};
-use crate::config::layers::ListenerItem;
+use super::{Agent, HttpVersion, KEYS};
+use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::log;
 use crate::parse::address::service;
@@ -87,23 +87,22 @@ impl Agent {
         (item, addr): (&ListenerItem, &Entry),
         errors: &mut ConfigErrors,
     ) -> Option<Listener> {
-        let locate =
-            |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
-        let mut endpoint = None;
         for entry in &item.entries {
             match entry.name.as_str() {
-                "endpoint" => endpoint = Some(entry),
-                name if !KEYS.is_listener_key(name) => errors.add(unknown_key(item, entry)),
-                name if name == "addr" || name.starts_with("access.") || entry.unset => {}
-                _ => errors.add(locate(entry, "does not apply to a folder".into())),
+                name if !KEYS.is_listener_key(name) => {
+                    errors.add(item.unknown_key(entry, KEYS.listener));
+                }
+                "endpoint" | "addr" => {}
+                name if name.starts_with("access.") || entry.unset => {}
+                _ => errors.add(item.error(entry, "does not apply to a folder")),
             }
         }
-        let folder = errors.take(Folder::parse(&addr.text).map_err(|why| locate(addr, why)));
-        let endpoint = errors.take(endpoint.ok_or_else(|| missing_key(item, "endpoint")))?;
-        let id = super::endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why));
-        let (id, folder) = (errors.take(id)?, folder?);
+        let folder = item.parse(addr, errors, Folder::parse);
+        let id = item.parse(item.require("endpoint", errors)?, errors, super::endpoint_id)?;
+        let folder = folder?;
         let mut access = self.access.clone();
-        errors.take(access.apply_listener(&item.entries).map_err(|(one, why)| locate(one, why)));
+        errors
+            .take(access.apply_listener(&item.entries).map_err(|(one, why)| item.error(one, why)));
         let rule = access.rule(&id, &mut self.users);
         let rule =
             errors.take(rule.map_err(|why| format!("{}: access.{why}", item.location(item.at))))?;

@@ -4,11 +4,11 @@ use super::health_check::ServiceHealth;
 use super::host_header::host_header_of;
 use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, tcp};
 use crate::config::ConfigErrors;
-use crate::config::layers::{Layers, ListenerItem};
+use crate::config::layers::Layers;
+use crate::config::listener_item::ListenerItem;
 use crate::config::tls::{file, name};
 use crate::config::value::flag;
 use crate::parse::address::service;
-use crate::parse::suggest::unknown;
 use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
@@ -47,11 +47,11 @@ impl Agent {
             by_tls |= tls.is_some();
             let mut access = self.access.clone();
             if let Err((entry, why)) = access.apply_listener(&item.entries) {
-                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
+                errors.add(item.error(entry, why));
             }
             errors.take(check_duplicate(item, &listener));
             self.add_health_check(&item.entries, false).unwrap_or_else(|(entry, why)| {
-                errors.add(format!("{}: {}: {why}", item.location(entry.at), entry.name));
+                errors.add(item.error(entry, why));
             });
             match access.rule(&listener.endpoint, &mut self.users) {
                 Ok(rule) => self.settings.service_rules.push(rule),
@@ -85,29 +85,23 @@ fn item_listener(
 ) -> Option<(Listener, Option<ClientTls>, HttpVersion)> {
     let (mut tls, mut http_version) = (agent.service_tls.clone(), agent.http_version);
     let mut forwarding = agent.forwarding;
-    let place = |at| item.location(at);
-    let locate = |entry: &Entry, why| format!("{}: {}: {why}", place(entry.at), entry.name);
-    let (mut endpoint, mut addr, mut host_header) = (None, None, None);
+    let mut host_header = None;
     for entry in &item.entries {
         match entry.name.as_str() {
-            "endpoint" => endpoint = Some(entry),
-            "addr" => addr = Some(entry),
             "host-header" | "protocol" | "forwarded-host" | "retry-for" if entry.unset => {}
             "forwarded-host" => {
-                errors.take(forwarding.set_host(&entry.text).map_err(|why| locate(entry, why)));
+                item.parse(entry, errors, |text| forwarding.set_host(text));
             }
             "retry-for" => {
-                let result = forwarding.set_retry_for(&entry.text);
-                errors.take(result.map_err(|why| locate(entry, why)));
+                item.parse(entry, errors, |text| forwarding.set_retry_for(text));
             }
             "host-header" => host_header = Some(entry),
-            "access.methods" | "access.paths" | "access.networks" | "access.users-file" => {}
-            "proxy-protocol" => {
-                errors.add(format!("{}: {}: {}", place(entry.at), entry.name, tcp::ONLY_TCP));
-            }
+            "endpoint" | "addr" | "access.methods" | "access.paths" | "access.networks"
+            | "access.users-file" => {}
+            "proxy-protocol" => errors.add(item.error(entry, tcp::ONLY_TCP)),
             "protocol" => match HttpVersion::parse(&entry.text) {
                 Ok(found) => http_version = found,
-                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+                Err(why) => errors.add(item.error(entry, why)),
             },
             "tls.root-cas" => drop(file(&mut tls.root_cas, &entry.text)),
             "tls.cert" => drop(file(&mut tls.cert, &entry.text)),
@@ -115,28 +109,27 @@ fn item_listener(
             "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
             "tls.insecure-skip-verify" => match flag(&entry.text) {
                 Ok(found) => tls.insecure = found,
-                Err(why) => errors.add(format!("{}: {}: {why}", place(entry.at), entry.name)),
+                Err(why) => errors.add(item.error(entry, why)),
             },
             name if ServiceHealth::has_key(name) => {}
-            _ => errors.add(unknown_key(item, entry)),
+            _ => errors.add(item.unknown_key(entry, KEYS.listener)),
         }
     }
-    let endpoint = errors.take(endpoint.ok_or_else(|| missing_key(item, "endpoint")));
-    let addr = errors.take(addr.ok_or_else(|| missing_key(item, "addr")));
+    let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
     let (endpoint, addr) = (endpoint?, addr?);
-    let id = errors.take(endpoint_id(&endpoint.text).map_err(|why| locate(endpoint, why)));
-    let service = errors
-        .take(service(&addr.text).map_err(|why| locate(addr, Folder::suggest(&addr.text, why))));
+    let id = item.parse(endpoint, errors, endpoint_id);
+    let service =
+        item.parse(addr, errors, |text| service(text).map_err(|why| Folder::suggest(text, why)));
     let host_header = host_header.map_or(agent.host_header.clone(), |entry| {
         host_header_of(&entry.text).unwrap_or_else(|why| {
             // The first configuration format (format 1) accepted any valid header value as
             // `host-header`. To keep such files working, log a warning for these values instead of
             // failing.
             if entry.text.is_empty() || !valid_value(entry.text.as_bytes()) {
-                errors.add(locate(entry, why));
+                errors.add(item.error(entry, why));
                 return HostHeader::Keep;
             }
-            agent.warnings.push(format!("{}; using the value as is", locate(entry, why)));
+            agent.warnings.push(format!("{}; using the value as is", item.error(entry, why)));
             HostHeader::Value(entry.text.clone())
         })
     });
@@ -144,17 +137,9 @@ fn item_listener(
     if let Some(entry) = item.entries.iter().find(|entry| entry.name.starts_with("tls."))
         && !secure
     {
-        errors.add(locate(entry, format!("addr {NEEDS_HTTPS}")));
+        errors.add(item.error(entry, format!("addr {NEEDS_HTTPS}")));
     }
     let listener = Listener { endpoint: id?, service, host_header };
     agent.listener_forwarding.insert(agent.settings.listeners.len(), forwarding);
     Some((listener, secure.then_some(tls), http_version))
-}
-
-pub(super) fn unknown_key(item: &ListenerItem, entry: &Entry) -> String {
-    format!("{}: {}", item.location(entry.key), unknown(&entry.name, KEYS.listener.iter().copied()))
-}
-
-pub(in crate::config) fn missing_key(item: &ListenerItem, name: &str) -> String {
-    format!("{}: this listener is missing the required key {name}", item.location(item.at))
 }

@@ -2,11 +2,10 @@
 
 use super::access::ServiceAccess;
 use super::health_check::{NOT_FOR_TCP, ServiceHealth};
-use super::{Agent, HttpVersion, endpoint_id};
-use crate::config::layers::ListenerItem;
+use super::{Agent, HttpVersion, KEYS, endpoint_id};
+use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::{place, service};
-use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::host::Wire;
@@ -86,42 +85,34 @@ impl Agent {
         item: &ListenerItem,
         errors: &mut ConfigErrors,
     ) -> Option<Listener> {
-        let locate =
-            |entry: &Entry, why| format!("{}: {}: {why}", item.location(entry.at), entry.name);
-        let (mut endpoint, mut addr, mut version) = (None, None, self.tcp.proxy_protocol);
-        let mut forwarding = self.forwarding;
+        let (mut version, mut forwarding) = (self.tcp.proxy_protocol, self.forwarding);
         for entry in &item.entries {
             match entry.name.as_str() {
-                "endpoint" => endpoint = Some(entry),
-                "addr" => addr = Some(entry),
                 "proxy-protocol" | "retry-for" if entry.unset => {}
                 "retry-for" => {
-                    let result = forwarding.set_retry_for(&entry.text);
-                    errors.take(result.map_err(|why| locate(entry, why)));
+                    item.parse(entry, errors, |text| forwarding.set_retry_for(text));
                 }
                 "proxy-protocol" => match proxy_protocol(&entry.text) {
                     Ok(found) => version = found,
-                    Err(why) => errors.add(locate(entry, why)),
+                    Err(why) => errors.add(item.error(entry, why)),
                 },
-                "protocol" | "access.networks" => {}
+                "endpoint" | "addr" | "protocol" | "access.networks" => {}
                 other if ServiceHealth::has_key(other) => {}
-                other if super::KEYS.listener.contains(&other) => {
-                    errors.add(locate(entry, ONLY_HTTP.into()));
-                }
-                _ => errors.add(super::unknown_key(item, entry)),
+                other if KEYS.is_listener_key(other) => errors.add(item.error(entry, ONLY_HTTP)),
+                _ => errors.add(item.unknown_key(entry, KEYS.listener)),
             }
         }
-        let endpoint = errors.take(endpoint.ok_or_else(|| super::missing_key(item, "endpoint")));
-        let addr = errors.take(addr.ok_or_else(|| super::missing_key(item, "addr")));
+        let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
         let (endpoint, addr) = (endpoint?, addr?);
-        let id = errors.take(tcp_endpoint(&endpoint.text).map_err(|why| locate(endpoint, why)));
-        let service = errors.take(tcp_service(&addr.text).map_err(|why| locate(addr, why)));
+        let id = item.parse(endpoint, errors, tcp_endpoint);
+        let service = item.parse(addr, errors, tcp_service);
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
-        errors.take(access.apply_listener(&item.entries).map_err(|(one, why)| locate(one, why)));
+        errors
+            .take(access.apply_listener(&item.entries).map_err(|(one, why)| item.error(one, why)));
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
         errors.take(
-            self.add_health_check(&item.entries, true).map_err(|(one, why)| locate(one, why)),
+            self.add_health_check(&item.entries, true).map_err(|(one, why)| item.error(one, why)),
         );
         let added = self.serve_tcp(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.

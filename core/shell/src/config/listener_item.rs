@@ -1,0 +1,54 @@
+//! The items of the `listeners` list in a configuration file, and the errors that refer to them.
+
+use super::ConfigErrors;
+use crate::parse::suggest::unknown;
+use crate::parse::yaml::{Entry, Position};
+use std::fmt::Display;
+
+/// One item of the `listeners` list in the configuration file.
+pub(super) struct ListenerItem {
+    /// The path of the configuration file.
+    pub(super) file: String,
+    /// The position at which the item starts.
+    pub(super) at: Position,
+    /// The item's keys and values.
+    pub(super) entries: Vec<Entry>,
+}
+
+impl ListenerItem {
+    /// Returns the entry of a required key, or reports that the key is missing.
+    pub(super) fn require(&self, name: &str, errors: &mut ConfigErrors) -> Option<&Entry> {
+        let entry = self.entries.iter().rfind(|entry| entry.name == name);
+        let place = self.location(self.at);
+        errors.take(
+            entry.ok_or_else(|| {
+                format!("{place}: this listener is missing the required key {name}")
+            }),
+        )
+    }
+
+    /// Parses the value of an entry, or reports why the value is invalid.
+    pub(super) fn parse<T>(
+        &self,
+        entry: &Entry,
+        errors: &mut ConfigErrors,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        errors.take(parse(&entry.text).map_err(|why| self.error(entry, why)))
+    }
+
+    /// Formats an error about the value of an entry.
+    pub(super) fn error(&self, entry: &Entry, why: impl Display) -> String {
+        format!("{}: {}: {why}", self.location(entry.at), entry.name)
+    }
+
+    /// Formats the error for an entry whose key is not among the `known` keys.
+    pub(super) fn unknown_key(&self, entry: &Entry, known: &[&'static str]) -> String {
+        format!("{}: {}", self.location(entry.key), unknown(&entry.name, known.iter().copied()))
+    }
+
+    /// Formats a position in the item's file as `file:line:column`.
+    pub(super) fn location(&self, at: Position) -> String {
+        format!("{}:{at}", self.file)
+    }
+}
