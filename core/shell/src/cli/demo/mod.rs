@@ -68,7 +68,7 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
         log::flush();
         P::block_on(process::signal::<P>())??;
     }
-    setup.stop()?;
+    setup.stop::<P>()?;
     if wrong == 0 {
         Ok(())
     } else {

@@ -4,17 +4,15 @@ use super::grpc::Grpc;
 use super::service::Service;
 use super::tcp::{self, Forwarder};
 use crate::driver::Notes;
-use crate::driver::mail::Post;
 use crate::driver::process::MachineThread;
 use crate::embed::load_balancer::{Backend, BalancerThread};
-use crate::run::{Failure, agent, server};
+use crate::run::{Failure, agent};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
-use crate::{config, log};
+use crate::{config, embed, log};
 use pico_core::agent::HostHeader;
 use pico_core::host::{App, Port};
-use pico_core::internal::server::{Message, ToNode};
 use pico_core::note::Note;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -44,7 +42,7 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) backend: Backend,
     gossip: SocketAddr,
-    post: Post<Message>,
+    handle: embed::Node,
 }
 
 /// A running agent.
@@ -64,17 +62,14 @@ impl Setup {
     pub(super) fn build<P: Platform>() -> Result<Self, Failure> {
         let (web, web_service) = serve::<P, Service>("demo-service")?;
         let (grpc, grpc_service) = serve::<P, Grpc>("demo-grpc")?;
-        let mut threads = Vec::new();
         let mut nodes: Vec<Node> = Vec::new();
         for at in 1..=NODES {
-            let (node, thread) = Node::start::<P>(at, nodes.first().map(|node| node.gossip))?;
-            nodes.push(node);
-            threads.push(thread);
+            nodes.push(P::block_on(Node::start::<P>(at, nodes.first().map(|node| node.gossip)))??);
         }
         let (proxy, upstream) = (listen::bind(any())?, listen::bind(any())?);
         let backends = nodes.iter().map(|node| node.backend).collect();
         let balancer = BalancerThread::start::<P>(proxy, upstream, backends)?;
-        let mut agents = Vec::new();
+        let (mut agents, mut threads) = (Vec::new(), Vec::new());
         for (name, endpoint, tunnels) in AGENTS {
             let service = match endpoint {
                 "grpc" => grpc,
@@ -121,16 +116,16 @@ impl Setup {
 
     /// Kills a node as a crash would, without notifying its peers.
     pub(super) fn kill(&mut self, name: &str) {
-        self.nodes.extract_if(.., |node| node.name == name).for_each(|node| node.post.cut());
+        self.nodes.extract_if(.., |node| node.name == name).for_each(|mut node| node.handle.kill());
     }
 
     /// Shuts down all components gracefully.
-    pub(super) fn stop(self) -> Result<(), Failure> {
+    pub(super) fn stop<P: Platform>(self) -> Result<(), Failure> {
         for agent in &self.agents {
             agent.leave();
         }
         for node in &self.nodes {
-            node.post.to_node(ToNode::Drain);
+            node.handle.drain();
         }
         let mut result = self.forwarder.stop().map_err(Failure::from);
         for service in self.services {
@@ -141,43 +136,30 @@ impl Setup {
             let broken = |_| Err(io::Error::other("a thread panicked").into());
             result = result.and(thread.join().unwrap_or_else(broken));
         }
+        for node in &self.nodes {
+            let stopped = P::block_on(node.handle.stopped())?.map_err(io::Error::from);
+            result = result.and(stopped.map_err(Failure::from));
+        }
         result.and(Ok(self.balancer.stop()?))
     }
 }
 
 impl Node {
     /// Starts a node with two workers that joins the node at `join`, and waits until it is ready.
-    fn start<P: Platform>(
-        number: usize,
-        join: Option<SocketAddr>,
-    ) -> Result<(Self, Thread), Failure> {
+    async fn start<P: Platform>(number: usize, join: Option<SocketAddr>) -> io::Result<Self> {
         let name = format!("node-{number}");
-        let mut settings = config::Server::default();
-        (settings.proxy, settings.upstream) = (any(), any());
-        (settings.admin, settings.gossip) = (any(), any());
-        settings.workers = 2;
-        settings.join = join.iter().map(|at| (at.ip().to_string(), at.port())).collect();
-        (settings.named, settings.node.node_id) = (true, name.clone());
-        settings.node.drain_delay = Duration::ZERO;
-        let (sender, ready) = channel();
-        let log = log::events();
-        let notes: Notes = Arc::new(move |note| {
-            if matches!(note, Note::Joined { .. }) {
-                // The receiver is dropped after the first `Joined` event, so ignore send errors.
-                let _ = sender.send(());
-            }
-            log(note);
-        });
-        let plan = server::Plan::bind(settings, notes)?;
-        let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
-        let (proxy, upstream, admin, gossip) = (proxy?, upstream?, admin?, gossip?);
-        let backend = Backend { proxy, upstream, admin };
-        let post = plan.mailboxes();
-        let thread = start(&format!("demo-{name}"), || Ok(plan.run::<P>(false)?))?;
-        ready
-            .recv_timeout(TIMEOUT)
-            .map_err(|_| io::Error::other(format!("{name} did not become ready")))?;
-        Ok((Self { name, backend, gossip, post }, thread))
+        let mut settings = vec![
+            ("cluster.node-id".into(), name.clone()),
+            ("workers".into(), "2".into()),
+            ("drain-delay".into(), "0s".into()),
+        ];
+        let ports = ["proxy", "upstream", "admin", "gossip"];
+        settings.extend(ports.map(|port| (format!("{port}.bind-addr"), any().to_string())));
+        settings.extend(join.map(|seed| ("cluster.join".into(), seed.to_string())));
+        let handle = embed::Node::start::<P>(None, settings).await?;
+        handle.ready().await?;
+        let [proxy, upstream, admin, gossip] = handle.addresses;
+        Ok(Self { name, backend: Backend { proxy, upstream, admin }, gossip, handle })
     }
 }
 
@@ -211,7 +193,8 @@ impl Agent {
         });
         let plan = agent::Plan::new(settings, notes)?;
         let drain = Box::new(plan.drain());
-        let thread = start(name, move || plan.run::<P>(false).map(|_| ()))?;
+        let run = move || plan.run::<P>(false).map(|_| ());
+        let thread = thread::Builder::new().name(name.into()).spawn(run)?;
         Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: events, drain }, thread))
     }
 
@@ -264,13 +247,6 @@ pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static
     Ok((at, MachineThread::start::<P, _>(name, ports, Wires::plain(), |_| S::default())?))
 }
 
-fn start(
-    name: &str,
-    run: impl FnOnce() -> Result<(), Failure> + Send + 'static,
-) -> io::Result<Thread> {
-    thread::Builder::new().name(name.into()).spawn(run)
-}
-
 /// Returns a loopback address with port 0, so that the operating system picks a free port.
 fn any() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, 0).into()
@@ -288,5 +264,5 @@ const AGENTS: [(&str, &str, usize); 5] = [
     ("agent-5", tcp::ENDPOINT, 1),
 ];
 
-/// Timeout for a node or tunnel to start, with a wide margin for busy machines.
+/// Timeout for a tunnel to open or close, with a wide margin for busy machines.
 const TIMEOUT: Duration = Duration::from_secs(20);
