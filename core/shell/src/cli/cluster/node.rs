@@ -1,7 +1,7 @@
 //! One node of a local cluster: its child process and its last known state.
 
 use crate::config::Cluster;
-use crate::embed::load_balancer::Backend;
+use crate::embed::load_balancer::{Backend, PROBE_READY, PROBE_REQUEST};
 use crate::sys::listen;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
@@ -285,10 +285,10 @@ fn check_ready(admin: SocketAddr) -> &'static str {
     let ask = || -> io::Result<bool> {
         let mut stream = TcpStream::connect_timeout(&admin, READY_TIMEOUT)?;
         stream.set_read_timeout(Some(READY_TIMEOUT))?;
-        stream.write_all(b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n")?;
-        let mut line = [0; 13];
-        stream.read_exact(&mut line)?;
-        Ok(line.starts_with(b"HTTP/1.1 200 "))
+        stream.write_all(PROBE_REQUEST)?;
+        let mut start = [0; PROBE_READY.len()];
+        stream.read_exact(&mut start)?;
+        Ok(start == PROBE_READY)
     };
     match ask() {
         Ok(true) => "ready",

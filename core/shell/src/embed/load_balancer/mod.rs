@@ -208,3 +208,9 @@ const BUFFER_MAX: usize = 64 * 1024;
 /// Maximum number of connections, counting both sides and the probes. In practice the file
 /// descriptor limit is reached first.
 const CONNS_MAX: usize = 1 << 17;
+
+/// The request of a readiness probe, for a node's admin port.
+pub(crate) const PROBE_REQUEST: &[u8] =
+    b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+/// The start of the response if the node is ready.
+pub(crate) const PROBE_READY: &[u8] = b"HTTP/1.1 200 ";

@@ -1,6 +1,6 @@
 //! Connection handling of the load balancer: relaying bytes and running readiness probes.
 
-use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX};
+use super::{Backend, Balancer, CONNECT_TIMEOUT, CONNS_MAX, PROBE_READY, PROBE_REQUEST};
 use pico_core::Outbox;
 use pico_core::host::{App as _, Held, Port, Raw};
 use pico_core::id::ConnId;
@@ -112,7 +112,7 @@ impl Balancer {
                 // the rest.
                 answer.extend_from_slice(bytes);
                 if answer.contains(&b'\n') {
-                    let (node, ready) = (*node, answer.starts_with(b"HTTP/1.1 200 "));
+                    let (node, ready) = (*node, answer.starts_with(PROBE_READY));
                     end.own = Kind::Probe { node, answer: None };
                     self.set_ready(node, ready);
                 }
@@ -190,5 +190,3 @@ impl Balancer {
         }
     }
 }
-
-const PROBE_REQUEST: &[u8] = b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
