@@ -125,10 +125,11 @@ const FORWARDING_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "f
 const CROSS_SITE: &str = "the inspector does not accept requests from other sites";
 
 /// The path, content type and content of each part of the page.
-const FILES: [(&str, &str, &str); 5] = [
+const FILES: [(&str, &str, &str); 6] = [
     ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
     ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
     ("/app.js", "text/javascript; charset=utf-8", include_str!("page/app.js")),
+    ("/format.js", "text/javascript; charset=utf-8", include_str!("../admin/page/format.js")),
     ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
     (
         "/style.css",

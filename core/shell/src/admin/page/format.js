@@ -1,4 +1,5 @@
-// Formats numbers and times for people. Missing values become a dash.
+// Formats numbers and times for people. Missing values become a dash. The inspector also serves
+// this module, so it must not import another.
 
 export const NONE = "–";
 
@@ -24,8 +25,8 @@ export const millis = orNone((ms) =>
   ms >= 1000 ? `${rounded(ms / 1000)} s` : `${ms >= 10 ? Math.round(ms) : Number(ms.toFixed(ms >= 1 ? 1 : 2))} ms`);
 
 export const bytes = orNone((value) => {
-  const power = Math.min(4, Math.floor(Math.log10(Math.max(1, value)) / 3));
-  return `${rounded(value / 1000 ** power)} ${["B", "kB", "MB", "GB", "TB"][power]}`;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  return `${(value / 1024 ** power).toFixed(power ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 });
 
 export const duration = orNone((seconds) => {

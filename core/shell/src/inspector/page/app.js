@@ -1,6 +1,7 @@
 // Keeps the list and the selected request up to date, and handles the user's actions.
 
-import { count, detailView, el, indentJson, rowView, sentence, size } from "/view.js";
+import { bytes as size, plural, sentence } from "/format.js";
+import { detailView, el, indentJson, rowView } from "/view.js";
 
 const $ = (selector) => document.querySelector(selector);
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -104,7 +105,7 @@ function showList({ requests, total, bytes, missed, more }, isFiltered) {
   $("#more").hidden = !more || state.limit >= 1000;
   const listed = requests.length < total ? `${requests.length} of ` : "";
   const lost = missed ? ` · ${missed} not captured under load` : "";
-  $("#totals").textContent = `${listed}${count(total, "request")} · ${size(bytes)} in memory${lost}`;
+  $("#totals").textContent = `${listed}${plural(total, "request")} · ${size(bytes)} in memory${lost}`;
 }
 
 function markSelected() {

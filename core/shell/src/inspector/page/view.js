@@ -1,5 +1,7 @@
 // Builds the elements that show a request. Captured content only ever becomes a text node.
 
+import { bytes as size, duration, millis, sentence, timeOfDay } from "/format.js";
+
 // How much of a body is shown before the user asks for all of it.
 const PREVIEW_CHARS = 50_000;
 const PREVIEW_BYTES = 2048;
@@ -15,20 +17,7 @@ const span = (className, ...children) => el("span", { className }, children);
 const button = (id, label, properties) => el("button", { id, ...properties }, label);
 const notice = (tone, text) => el("p", { className: `notice ${tone}` }, text);
 
-export const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
-export const count = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
-
-export function size(bytes) {
-  const unit = Math.min(3, Math.floor(Math.log2(bytes || 1) / 10));
-  return `${(bytes / 1024 ** unit).toFixed(unit ? 1 : 0)} ${["B", "KiB", "MiB", "GiB"][unit]}`;
-}
-
-function duration(us) {
-  if (us < 1e6) return `${(us / 1000).toFixed(us < 1e4 ? 1 : 0)} ms`;
-  return us < 6e7 ? `${(us / 1e6).toFixed(1)} s` : `${(us / 6e7).toFixed(1)} min`;
-}
-
-const timeOfDay = (ms) => new Date(ms).toLocaleTimeString([], { hourCycle: "h23" });
+const micros = (us) => (us < 6e7 ? millis(us / 1000) : duration(us / 1e6));
 
 // Marks placeholders, and makes visible the control characters that could hide or reorder text.
 function text(content) {
@@ -64,7 +53,7 @@ export function rowView(request, withEndpoint) {
     span("line mono", el("b", {}, method.slice(0, 16)), " ", text(target.slice(0, 300))),
     statusBadge(request),
     span("facts soft", facts.filter(Boolean).join(" · ")),
-    span("took soft", took_us === null ? "in flight" : duration(took_us)),
+    span("took soft", took_us === null ? "in flight" : micros(took_us)),
   ];
 }
 
@@ -104,7 +93,7 @@ function facts({ id, time_ms, client, endpoint, service, http, replay_of, grpc_s
 
 function timing({ request_us, response_us, took_us }) {
   if (took_us === null) {
-    const response = response_us === null ? "waiting for the response" : `responded after ${duration(response_us)}`;
+    const response = response_us === null ? "waiting for the response" : `responded after ${micros(response_us)}`;
     return el("p", { className: "soft" }, `In flight, ${response}.`);
   }
   const responded = response_us ?? took_us;
@@ -117,10 +106,10 @@ function timing({ request_us, response_us, took_us }) {
   });
   const legend = phases
     .filter(([, , us]) => us > 0)
-    .map(([name, label, us]) => span("soft", el("i", { className: name }), `${label} ${duration(us)}`));
+    .map(([name, label, us]) => span("soft", el("i", { className: name }), `${label} ${micros(us)}`));
   return el("div", { className: "timing" },
     el("div", { className: "bars" }, bars),
-    el("div", { className: "legend" }, legend, el("b", {}, `Total ${duration(took_us)}`)));
+    el("div", { className: "legend" }, legend, el("b", {}, `Total ${micros(took_us)}`)));
 }
 
 function panel(request, view) {
