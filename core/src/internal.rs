@@ -10,7 +10,7 @@ pub mod acme {
 
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
-    pub use crate::agent::admin::{AdminOptions, AdminPort, Client};
+    pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::in_process::InProcess;
     pub use crate::agent::machine::Agent;

@@ -6,7 +6,6 @@ use crate::head::RequestHead;
 use crate::host::{Action, Address, App, Input, Io};
 use crate::http1::server as http1;
 use crate::id::{ConnId, WorkerId};
-use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::server::admit::host;
 use crate::server::answer::{self, Reply};
@@ -27,7 +26,6 @@ use http::Method;
 pub struct AdminPort {
     io: Io<Self>,
     options: AdminOptions,
-    limits: Arc<Limits>,
     workers: Vec<Worker>,
 }
 
@@ -72,20 +70,7 @@ impl AdminPort {
     /// Creates the state machine.
     pub fn new(options: AdminOptions) -> Self {
         let workers = alloc::vec![Worker::default(); options.workers.into()];
-        Self { io: Io::default(), options, limits: Arc::default(), workers }
-    }
-
-    /// Accepts a connection. At the limit, it replaces the least recently used connection, so that
-    /// idle connections cannot lock out probes.
-    fn accept(&mut self, conn: ConnId) {
-        if self.io.conns.len() >= CONNECTIONS_MAX
-            && let Some((oldest, _)) = self.io.conns.iter().min_by_key(|(_, held)| held.active)
-        {
-            self.close(oldest);
-        }
-        let now = self.io.clock.now();
-        let http = http1::Machine::new(now, Arc::clone(&self.limits));
-        self.io.accept(conn, http, Client { active: now, waiting: None });
+        Self { io: Io::default(), options, workers }
     }
 
     fn on_request(&mut self, conn: ConnId, head: &RequestHead) {
@@ -180,7 +165,8 @@ impl App for AdminPort {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            self.accept(conn);
+            let client = Client { active: self.io.clock.now(), waiting: None };
+            accept_http(self, conn, client, |client| client.active);
         } else if let Input::Letter(Message::Drain) = input {
             self.io.actions.push_back(Action::Done);
         } else if let Input::Letter(Message::Status(id, status)) = input
@@ -220,7 +206,24 @@ impl App for AdminPort {
     }
 }
 
-/// The maximum number of connections to the admin port.
+/// Accepts an HTTP/1 connection on one of an agent's local ports. At the limit, it replaces the
+/// least recently `active` connection, so that idle connections cannot lock out other clients.
+pub fn accept_http<A: App<Machine = http1::Machine>>(
+    app: &mut A,
+    conn: ConnId,
+    client: A::Own,
+    active: fn(&A::Own) -> Instant,
+) {
+    if app.io().conns.len() >= CONNECTIONS_MAX
+        && let Some((oldest, _)) = app.io().conns.iter().min_by_key(|(_, held)| active(held))
+    {
+        app.close(oldest);
+    }
+    let http = http1::Machine::new(app.io().clock.now(), Arc::default());
+    app.io_mut().accept(conn, http, client);
+}
+
+/// The maximum number of connections to the admin port, and to the inspector.
 const CONNECTIONS_MAX: usize = 64;
 /// How long a request waits for the status of the workers.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,33 +16,27 @@ mod store;
 
 use crate::config::{Agent, Refusal};
 use crate::driver::Wiring;
-use crate::driver::mail::Post;
 use crate::driver::process::Threads;
 use crate::log;
 use crate::run::agent::Plan;
+use crate::run::agent_admin::Running;
 use crate::run::exposed::{self, USUAL_PORTS};
 use crate::run::server::bind;
 use crate::sys::clock::Clock;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use pico_core::host::Port;
-use pico_core::internal::agent::{ListenerOptions, Message};
+use pico_core::internal::agent::ListenerOptions;
 use pico_core::internal::host::Recipient;
 use server::{Options, Server};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::{io, mem};
 
 /// An inspector whose port is bound.
 pub(crate) struct Bound {
     listener: TcpListener,
     address: SocketAddr,
     options: Options,
-}
-
-/// An inspector that serves requests until this value is dropped.
-pub(crate) struct Running {
-    post: Post<Message>,
-    threads: Threads<()>,
 }
 
 impl Bound {
@@ -87,8 +81,8 @@ impl Bound {
         log::inspector_listening(self.address, &self.url());
         let (post, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
-        let wiring =
-            Wiring { ports, ..Wiring::plain(plan.clock(), &post, Recipient::Inspector.address()) };
+        let address = Recipient::Inspector.address();
+        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &post, address) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>(
             "pico-inspector".into(),
@@ -96,14 +90,6 @@ impl Bound {
             move || Server::new(options),
             |_| (),
         )?;
-        Ok(Running { post, threads })
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.post.send(Recipient::Inspector.address(), Message::Drain);
-        // The workers determine the agent's result, so ignore a failure of this thread.
-        let _ = mem::take(&mut self.threads).join();
+        Ok(Running { post, address, threads })
     }
 }

@@ -6,15 +6,14 @@ use super::route::{Route, route};
 use super::store::{Entry, Store};
 use super::{edit, json};
 use http::{Method, StatusCode};
+use pico_core::Instant;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, Address, App, Input, Io};
 use pico_core::http1::server as http1;
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::agent::Message;
+use pico_core::internal::agent::{Message, accept_http};
 use pico_core::internal::capture::{Batch, ReplayIds};
-use pico_core::{Instant, Limits};
 use std::mem;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The state machine of the request inspector. It finishes on [`Message::Drain`].
@@ -22,7 +21,6 @@ use std::time::Duration;
 pub struct Server {
     io: Io<Self>,
     options: Options,
-    limits: Arc<Limits>,
     store: Store,
     /// The start time, by which clients can detect a restart.
     started_ms: u64,
@@ -73,23 +71,10 @@ impl Server {
         Self {
             io: Io::default(),
             options,
-            limits: Arc::default(),
             store: Store::new(options.store_bytes, options.body_bytes),
             started_ms: (options.unix_ms)(),
             check_due: None,
         }
-    }
-
-    /// Accepts a connection. At the limit, it replaces the least recently used connection.
-    fn accept(&mut self, conn: ConnId) {
-        if self.io.conns.len() >= CONNECTIONS_MAX
-            && let Some((oldest, _)) = self.io.conns.iter().min_by_key(|(_, held)| held.active)
-        {
-            self.close(oldest);
-        }
-        let now = self.io.clock.now();
-        let http = http1::Machine::new(now, Arc::clone(&self.limits));
-        self.io.accept(conn, http, Client { active: now, is_head: false, state: State::Idle });
     }
 
     fn on_batch(&mut self, worker: WorkerId, batch: Batch) {
@@ -267,7 +252,8 @@ impl App for Server {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            self.accept(conn);
+            let client = Client { active: self.io.clock.now(), is_head: false, state: State::Idle };
+            accept_http(self, conn, client, |client| client.active);
         } else if let Input::Letter(Message::Captured(worker, batch)) = input {
             self.on_batch(worker, *batch);
         } else if let Input::Letter(Message::ReplayRefused(id)) = input {
@@ -309,8 +295,6 @@ impl App for Server {
     }
 }
 
-/// The maximum number of connections to the inspector.
-const CONNECTIONS_MAX: usize = 64;
 /// How long a request waits for a change or for the end of a replay.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 /// How long after a batch the waiting requests are checked, so that one check covers many batches.

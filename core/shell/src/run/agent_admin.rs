@@ -22,10 +22,12 @@ pub(super) struct Bound {
     hosts: Option<Vec<String>>,
 }
 
-/// An admin port that serves requests until this value is dropped.
-pub(super) struct Running {
-    post: Post<Message>,
-    threads: Threads<()>,
+/// The thread of an admin port or an inspector, which serves requests until this value is dropped.
+pub(crate) struct Running {
+    pub(crate) post: Post<Message>,
+    /// The address of the thread's state machine.
+    pub(crate) address: Address,
+    pub(crate) threads: Threads<()>,
 }
 
 impl Bound {
@@ -52,13 +54,13 @@ impl Bound {
         let wiring = Wiring { ports, ..Wiring::plain(clock, post, Address::Node) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>("pico-admin".into(), wiring, || AdminPort::new(options), |_| ())?;
-        Ok(Running { post: post.clone(), threads })
+        Ok(Running { post: post.clone(), address: Address::Node, threads })
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.post.send(Address::Node, Message::Drain);
+        self.post.send(self.address, Message::Drain);
         // The workers determine the agent's result, so ignore a failure of this thread.
         let _ = mem::take(&mut self.threads).join();
     }

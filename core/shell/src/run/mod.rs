@@ -2,7 +2,7 @@
 
 mod acme;
 pub mod agent;
-mod agent_admin;
+pub(crate) mod agent_admin;
 pub(crate) mod agent_reload;
 mod dispatch;
 pub(crate) mod exposed;
