@@ -1,5 +1,7 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
+pub use crate::backoff::Backoff;
+
 /// The ACME client.
 pub mod acme {
     pub use crate::acme::{

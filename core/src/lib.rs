@@ -302,6 +302,7 @@ mod acme;
 pub mod agent;
 #[doc(hidden)]
 pub mod auth;
+mod backoff;
 mod call;
 mod challenges;
 mod client_hello;

@@ -6,6 +6,7 @@ use super::message::{Action, Challenge, Counters, Event, Input, Status};
 use super::options::{Method, Options, Wanted};
 use super::store::{Certificate, Change};
 use super::task::{Outcome, Task};
+use crate::backoff::Backoff;
 use crate::machine::Machine;
 use crate::seed::Seed;
 use crate::time::Instant;
@@ -18,8 +19,7 @@ use core::fmt;
 use core::time::Duration;
 
 /// The exponential backoff of a node that cannot work with the CA.
-const BACKOFF_MIN: Duration = Duration::from_secs(2);
-const BACKOFF_MAX: Duration = Duration::from_mins(15);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));
 /// How long a new node waits for its cluster. The cluster probably has the certificates, and the
 /// CA's validations would reach nodes that do not know this node's challenges.
 const JOIN_WAIT: Duration = Duration::from_mins(5);
@@ -203,8 +203,7 @@ impl Manager {
         match &outcome {
             Outcome::Yielded => {}
             Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) if failure.is_local() => {
-                let backoff = BACKOFF_MIN * (1 << self.failures.min(16));
-                self.backoff_until = self.local.clock.now() + backoff.min(BACKOFF_MAX);
+                self.backoff_until = self.local.clock.now() + BACKOFF.delay(self.failures);
                 self.failures = self.failures.saturating_add(1);
             }
             Outcome::Issued

@@ -10,6 +10,7 @@ use super::objects::{self, Problem, State, Url};
 use super::options::{Method, Wanted};
 use super::session::{Context, Progress, Session};
 use super::store::{Account, Key, OpenOrder};
+use crate::backoff::Backoff;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
@@ -18,6 +19,9 @@ use serde_json::{Map, Value, json};
 /// Polls after which the order is left for later, so that other names get their turn. They take
 /// about three minutes.
 const POLLS_MAX: u32 = 40;
+/// The delay between polls of an order.
+const POLL_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(150), Duration::from_millis(4_800));
 /// The longest `Retry-After`, in seconds, that is spent waiting inside an order.
 const POLL_WAIT_MAX: u64 = 60;
 const TOKEN_MAX: usize = 256;
@@ -274,7 +278,7 @@ impl Order {
         stage: Stage,
         response: &Response,
     ) -> Result<Next, Failure> {
-        let backoff = Duration::from_millis(150 << self.polls.min(5));
+        let backoff = POLL_BACKOFF.delay(self.polls);
         self.count_poll()?;
         let retry_after = response.retry_after(cx.now);
         if retry_after > Some(POLL_WAIT_MAX) {

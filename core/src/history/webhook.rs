@@ -10,6 +10,7 @@ use super::schedule::Schedule;
 use super::store::{Now, Store, Urgency};
 use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
+use crate::backoff::Backoff;
 use crate::event::Event;
 use crate::routing::EndpointId;
 use crate::time::Instant;
@@ -181,9 +182,8 @@ impl Webhook {
                 cx.actions.push_back(Action::Event(Event::WebhookAbandoned { endpoint, id }));
                 (progress, watch.failures) = (Some(Progress::Done), 0);
             } else if watch.failures > 0 {
-                watch.retry =
-                    now + (BACKOFF_MIN * (1 << (watch.failures - 1).min(16))).min(BACKOFF_MAX);
-                self.paused_until = self.paused_until.max(now + BACKOFF_MIN);
+                watch.retry = now + BACKOFF.delay(watch.failures - 1);
+                self.paused_until = self.paused_until.max(now + BACKOFF.delay(0));
             }
         }
         let notice = progress.map(|progress| notice.sent(progress, cx.now.unix));
@@ -320,7 +320,6 @@ const HEALING_TIME: Duration = Duration::from_secs(30);
 const REASON_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time between the reviews of 1,000 endpoints by a new sender.
 const TAKEOVER_STEP: Duration = Duration::from_millis(50);
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_mins(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5));
 /// The number of failed attempts after which an event is abandoned. They take about a day.
 const ATTEMPTS_MAX: u32 = 300;

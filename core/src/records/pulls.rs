@@ -1,6 +1,7 @@
 //! Decides when to pull changes, and from which peers.
 
 use super::wire::{Page, Request, Summary};
+use crate::backoff::Backoff;
 use crate::id::Boot;
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -132,8 +133,7 @@ impl Pulls {
                 }
             }
             (Some(peer), None) => {
-                let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(peer.failures));
-                peer.retry_at = Some(now + backoff.min(RETRY_MAX));
+                peer.retry_at = Some(now + BACKOFF.delay(peer.failures));
                 peer.has_more = false;
                 peer.failures = peer.failures.saturating_add(1);
             }
@@ -201,8 +201,7 @@ pub const PULLS_MAX: usize = 3;
 const DIGESTS_MAX: usize = 256;
 /// How long a request may take before another peer with the same records is asked too.
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
-/// The delay after a failed request. It doubles with each further failure, up to `RETRY_MAX`.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+/// The delay after a failed request.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The delay before all records are pulled again. It is long because the transfer can be large.
 const RESTART_DELAY: Duration = Duration::from_mins(10);

@@ -2,6 +2,7 @@
 
 use super::record::Record;
 use super::set::Set;
+use crate::backoff::Backoff;
 use crate::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -67,8 +68,7 @@ impl Storage {
         if success {
             (self.durable, self.failures) = (self.sent, 0);
         } else {
-            let backoff = RETRY_MIN.saturating_mul(2_u32.saturating_pow(self.failures));
-            self.retry_at = Some(now + backoff.min(RETRY_MAX));
+            self.retry_at = Some(now + BACKOFF.delay(self.failures));
             self.failures = self.failures.saturating_add(1);
         }
         self.sent
@@ -101,6 +101,5 @@ impl Storage {
 /// The cost of obsolete records that is tolerated in any case, so that a small file is not
 /// rewritten often.
 const COMPACTION_SLACK: usize = 1 << 20;
-/// The delay after a failed write. It doubles with each further failure, up to `RETRY_MAX`.
-const RETRY_MIN: Duration = Duration::from_secs(1);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The delay after a failed write.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));

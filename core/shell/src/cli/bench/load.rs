@@ -13,6 +13,7 @@ use pico_core::host::{Action, App, Fault, Input, Io, Wire};
 use pico_core::http1::client as http1;
 use pico_core::http2::StreamId;
 use pico_core::id::ConnId;
+use pico_core::internal::Backoff;
 use pico_core::{Instant, Limits, Reason};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -286,7 +287,7 @@ impl Load {
         let rounds = self.consecutive_failures / self.share.connections.max(1);
         self.consecutive_failures += 1;
         let rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
-        self.replace(id, RETRY.saturating_mul(2_u32.saturating_pow(rounds)).min(RETRY_MAX));
+        self.replace(id, BACKOFF.delay(rounds));
     }
 
     fn send(&mut self, now: Instant) {
@@ -485,10 +486,8 @@ impl App for Load {
 const DIALS_MAX: usize = 128;
 /// Maximum time to wait for the initial connections before sending starts.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);
-/// Initial backoff after a failed connection attempt.
-const RETRY: Duration = Duration::from_millis(100);
-/// Maximum backoff between connection attempts.
-const RETRY_MAX: Duration = Duration::from_secs(2);
+/// The delay after a failed connection attempt.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Interval between a worker's reports.
 const REPORT: Duration = Duration::from_millis(250);
 /// Flow-control credit for each response, in bytes.
