@@ -5,9 +5,8 @@
 
 pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
-pub use crate::server::status::ShortcutKind;
 
-use crate::host::Fault;
+use crate::fault::Fault;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::collections::VecDeque;
@@ -176,6 +175,26 @@ pub struct Shortcut {
     pub node: String,
     /// Whether the shortcut is direct or spliced.
     pub kind: ShortcutKind,
+}
+
+/// How a shortcut (an agent's extra tunnel to an entry node) reaches this node: directly, or
+/// relayed by another node. See `spec/shortcuts.md`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ShortcutKind {
+    /// The agent is connected directly to this node.
+    Direct,
+    /// Another node relays the agent's connection to this node without parsing it.
+    Spliced,
+}
+
+impl ShortcutKind {
+    /// Returns the name used in the status API.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Direct => "direct",
+            Self::Spliced => "spliced",
+        }
+    }
 }
 
 /// The events of a host that its driver has not polled yet.

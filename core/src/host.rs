@@ -8,12 +8,13 @@ mod app;
 mod notice;
 pub(crate) mod recipient;
 
+pub use crate::fault::Fault;
 pub use app::{App, Held, Io, Protocol, Raw};
 pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
 
 use crate::id::{AskId, ConnId};
 use crate::machine::Machine;
-use crate::note::{Note, ProxyError, TlsError};
+use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::wall::Wall;
 use alloc::collections::VecDeque;
@@ -387,40 +388,6 @@ pub enum Address {
     Worker(crate::id::WorkerId),
     /// The token verifier, which exists only if a port requires tokens.
     Verifier,
-}
-
-/// An I/O error from a socket or a DNS lookup, reduced to the cases that state machines
-/// distinguish.
-#[doc(alias = "IoError")]
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
-pub enum Fault {
-    /// The connection was refused: nothing is listening at the address.
-    #[error("connection refused")]
-    Refused,
-    /// The peer reset the connection.
-    #[error("connection reset")]
-    Reset,
-    /// The operation timed out.
-    #[error("timed out")]
-    TimedOut,
-    /// There is no route to the host or network.
-    #[error("host unreachable")]
-    Unreachable,
-    /// The DNS lookup found no address for the name.
-    #[error("no such host")]
-    NoSuchHost,
-    /// The TLS handshake or session failed.
-    #[error("TLS failed: {0}")]
-    Tls(TlsError),
-    /// The proxy did not establish a connection to the destination.
-    #[error("{0}")]
-    Proxy(ProxyError),
-    /// The process or the system ran out of file descriptors or memory.
-    #[error("out of file descriptors or memory")]
-    Exhausted,
-    /// Any other I/O error.
-    #[error("I/O error")]
-    Other,
 }
 
 /// The number of connections that hosts and drivers process in one batch. The state of this many

@@ -113,8 +113,8 @@ pub mod tcp {
 /// The revocations that a node enforces.
 pub mod revocations {
     pub use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
+    pub use crate::auth::jwt::contains_jwt;
     pub use crate::server::node::revocation_list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
-    pub use crate::server::status::route::contains_jwt;
 }
 
 /// Replicated records.

@@ -309,6 +309,7 @@ mod client_hello;
 mod compat;
 pub mod endpoints;
 pub mod event;
+mod fault;
 mod forward;
 #[doc(hidden)]
 pub mod gossip;

@@ -1,12 +1,11 @@
 //! Structured events that state machines emit for logs and the terminal. The driver formats them as
 //! text or JSON.
 
-mod proxy;
+pub use crate::fault::{AuthSchemes, ProxyError, TlsError};
 
-pub use proxy::{AuthSchemes, ProxyError};
-
+use crate::fault::Fault;
 use crate::gossip;
-use crate::host::{Fault, Port};
+use crate::host::Port;
 use crate::http1::Defect;
 use crate::reason::Reason;
 use crate::routing::Place;
@@ -381,57 +380,6 @@ pub enum Distrust {
     /// The proxy did not establish a connection to the destination.
     #[error("{0}")]
     Proxy(ProxyError),
-}
-
-/// Why a TLS handshake or session failed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, thiserror::Error)]
-pub enum TlsError {
-    /// The peer sent plain HTTP instead of TLS.
-    #[error("the peer uses plain HTTP instead of TLS")]
-    Clear,
-    /// The peer's certificate has expired or is not yet valid.
-    #[error("the peer's certificate has expired or is not yet valid")]
-    Expired,
-    /// The peer's certificate was not issued by a trusted CA.
-    #[error("the peer's certificate has an unknown issuer")]
-    UnknownIssuer,
-    /// The peer's certificate does not match the expected name.
-    #[error("the peer's certificate does not match the host name")]
-    WrongName,
-    /// The peer's certificate has been revoked.
-    #[error("the peer's certificate has been revoked")]
-    Revoked,
-    /// The peer's certificate is invalid for another reason.
-    #[error("the peer's certificate is invalid")]
-    BadCertificate,
-    /// The peer did not present the required certificate.
-    #[error("the peer presented no certificate")]
-    NoCertificate,
-    /// The two sides have no TLS version, cipher suite or ALPN protocol in common.
-    #[error("no TLS version, cipher suite or ALPN protocol in common with the peer")]
-    Incompatible,
-    /// The peer aborted the handshake with this alert (RFC 8446, section 6).
-    #[error("the peer rejected the handshake: {}", alert(*.0))]
-    Refused(u8),
-    /// The peer's data is not TLS, or was modified in transit.
-    #[error("the peer's data is not TLS, or was modified in transit")]
-    Broken,
-}
-
-/// Describes the TLS alerts that point to a configuration problem.
-const fn alert(code: u8) -> &'static str {
-    match code {
-        40 => "no acceptable security parameters (handshake_failure)",
-        42 | 43 | 46 => "our certificate is invalid or unsupported",
-        44 => "our certificate has been revoked",
-        45 => "our certificate has expired",
-        48 => "the CA of our certificate is not trusted (unknown_ca)",
-        49 => "the server may not have a certificate yet (access_denied)",
-        70 => "unsupported TLS version",
-        116 => "a client certificate is required",
-        120 => "no supported application protocol (ALPN)",
-        _ => "received a TLS alert",
-    }
 }
 
 /// The cause of a tunnel or link failure.

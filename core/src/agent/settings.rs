@@ -7,7 +7,7 @@ use core::net::Ipv6Addr;
 use thiserror::Error;
 
 /// The maximum number of tunnels per listener, each to a different node.
-pub const TUNNELS_MAX: usize = 8;
+pub const TUNNELS_MAX: usize = crate::tunnel::PER_LISTENER_MAX;
 
 /// Returns the display name of a service: `host:port` on a plain transport, and otherwise an
 /// `https://` URL.

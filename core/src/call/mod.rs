@@ -513,6 +513,3 @@ fn length(word: &Word) -> usize {
 /// The number of body bytes in one call after which its connection counts as busy, because other
 /// calls would suffer head-of-line blocking.
 pub(crate) const BUSY_BYTES: u64 = 1 << 20;
-/// How long load balancing treats a connection as congested after a call has transferred
-/// [`BUSY_BYTES`] on it.
-pub(crate) const BUSY: Duration = Duration::from_secs(10);

@@ -8,9 +8,9 @@ mod session;
 
 pub use machine::Forwarder;
 
+use crate::agent::message::Token;
 use crate::agent::{Proxy, Server};
 use crate::host::{Fault, Wire};
-use crate::internal::agent::Token;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::vec::Vec;

@@ -139,6 +139,12 @@ impl core::fmt::Debug for ResponseHead {
     }
 }
 
+/// Returns whether the headers have a gRPC content type, with any message encoding.
+pub(crate) fn is_grpc(fields: &Fields) -> bool {
+    let rest = fields.get("content-type").and_then(|kind| kind.strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
+}
+
 /// Iterates over the elements of a comma-separated list (RFC 9110, section 5.6.1).
 ///
 /// Trims whitespace around each element and skips empty elements. A comma inside a quoted string is

@@ -1,8 +1,8 @@
 //! Inputs from a driver that only some hosts need.
 
 use super::Port;
+use crate::fault::TlsError;
 use crate::id::ConnId;
-use crate::note::TlsError;
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::boxed::Box;

@@ -1,7 +1,7 @@
 //! Rules for which header and trailer fields an intermediary forwards (RFC 9110, section 7.6).
 
 pub(crate) use crate::head::same_name as is;
-use crate::head::{Fields, ResponseHead, elements, valid_name};
+use crate::head::{Fields, ResponseHead, elements, is_grpc, valid_name};
 use alloc::vec::Vec;
 use http::StatusCode;
 
@@ -82,7 +82,7 @@ pub(crate) fn is_challenge(head: &ResponseHead) -> bool {
 /// Returns whether the sender of a final response may still read the rest of the request body (RFC
 /// 9110, section 7.5). Any other status rejects that body, and a gRPC response ends its call.
 pub(crate) fn accepts_request_body(head: &ResponseHead) -> bool {
-    head.status.is_success() && !crate::http2::is_grpc(&head.fields) || is_challenge(head)
+    head.status.is_success() && !is_grpc(&head.fields) || is_challenge(head)
 }
 
 fn is_connection_bound(credentials: &[u8]) -> bool {

@@ -31,11 +31,10 @@ mod stream;
 mod tests;
 mod violation;
 
+pub(crate) use crate::head::is_grpc;
 pub(crate) use flow::Buffered;
 pub(crate) use silence::UNRESPONSIVE_TIMEOUT;
 pub(crate) use violation::Violation;
-
-use crate::head::Fields;
 
 /// The identifier of an HTTP/2 stream, which carries one request and its response.
 pub type StreamId = u32;
@@ -45,9 +44,3 @@ pub type StreamId = u32;
 /// No HTTP/1 request starts with these bytes, so a port that serves both versions selects HTTP/1 at
 /// the first byte that differs.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// Returns whether the headers have a gRPC content type, with any message encoding.
-pub(crate) fn is_grpc(fields: &Fields) -> bool {
-    let rest = fields.get("content-type").and_then(|kind| kind.strip_prefix(b"application/grpc"));
-    matches!(rest, Some([] | [b'+' | b';', ..]))
-}

@@ -2,7 +2,6 @@
 
 use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
-use crate::call::BUSY;
 use crate::id::Boot;
 use crate::seed::{Dice, fnv1a};
 use crate::time::Instant;
@@ -283,6 +282,9 @@ fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
     work(a) * weight(b) < work(b) * weight(a)
 }
 
+/// How long load balancing treats a connection as congested after a call has transferred a large
+/// body on it.
+pub(crate) const BUSY: Duration = Duration::from_secs(10);
 /// The load penalty for a target that is busy with large bodies, as an equivalent number of calls.
 const BUSY_CALLS: u64 = 7;
 /// The maximum number of entries in each of the two lists of targets to avoid: tunnels with an

@@ -13,7 +13,7 @@ mod routes;
 mod shortcuts;
 
 pub(crate) use availability::{AgentState, AvailabilityKey};
-pub(crate) use choose::choose_sticky;
+pub(crate) use choose::{BUSY, choose_sticky};
 #[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
 pub use endpoint::{EndpointId, HEADER};

@@ -1,10 +1,10 @@
 //! Traces of recent failed, rejected and slow requests.
 
 use super::{Cause, Diagnosis};
+use crate::auth::jwt::contains_jwt;
 use crate::id::Boot;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
-use crate::server::status::route::contains_jwt;
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;

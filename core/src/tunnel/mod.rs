@@ -392,6 +392,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 }
 
+/// The maximum number of tunnels that an agent opens for one listener.
+pub(crate) const PER_LISTENER_MAX: usize = 8;
+
 /// The number of round trips that are added to the timeout of a graceful WebSocket close. Response
 /// data in the kernel's socket buffers can delay the Close frame by half that many.
 const CLOSE_ROUND_TRIPS: u32 = 16;

@@ -8,8 +8,8 @@
 use super::registration::{Registration, Stage};
 use super::{Slot, Tunnels};
 use crate::agent::io::{Io, Timer};
-use crate::call::BUSY;
 use crate::id::ConnId;
+use crate::routing::BUSY;
 use crate::rpc;
 use crate::time::Instant;
 use core::time::Duration;

@@ -8,6 +8,7 @@ pub(crate) mod details;
 mod paging;
 pub(crate) mod route;
 
+pub use crate::event::ShortcutKind;
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
 pub(super) use route::{PREFIX, Revoke, Route, inquiry, methods, route, target, tunnel_key};
@@ -263,26 +264,6 @@ pub struct TunnelRow {
     pub rtt: Option<Duration>,
     /// The number of calls in flight on the tunnel.
     pub calls: usize,
-}
-
-/// How a shortcut (an agent's extra tunnel to an entry node) reaches this node: directly, or
-/// relayed by another node. See `spec/shortcuts.md`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ShortcutKind {
-    /// The agent is connected directly to this node.
-    Direct,
-    /// Another node relays the agent's connection to this node without parsing it.
-    Spliced,
-}
-
-impl ShortcutKind {
-    /// Returns the name used in the status API.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Direct => "direct",
-            Self::Spliced => "spliced",
-        }
-    }
 }
 
 /// The complete result of a status query.

@@ -1,6 +1,7 @@
 //! Request routing for the admin port.
 
 use super::{Format, Paging, Query};
+use crate::auth::jwt::contains_jwt;
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::gossip::NodeId;
 use crate::head::{RequestHead, elements};
@@ -131,15 +132,6 @@ fn revoke(target: &str, remove: bool) -> Result<Route, Reason> {
     let lasts = lasts.unwrap_or(if of == Revoked::Tunnels { DISCONNECTED } else { REVOKED });
     let issuer_omitted = of.has_issuer() && issuer.is_none();
     Ok(Route::Revoke(Revoke { of, name, lasts, issuer_omitted }))
-}
-
-/// Returns whether `text` contains a JWT or the start of one, and must be treated as a secret.
-pub fn contains_jwt(text: &str) -> bool {
-    let is_separator = |sign: char| !sign.is_ascii_alphanumeric() && !"-_.".contains(sign);
-    text.split(is_separator).filter_map(|word| word.split_once('.')).any(|(header, _)| {
-        let json = data_encoding::BASE64URL_NOPAD.decode(header.as_bytes()).unwrap_or_default();
-        json.trim_ascii_start().starts_with(b"{") && json.windows(5).any(|key| key == b"\"alg\"")
-    })
 }
 
 /// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).

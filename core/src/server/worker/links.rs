@@ -316,4 +316,4 @@ impl Worker {
 
 /// The largest node count sent to agents. An agent cannot use more nodes than it has tunnels per
 /// endpoint.
-const NODE_COUNT_MAX: usize = crate::agent::TUNNELS_MAX;
+const NODE_COUNT_MAX: usize = crate::tunnel::PER_LISTENER_MAX;
