@@ -269,14 +269,7 @@ const SERVER: &[Key<Forward>] = &[
             Ok(())
         },
     },
-    Key {
-        name: PROXY_URL,
-        value: "URL",
-        default: "(the https_proxy environment variable)",
-        help: "HTTP proxy through which to connect to the server, or off. Overrides the \
-               https_proxy environment variable",
-        set: |f, text| ProxyUrl::parse(text).map(|found| f.proxy_url = found),
-    },
+    Key::proxy_url(PROXY_URL, |f, text| ProxyUrl::parse(text).map(|found| f.proxy_url = found)),
 ];
 
 const PROCESS: &[Key<Forward>] = &[
@@ -297,12 +290,5 @@ const PROCESS: &[Key<Forward>] = &[
             Levels::parse(text, &[Part::Request, Part::Process]).map(|found| f.logs.levels = found)
         },
     },
-    Key {
-        name: "log.format",
-        value: "auto|text|json",
-        default: "auto",
-        help: "Format of the log on standard error. auto selects text on a terminal and json \
-               otherwise",
-        set: |f, text| Format::parse(text).map(|found| f.logs.format = found),
-    },
+    Key::log_format(|f, text| Format::parse(text).map(|found| f.logs.format = found)),
 ];

@@ -25,8 +25,10 @@ pub(crate) struct Key<S> {
     /// The description shown in `--help` and in the configuration reference.
     pub(super) help: &'static str,
     /// Parses a value and stores it in the settings. The error describes the expected format.
-    pub(super) set: fn(&mut S, &str) -> Result<(), String>,
+    pub(super) set: Set<S>,
 }
+
+type Set<S> = fn(&mut S, &str) -> Result<(), String>;
 
 /// All configuration keys of one command, such as `pico server`.
 pub(crate) struct Keys<S: 'static> {
@@ -44,6 +46,20 @@ pub(crate) struct Keys<S: 'static> {
 }
 
 impl<S> Key<S> {
+    /// Defines `log.format`, which every long-running command has.
+    pub(super) const fn log_format(set: Set<S>) -> Self {
+        let help = "Format of the log on standard error. auto selects text on a terminal and json \
+                    otherwise";
+        Self { name: "log.format", value: "auto|text|json", default: "auto", help, set }
+    }
+
+    /// Defines the key `name`, which selects the HTTP proxy for the connection to the server.
+    pub(super) const fn proxy_url(name: &'static str, set: Set<S>) -> Self {
+        let help = "HTTP proxy through which to connect to the server, or off. Overrides the \
+                    https_proxy environment variable";
+        Self { name, value: "URL", default: "(the https_proxy environment variable)", help, set }
+    }
+
     pub(super) fn is_list(&self) -> bool {
         self.value.contains("...")
     }

@@ -86,10 +86,7 @@ const SERVER: &[Key<Agent>] = &[
         value: "TOKEN",
         default: "",
         help: "Token that the agent presents to the server",
-        set: |a, text| {
-            a.settings.token = Some(text.to_owned()).filter(|token| !token.is_empty());
-            Ok(())
-        },
+        set: |a, text| tls::name(&mut a.settings.token, text),
     },
     Key {
         name: "connect.token-file",
@@ -97,10 +94,7 @@ const SERVER: &[Key<Agent>] = &[
         default: "",
         help: "File that contains the token on a single line. The agent reloads the file when it \
                changes",
-        set: |a, text| {
-            a.token_file = Some(text.into()).filter(|_| !text.is_empty());
-            Ok(())
-        },
+        set: |a, text| file(&mut a.token_file, text),
     },
     Key {
         name: "connect.timeout",
@@ -113,14 +107,7 @@ const SERVER: &[Key<Agent>] = &[
             Ok(())
         },
     },
-    Key {
-        name: proxy::KEY,
-        value: "URL",
-        default: "(the https_proxy environment variable)",
-        help: "HTTP proxy through which to connect to the server, or off. Overrides the \
-               https_proxy environment variable",
-        set: |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found),
-    },
+    Key::proxy_url(proxy::KEY, |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found)),
 ];
 
 /// Keys that control how requests are sent to services.
@@ -323,14 +310,7 @@ const LOGGING: &[Key<Agent>] = &[
                agent prints on standard output are not also logged",
         set: |a, text| Levels::parse(text, &PARTS).map(|found| a.logs.levels = found),
     },
-    Key {
-        name: "log.format",
-        value: "auto|text|json",
-        default: "auto",
-        help: "Format of the log on standard error. auto selects text on a terminal and json \
-               otherwise",
-        set: |a, text| Format::parse(text).map(|found| a.logs.format = found),
-    },
+    Key::log_format(|a, text| Format::parse(text).map(|found| a.logs.format = found)),
     Key {
         name: "access-log.file",
         value: "FILE",

@@ -644,14 +644,7 @@ const LOGGING: &[Key<Server>] = &[
                upstream, cluster, process) as in warn,request=info",
         set: |s, text| Levels::parse(text, &PARTS).map(|found| s.logs.levels = found),
     },
-    Key {
-        name: "log.format",
-        value: "auto|text|json",
-        default: "auto",
-        help: "Format of the log on standard error. auto selects text on a terminal and json \
-               otherwise",
-        set: |s, text| Format::parse(text).map(|found| s.logs.format = found),
-    },
+    Key::log_format(|s, text| Format::parse(text).map(|found| s.logs.format = found)),
 ];
 
 /// The log components that a node has.
