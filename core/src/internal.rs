@@ -114,7 +114,7 @@ pub mod tcp {
 pub mod revocations {
     pub use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::auth::jwt::contains_jwt;
-    pub use crate::server::node::revocation_list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
+    pub use crate::server::node::revocations::list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
 }
 
 /// Replicated records.

@@ -8,14 +8,14 @@
 
 mod certificates;
 mod history;
+mod job;
 pub(super) mod overview;
 mod parameters;
-mod registry;
 pub(super) mod response;
 
+pub(super) use job::Job;
+pub(super) use job::is_known;
 pub(super) use parameters::Parameters;
-pub(super) use registry::Job;
-pub(super) use registry::is_known;
 pub(super) use response::Refusal;
 
 use super::node::Node;

@@ -1,8 +1,8 @@
 //! Cluster membership: drives the gossip state machine, turns its output into events for the
 //! control plane, and sends requests to other nodes.
 
-use super::legacy_revocations;
 use super::peer_request::{PeerRequest, Progress, Purpose};
+use super::revocations::legacy;
 use super::seeds::Seeds;
 use crate::auth::Revocation;
 use crate::gossip::{self, Machine as Gossip, State};
@@ -372,7 +372,7 @@ impl Cluster {
             return Some(Event::Available(key, place, u32::from(op.weight).checked_sub(1)));
         }
         if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
-            return legacy_revocations::read(&op).map(Event::Revoked);
+            return legacy::read(&op).map(Event::Revoked);
         }
         Some(Event::Route(match op.weight {
             0 => Change::Remove(op.endpoint, place),

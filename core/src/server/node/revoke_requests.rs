@@ -2,7 +2,7 @@
 //! every worker enforces the change and storage has written it.
 
 use super::Node;
-use super::legacy_revocations::older_nodes;
+use super::revocations::legacy::older_nodes;
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::host::Port;
 use crate::id::{AskId, WorkerId};

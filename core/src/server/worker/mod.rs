@@ -1,5 +1,6 @@
 //! The worker state machine, which owns connections and routes calls between them.
 
+mod admin;
 mod agents;
 mod calls;
 mod checks;
@@ -16,7 +17,6 @@ mod quotas;
 mod refusals;
 mod revocations;
 mod shortcuts;
-mod status;
 mod tokens;
 mod traffic;
 
@@ -50,6 +50,7 @@ use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
 use crate::traffic::Meter;
 use crate::wall::Wall;
+use admin::StatusQueries;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -60,7 +61,6 @@ use health::Health;
 use links::Links;
 use refusals::Refusals;
 use revocations::Revocations;
-use status::StatusQueries;
 use tokens::Tokens;
 
 /// The state machine of one worker thread: its connections, and the calls between them.

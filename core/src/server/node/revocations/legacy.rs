@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 /// The entries that this node publishes in its gossip directory.
 #[derive(Debug, Default)]
-pub(super) struct LegacyEntries {
+pub(in crate::server::node) struct LegacyEntries {
     /// The revocations that each entry stands for. Those that differ only in the issuer share one.
     published: BTreeMap<EndpointId, Vec<Revocation>>,
     /// The revocations for which the directory has no room.
@@ -22,7 +22,11 @@ pub(super) struct LegacyEntries {
 
 impl LegacyEntries {
     /// Publishes or withdraws a revocation. Returns the inputs for gossip.
-    pub(super) fn set(&mut self, revocation: &Revocation, active: bool) -> Vec<gossip::Input> {
+    pub(in crate::server::node) fn set(
+        &mut self,
+        revocation: &Revocation,
+        active: bool,
+    ) -> Vec<gossip::Input> {
         let mut inputs = Vec::new();
         let endpoint = revocation.entry();
         if active {
@@ -48,7 +52,7 @@ impl LegacyEntries {
 
     /// Returns whether the older node `boot` has `revocation` or has room for it. Such a node
     /// republishes every entry that it holds, so its directory shows both.
-    pub(super) fn reaches(
+    pub(in crate::server::node) fn reaches(
         &self,
         revocation: &Revocation,
         (gossip, boot): (&gossip::Machine, Boot),
@@ -66,7 +70,7 @@ impl LegacyEntries {
 }
 
 /// Iterates over the live nodes that predate records. Both such releases advertise version 0.1.0.
-pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
+pub(in crate::server::node) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
     let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
     let older = live.filter(|member| {
         let version = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
@@ -79,7 +83,7 @@ pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot
 ///
 /// Withdrawals are ignored, because each node expires revocations on its own. Stand-ins are ignored
 /// too, because they would widen a revocation to all issuers.
-pub(super) fn read(op: &Op) -> Option<Revocation> {
+pub(in crate::server::node) fn read(op: &Op) -> Option<Revocation> {
     Revocation::read(&op.endpoint).filter(|revocation| op.weight > 0 && !revocation.is_stand_in())
 }
 

@@ -1,8 +1,11 @@
 //! Keeps the enforced revocations in step with the replicated records. Each revocation is a record
 //! whose key is the revocation's [key](Revocation::key) and whose value is empty.
 
-use super::legacy_revocations::LegacyEntries;
-use super::revocation_list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
+pub(super) mod legacy;
+pub(crate) mod list;
+
+use self::legacy::LegacyEntries;
+use self::list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
 use super::{Lifecycle, Node};
 use crate::auth::index::{Change, Update};
 use crate::auth::{Revocation, Revoked};
