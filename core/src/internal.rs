@@ -10,6 +10,14 @@ pub mod acme {
     };
 }
 
+/// The requests of the admin API.
+pub mod admin {
+    pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
+    pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
+    pub use crate::server::node::revocations::Edit;
+    pub use crate::server::status::query::StatusQuery;
+}
+
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};

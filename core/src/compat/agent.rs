@@ -25,7 +25,13 @@ use core::time::Duration;
 #[derive(Debug)]
 pub struct Agent(machine::Agent);
 
-wrap_host!(Agent, Letter, |letter| Some(Message::from(letter)), |_| None);
+wrap_host!(
+    Agent,
+    Letter,
+    |it, now, input| _ = input.translate(|old| Some(old.into())).map(|new| it.0.handle(now, new)),
+    |it, now| it.0.tick(now),
+    |it| core::iter::from_fn(|| it.0.poll()).find_map(|action| action.translate(|_| None))
+);
 
 impl Agent {
     /// Creates an agent, which starts connecting when it is first polled.

@@ -182,7 +182,8 @@ pub enum Letter {
     Left,
 }
 
-/// Generates both conversions from rows of the form `[Letter = Message fields]`.
+/// Generates both conversions from rows of the form `[Letter = Message fields]`. The `status` module
+/// converts `Inquire` and `Reported`.
 macro_rules! conversions {
     ($($to:pat => $machine:ident($kind:ident) { $([$old:ident = $new:ident $($fields:tt)?])* })*) => {
         impl Letter {
@@ -228,8 +229,6 @@ conversions! {
         [Asked = SyncRequest { worker, conn, bytes }]
         [Revoked = Revoked (a)]
         [Usage = Usage (a)]
-        [Inquire = StatusQuery (a)]
-        [Inquire = RevokeIfUnambiguous (a)]
         [Drain = Drain]
         [Draining = Draining (a)]
         [Quiet = Idle (a)]
@@ -256,8 +255,6 @@ conversions! {
         [Ruling = Ruling (a)]
         [CertificateEnds = CertificateExpiry (a, b)]
         [UnusableFiles = UnusableFiles (a)]
-        [Inquire = StatusQuery (a)]
-        [Reported = StatusPart (a, b)]
         [Ready = Ready (a)]
         [Drain = Drain]
         [Part = CloseAll]

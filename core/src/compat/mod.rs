@@ -8,4 +8,5 @@ pub(crate) mod letter;
 pub mod prefetch;
 mod revocations;
 pub(crate) mod server;
+mod status;
 mod translate;

@@ -15,7 +15,7 @@ use core::ops::{Deref, DerefMut};
 #[derive(Debug)]
 pub(super) struct WholeList {
     node: Node,
-    workers: u16,
+    pub(super) workers: u16,
     index: Index,
     converted: VecDeque<Action<Message>>,
 }

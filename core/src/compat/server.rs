@@ -2,9 +2,9 @@
 
 use super::letter::Letter;
 use super::revocations::WholeList;
+use super::status::{self, Collector};
 use super::translate::wrap_host;
 use crate::gossip;
-use crate::host::Address;
 use crate::id::WorkerId;
 use crate::routing::Routes;
 use crate::seed::Seed;
@@ -15,19 +15,23 @@ use alloc::sync::Arc;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 #[derive(Debug)]
-pub struct Worker(worker::Worker);
+pub struct Worker(worker::Worker, Collector);
 
 wrap_host!(
     Worker,
     Letter,
-    |letter| letter.into_message(Address::Worker(WorkerId(0))),
-    Letter::from_message
+    |it, now, input| it.1.handle(&mut it.0, now, input),
+    |it, now| it.1.tick(&mut it.0, now),
+    |it| it.1.poll(&mut it.0)
 );
 
 impl Worker {
     /// Creates a worker that has no connections or routes and is not ready yet.
     pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
-        Self(Assembly::bare(1, settings).worker(now, id, seed))
+        Self(
+            Assembly::bare(1, Arc::clone(&settings)).worker(now, id, seed),
+            Collector::new(settings),
+        )
     }
 
     /// Returns the number of open connections of all kinds.
@@ -71,7 +75,18 @@ impl Worker {
 #[doc(alias = "ControlPlane")]
 pub struct Node(WholeList);
 
-wrap_host!(Node, Letter, |letter| letter.into_message(Address::Node), Letter::from_message);
+wrap_host!(
+    Node,
+    Letter,
+    |it, now, input| _ = input.translate(status::to_node).map(|input| it.0.handle(now, input)),
+    |it, now| it.0.tick(now),
+    |it| loop {
+        let action = it.0.poll()?;
+        if let Some(action) = status::from_node(&mut it.0, action) {
+            return Some(action);
+        }
+    }
+);
 
 impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.

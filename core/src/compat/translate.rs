@@ -47,25 +47,26 @@ impl<L> Action<L> {
 }
 
 /// Implements `Machine` and `Host` for a tuple struct that wraps a host and uses the message type
-/// `$letter`. `$into` converts received messages, and `$from` converts sent ones.
+/// `$letter`. The closures implement `handle`, `tick` and `poll`.
 macro_rules! wrap_host {
-    ($wrapper:ident, $letter:ty, $into:expr, $from:expr) => {
+    ($wrapper:ident, $letter:ty, $handle:expr, $tick:expr, $poll:expr) => {
         impl $crate::Machine for $wrapper {
             type Input = $crate::host::Input<$letter>;
             type Action = $crate::host::Action<$letter>;
 
             fn handle(&mut self, now: $crate::Instant, input: Self::Input) {
-                if let Some(input) = input.translate($into) {
-                    self.0.handle(now, input);
-                }
+                let handle: fn(&mut Self, $crate::Instant, Self::Input) = $handle;
+                handle(self, now, input);
             }
 
             fn tick(&mut self, now: $crate::Instant) {
-                self.0.tick(now);
+                let tick: fn(&mut Self, $crate::Instant) = $tick;
+                tick(self, now);
             }
 
             fn poll(&mut self) -> Option<Self::Action> {
-                core::iter::from_fn(|| self.0.poll()).find_map(|action| action.translate($from))
+                let poll: fn(&mut Self) -> Option<Self::Action> = $poll;
+                poll(self)
             }
 
             fn deadline(&self) -> Option<$crate::Instant> {

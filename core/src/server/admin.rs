@@ -1,28 +1,44 @@
-//! Connections to the admin port: health, readiness, metrics, the status API and revocation.
+//! The admin API: health, readiness, metrics, status and revocation (`spec/admin.md`).
+//!
+//! A connection finds the route of a request, authorizes the caller and reads the body. It answers
+//! probes and static pages itself. Any other [`Request`] waits in the worker's [`OpenRequests`]
+//! for the control plane, which runs it with [`queries::Queries`] or changes the revocations.
+
+mod open_requests;
+pub(super) mod queries;
+mod request;
+mod routes;
+
+pub(super) use open_requests::OpenRequests;
+pub use open_requests::Renderer;
+pub use request::{Caller, Operation, Request, RequestId, Response};
+pub(super) use routes::peer_request;
 
 use super::admit::Admission;
 use super::answer::{self, Reply};
 use super::check::{Check, Decision};
-use super::cluster_query::Origin;
 use super::connection::{Action, Connection, Inactivity, Role, Step};
 use super::settings::Settings;
-use super::status::{Format, Page, Query, Revoke, Route, methods, route};
-use crate::auth::{Revocation, Token};
-use crate::head::RequestHead;
+use crate::auth::Token;
+use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Port};
-use crate::http1::server as http1;
+use crate::http1::{framing, server as http1};
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
+use crate::varint::{narrow, wide};
 use crate::wall::Wall;
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::string::String;
+use alloc::format;
 use alloc::sync::Arc;
+use bytes::{Bytes, BytesMut};
+use http::{Method, StatusCode};
+use routes::{Route, route};
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct AdminConnection {
     http: http1::Machine,
     actions: VecDeque<Action>,
@@ -32,14 +48,25 @@ pub(super) struct AdminConnection {
     /// Whether any request on this connection has been answered.
     answered: bool,
     ready: bool,
-    /// Whether the current request is waiting for the result of a status query.
-    waiting: bool,
-    /// The request that is waiting for its token to be verified.
-    pending: Option<(Token, RequestHead)>,
+    state: State,
     wall: Option<Wall>,
     closed: bool,
     admission: Admission,
-    settings: Arc<Settings>,
+    renderer: Renderer,
+}
+
+/// The progress of the current request.
+#[derive(Default, Debug)]
+enum State {
+    /// There is no request, or it has been answered.
+    #[default]
+    Idle,
+    /// The token is being verified. Holds the body, if it has been read.
+    Verifying(Token, http1::Request, Option<Bytes>),
+    /// The caller is authorized, and has sent this much of the body.
+    Reading(Token, http1::Request, BytesMut),
+    /// The control plane has the request.
+    Running,
 }
 
 impl AdminConnection {
@@ -48,7 +75,8 @@ impl AdminConnection {
         now: Instant,
         ready: bool,
         admission: Admission,
-        settings: Arc<Settings>,
+        renderer: Renderer,
+        settings: &Settings,
     ) -> Self {
         let mut clock = Monotonic::default();
         clock.advance(now);
@@ -59,12 +87,11 @@ impl AdminConnection {
             active: now,
             answered: false,
             ready,
-            waiting: false,
-            pending: None,
+            state: State::Idle,
             wall: None,
             closed: false,
             admission,
-            settings,
+            renderer,
         }
     }
 
@@ -74,129 +101,102 @@ impl AdminConnection {
     }
 
     fn pump(&mut self) {
-        let now = self.clock.now();
         while let Some(action) = self.http.poll() {
             match action {
-                http1::Action::Request(request) => self.requested(request.head),
+                http1::Action::Request(request) => self.authorize(request),
                 http1::Action::Malformed(reason) => self.answer(answer::error_response(reason, "")),
-                http1::Action::Data { bytes, .. } => {
-                    self.http.handle(now, http1::Input::Credit(bytes.len()));
-                }
+                http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
+                http1::Action::Trailers(_) => self.add_to_body(&[], true),
                 http1::Action::Finish => self.actions.push_back(Action::Finish),
                 http1::Action::Closed(_) => self.close(),
-                http1::Action::Trailers(_) | http1::Action::Taken(_) | http1::Action::Finished => {}
-                http1::Action::Canceled(_) => (self.waiting, self.pending) = (false, None),
+                http1::Action::Taken(_) | http1::Action::Finished => {}
+                http1::Action::Canceled(_) => self.state = State::Idle,
             }
         }
     }
 
-    /// Authorizes a request. Metrics, status and revocation require a token if the admin port is
-    /// configured for tokens. Routes that expose no node data are always public.
-    fn requested(&mut self, head: RequestHead) {
+    /// Authorizes a request. Routes that expose node data require a token if the admin port is
+    /// configured for tokens.
+    fn authorize(&mut self, request: http1::Request) {
+        let route = route(&request.head, self.wall);
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
-        if !self.admission.allows_admin_host(&head)
-            && !matches!(route(&head), Ok(Route::Health | Route::Ready))
+        if !self.admission.allows_admin_host(&request.head)
+            && !matches!(route, Ok(Route::Health | Route::Ready))
         {
             return self.answer(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
         }
-        let (is_protected, modifies) = match route(&head) {
-            Ok(Route::Metrics(_) | Route::Status(..) | Route::ClusterQuery(_)) => (true, false),
-            Ok(Route::Revoke(_) | Route::Unrevoke(..) | Route::TokenAsName) => (true, true),
-            Ok(_) | Err(_) => (false, false),
-        };
-        match self.admission.token(Port::Admin, &head.fields, None) {
+        let is_protected = matches!(route, Ok(Route::Run(_) | Route::Refuse(_)));
+        match self.admission.token(Port::Admin, &request.head.fields, None) {
             // Without authentication the admin port is read-only.
-            Ok(None) if modifies => {
+            Ok(None) if is_protected && modifies(&request) => {
                 self.answer(answer::error_with_message(Reason::Unauthenticated, &NO_TOKENS, ""));
             }
-            Ok(Some(token)) if is_protected => {
-                self.actions.push_back(Action::Check(Check::Token(
-                    Port::Admin,
-                    token.clone(),
-                    None,
-                )));
-                self.pending = Some((token, head));
-            }
-            Err(reason) if is_protected => self.answer(refusal(reason, &head)),
-            Ok(_) | Err(_) => self.dispatch(&head),
+            Ok(Some(token)) if is_protected => self.verify(token, request, None),
+            Err(reason) if is_protected => self.answer(answer::error_response(reason, "")),
+            Ok(_) | Err(_) => self.dispatch(route, Caller::Operator(None), Bytes::new()),
         }
     }
 
-    fn dispatch(&mut self, head: &RequestHead) {
-        let Some(write) = self.settings.write else { return self.respond_to_probe(head) };
-        let page = match route(head) {
-            Ok(Route::Health | Route::Ready) => return self.respond_to_probe(head),
-            Ok(Route::Metrics(format)) => return self.inquire(Query::Metrics, None, format),
-            Ok(Route::Status(query, node)) => {
-                return self.inquire(query, node, Format::Prometheus);
-            }
-            Ok(Route::ClusterQuery(target)) => {
-                return self.wait_for(Action::ClusterQuery(Origin::Operator, target));
-            }
-            Ok(Route::Revoke(request)) => return self.revoke(request),
-            Ok(Route::Unrevoke(of, name)) => return self.wait_for(Action::Unrevoke(of, name)),
-            Ok(Route::TokenAsName) => {
-                let reason = Reason::InvalidQuery;
-                return self.answer(answer::error_with_message(reason, &TOKEN_AS_NAME, ""));
-            }
-            Ok(Route::Home) => Page::Home,
-            Ok(Route::Script) => Page::Script,
-            Ok(Route::Style) => Page::Style,
-            Ok(Route::Description) => Page::Description,
-            Err(reason) => return self.answer(refusal(reason, head)),
-        };
-        self.answer(answer::page(&write(page)));
+    fn verify(&mut self, token: Token, request: http1::Request, body: Option<Bytes>) {
+        self.actions.push_back(Action::Check(Check::Token(Port::Admin, token.clone(), None)));
+        self.state = State::Verifying(token, request, body);
     }
 
-    /// Answers health and readiness checks, and responds with 404 to the other routes. Used if no
-    /// page renderer (`Settings::write`) is configured.
-    fn respond_to_probe(&mut self, head: &RequestHead) {
-        self.answer(match route(head) {
+    /// Starts to read the body of an authorized request.
+    fn read_body(&mut self, token: Token, request: http1::Request) {
+        if content_length(&request) > Some(wide(BODY_MAX_BYTES)) {
+            return self.refuse_body();
+        }
+        let now = self.clock.now();
+        if request.head.fields.has_token("expect", "100-continue") {
+            let head = ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
+            self.http.handle(now, http1::Input::Respond { head, end: false });
+        }
+        self.http.handle(now, http1::Input::Credit(BODY_MAX_BYTES + 1));
+        self.state = State::Reading(token, request, BytesMut::new());
+        self.add_to_body(&[], false);
+    }
+
+    fn add_to_body(&mut self, bytes: &[u8], end: bool) {
+        let State::Reading(_, request, body) = &mut self.state else { return };
+        body.extend_from_slice(bytes);
+        // The end of a body that precedes a protocol upgrade is not signaled.
+        let end =
+            end || request.upgrade && body.len() >= narrow(content_length(request).unwrap_or(0));
+        if body.len() > BODY_MAX_BYTES {
+            self.refuse_body();
+        } else if end && let State::Reading(token, request, body) = core::mem::take(&mut self.state)
+        {
+            // The token may have expired or been revoked while the body arrived.
+            self.verify(token, request, Some(body.freeze()));
+        }
+    }
+
+    fn refuse_body(&mut self) {
+        let why = format!("the request body is larger than {BODY_MAX_BYTES} bytes");
+        let json = format!(r#"{{"error":"{why}","code":"body_too_large","request_id":""}}"#) + "\n";
+        self.answer(answer::json(413, json.as_bytes()));
+    }
+
+    fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller, body: Bytes) {
+        let reply = match route {
             Ok(Route::Health) => answer::plain(200, "ok\n"),
             Ok(Route::Ready) if self.ready => answer::plain(200, "ready\n"),
             Ok(Route::Ready) => answer::plain(503, "not ready\n"),
-            Ok(
-                Route::Home
-                | Route::Script
-                | Route::Style
-                | Route::Description
-                | Route::Metrics(_)
-                | Route::Status(..)
-                | Route::ClusterQuery(_)
-                | Route::Revoke(_)
-                | Route::Unrevoke(..)
-                | Route::TokenAsName,
-            ) => refusal(Reason::NotFound, head),
-            Err(reason) => refusal(reason, head),
-        });
-    }
-
-    fn inquire(&mut self, query: Query, node: Option<String>, format: Format) {
-        self.wait_for(Action::Inquire(query, node, format));
-    }
-
-    fn revoke(&mut self, Revoke { of, name, lasts, issuer_omitted }: Revoke) {
-        let Some(wall) = self.wall else {
-            return self.answer(answer::error_response(Reason::Internal, ""));
+            Ok(Route::Page(page)) => self.renderer.page(page, None),
+            Ok(Route::Refuse(reply)) | Err(reply) => reply,
+            Ok(Route::Run(operation)) => {
+                self.state = State::Running;
+                let request = Request { body, ..Request::new(caller, operation) };
+                return self.actions.push_back(Action::Admin(Box::new(request)));
+            }
         };
-        let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
-        let revocation = Revocation::lasting(of, name, at, lasts);
-        if issuer_omitted {
-            self.wait_for(Action::RevokeIfUnambiguous(revocation));
-        } else {
-            self.inquire(Query::Revoke(revocation), None, Format::Prometheus);
-        }
-    }
-
-    /// Requests an action whose result is the response to the current request.
-    fn wait_for(&mut self, action: Action) {
-        self.waiting = true;
-        self.actions.push_back(action);
+        self.answer(reply);
     }
 
     fn answer(&mut self, (head, bytes): Reply) {
         let now = self.clock.now();
-        self.answered = true;
+        (self.answered, self.state) = (true, State::Idle);
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
     }
@@ -289,13 +289,21 @@ impl Connection for AdminConnection {
     fn decided(&mut self, now: Instant, decision: &Decision) {
         let Decision::Token(at, access) = decision else { return };
         self.clock.advance(now);
-        if self.closed {
-            return;
-        }
-        if let Some((_, head)) = self.pending.take_if(|pending| pending.0 == at.1) {
+        let is_awaited = matches!(&self.state, State::Verifying(token, ..) if *token == at.1);
+        if !self.closed
+            && is_awaited
+            && let State::Verifying(token, request, body) = core::mem::take(&mut self.state)
+        {
             match access.clone().and_then(|access| access.unexpired(now)) {
-                Ok(_) => self.dispatch(&head),
-                Err(reason) => self.answer(refusal(reason, &head)),
+                Ok(_) if body.is_none() && modifies(&request) && !request.end => {
+                    self.read_body(token, request);
+                }
+                Ok(access) => {
+                    let caller = Caller::Operator(Some(access.shared_grant()));
+                    let route = route(&request.head, self.wall);
+                    self.dispatch(route, caller, body.unwrap_or_default());
+                }
+                Err(reason) => self.answer(answer::error_response(reason, "")),
             }
             self.pump();
         }
@@ -303,12 +311,23 @@ impl Connection for AdminConnection {
 
     fn replied(&mut self, now: Instant, reply: Reply) {
         self.clock.advance(now);
-        if !self.closed && core::mem::take(&mut self.waiting) {
+        if !self.closed && matches!(self.state, State::Running) {
             self.answer(reply);
             self.pump();
         }
     }
 }
+
+fn modifies(request: &http1::Request) -> bool {
+    request.head.method != Method::GET && request.head.method != Method::HEAD
+}
+
+fn content_length(request: &http1::Request) -> Option<u64> {
+    framing::content_length(&request.head.fields).ok().flatten()
+}
+
+/// The maximum size of a request body. Only callers with a valid token can send one.
+const BODY_MAX_BYTES: usize = 1 << 20;
 
 /// The error message for a revoke or disconnect request to an admin port without authentication.
 const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has no authentication: \
@@ -317,16 +336,3 @@ const NO_TOKENS: &str = "cannot revoke or disconnect because the admin port has 
 /// The error message for a request to a host name that the admin port does not accept.
 const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
     localhost, or add the name to admin.allowed-hosts";
-
-/// The error message for a token in place of a name. It must not repeat the token.
-const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token instead of a \
-    name: pass the ID that pico token show prints, or use pico revoke token";
-
-/// Builds an error response, with an `Allow` header if the method is not allowed.
-fn refusal(reason: Reason, request: &RequestHead) -> Reply {
-    let (mut head, bytes) = answer::error_response(reason, "");
-    if reason == Reason::MethodNotAllowed {
-        head.fields.set(b"allow", methods(request));
-    }
-    (head, bytes)
-}

@@ -1,11 +1,11 @@
 //! The one place where the state machines of a node are created.
 
+use super::admin::Renderer;
 use super::certificates::Row;
 use super::node::{Membership, Node};
 use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
-use super::status::details::Render;
 use super::worker::Worker;
 use crate::auth::Revocation;
 use crate::history;
@@ -41,9 +41,8 @@ pub struct Assembly {
     pub history: Option<history::Options>,
     /// The maximum number of endpoints that get metrics of their own.
     pub endpoint_metrics: usize,
-    /// Renders the results of status queries. Without it, the admin port serves only what the
-    /// released state machines serve.
-    pub render: Option<Render>,
+    /// Formats the pages and reports of the admin port.
+    pub render: Renderer,
 }
 
 /// The state that an earlier run of a node has stored.
@@ -62,6 +61,7 @@ impl Assembly {
     pub fn bare(workers: u16, settings: Arc<Settings>) -> Self {
         Self {
             workers,
+            render: Renderer::Released(settings.write),
             settings,
             options: Arc::default(),
             membership: None,
@@ -70,7 +70,6 @@ impl Assembly {
             certificate_files: Arc::default(),
             history: None,
             endpoint_metrics: 0,
-            render: None,
         }
     }
 

@@ -1,19 +1,17 @@
 //! The interface between a worker and its connections, independent of their protocol.
 
 use super::access::Access;
-use super::admin::AdminConnection;
+use super::admin::{self, AdminConnection};
 use super::admit::Admission;
 use super::answer::Reply;
 use super::check::{Check, Decision};
 use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
-use super::cluster_query::Origin;
 use super::message::{CallId, PendingCall};
 use super::shortcuts::{self, splice::SpliceHalf};
-use super::status::{Format, Query};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
-use crate::auth::{Revocation, Revoked, RevokedName, Token};
+use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
 use crate::head::ResponseHead;
 use crate::history::Introduction;
@@ -31,7 +29,6 @@ use crate::tunnel::shortcut::ShortcutField;
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -124,7 +121,7 @@ pub(super) trait Connection {
     /// Handles a stream event from the callee, for the call with serial number `serial`.
     fn callee_event(&mut self, _now: Instant, _serial: u64, _word: Word) {}
 
-    /// Delivers the response to a status query ([`Action::Inquire`]) or gossip sync request
+    /// Delivers the response to an admin request ([`Action::Admin`]) or gossip sync request
     /// ([`Action::Consult`]).
     fn replied(&mut self, _now: Instant, _reply: Reply) {}
 
@@ -222,18 +219,8 @@ pub(super) enum Action {
         /// How often a body of the call ran out of flow-control credit.
         stalls: u64,
     },
-    /// Run this status query, on another node if one is named, and deliver the response with
-    /// [`Connection::replied`].
-    Inquire(Query, Option<String>, Format),
-    /// Run the cluster-wide query with this request target. The response is delivered to
-    /// [`Connection::replied`].
-    ClusterQuery(Origin, String),
-    /// Like [`Inquire`](Self::Inquire) for this revocation, but refuse it if it would close the
-    /// tunnels of several issuers.
-    RevokeIfUnambiguous(Revocation),
-    /// Remove the revocations of this kind and name, and deliver the response with
-    /// [`Connection::replied`].
-    Unrevoke(Revoked, RevokedName),
+    /// Pass this request to the node, and deliver the response with [`Connection::replied`].
+    Admin(Box<admin::Request>),
     /// Pass this gossip sync request to the node, and deliver the response with
     /// [`Connection::replied`].
     Consult(Bytes),

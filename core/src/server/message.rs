@@ -1,13 +1,12 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
 use super::acme_client::{CertificateUpdate, ToAcme};
-use super::cluster_query::{Job, Request};
+use super::admin::{Request, Response};
+use super::cluster_query::Job;
 use super::error_page::ErrorPage;
 use super::snapshot::Snapshot;
-use super::status::details::Details;
-use super::status::{Inquiry, Part};
 use crate::auth::index::Update;
-use crate::auth::{Grant, Revocation, Revoked, RevokedName, Token};
+use crate::auth::{Grant, Revocation, RevokedName, Token};
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::gossip::Ring;
@@ -129,17 +128,11 @@ pub enum ToNode {
     },
     /// Adds a revocation from an earlier run, or one that a worker has extended to a later time.
     Revoked(Revocation),
-    /// An operator's request to revoke a subject or token ID, unless several issuers use the name.
-    RevokeIfUnambiguous(Box<Inquiry>),
     /// For metrics: the name of a port, and the earliest time at which the renewal of one of its
     /// certificates is overdue, in Unix seconds, or 0 if the port has no certificate.
     CertificateRenewal(&'static str, u64),
     /// A message from the ACME client, or about certificate files.
     Certificates(CertificateUpdate),
-    /// The response to [`ToWorker::ListIssuers`].
-    Issuers((WorkerId, AskId), BTreeSet<RevokedName>),
-    /// An operator's request to remove all revocations of this kind and name.
-    Unrevoke((WorkerId, AskId), Revoked, RevokedName),
     /// This worker enforces all revocation updates up to this serial number.
     Enforced(WorkerId, u64),
     /// From the verifier: the issuers that the token rules name.
@@ -160,10 +153,8 @@ pub enum ToNode {
     Traffic(crate::traffic::Batch),
     /// A quota usage report or request.
     Usage(Usage),
-    /// An operator's status query.
-    StatusQuery(Box<Inquiry>),
-    /// A status query for the whole cluster, or another node's request for this node's part.
-    ClusterQuery(Box<Request>),
+    /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
+    AdminRequest(Arc<Request>),
     /// The response to the [`ToWorker::Gather`] with this ID.
     Gathered(u64, Job),
     /// Start a graceful shutdown.
@@ -267,8 +258,6 @@ pub enum ToWorker {
     /// Changes to the revocations, which the verifier has already applied. The worker responds with
     /// [`ToNode::Enforced`].
     UpdateRevocations(Arc<Update>),
-    /// Report the issuers of the tunnels that the revocation of this request would close.
-    ListIssuers((WorkerId, AskId), Revocation),
     /// The response to a [`ToDriver::CheckPassword`] of any worker.
     PasswordChecked(PasswordResult),
     /// Close all tunnels of this endpoint.
@@ -283,14 +272,10 @@ pub enum ToWorker {
     /// For metrics, to one worker: the number of settings whose files failed to reload and that
     /// keep their previous values.
     UnusableFiles(u64),
-    /// An operator's status query, which another worker received.
-    StatusQuery(Box<Inquiry>),
-    /// One part of the result of a status query that this worker received.
-    StatusPart(AskId, Box<Part>),
-    /// Additions to the result of a status query, sent before the control plane's part.
-    StatusDetails(AskId, Box<Details>),
-    /// Requests the worker's part of a cluster-wide query: an ID, the Unix time and the query.
-    Gather(u64, u64, Job),
+    /// The response to a [`ToNode::AdminRequest`].
+    AdminResponse(AskId, Response),
+    /// Requests the worker's part of the query with this ID.
+    Gather(u64, Arc<Request>),
     /// The readiness that the admin port reports.
     Ready(bool),
     /// Start a graceful shutdown.

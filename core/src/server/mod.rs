@@ -13,14 +13,14 @@
 
 mod access;
 pub(crate) mod acme_client;
-mod admin;
+pub(crate) mod admin;
 pub(crate) mod admit;
 pub(crate) mod answer;
 pub(crate) mod assembly;
 pub(crate) mod certificates;
 mod check;
 mod client;
-mod cluster_query;
+pub(crate) mod cluster_query;
 mod connection;
 mod counts;
 pub(crate) mod error_page;

@@ -1,28 +1,22 @@
 //! The part of the worker's test harness that exercises the status API. Generates operators'
-//! queries, and the partial results that the node and its other worker return for them.
+//! requests, and the control plane's messages about them.
 
 use crate::choices::Choices;
 use pico_core::Reason;
-use pico_core::gossip::State;
-use pico_core::id::{AskId, Boot, WorkerId};
-use pico_core::internal::server::{ToWorker, Worker as Machine};
-use pico_core::rpc::Identity;
-use pico_core::server::LinkState;
-use pico_core::server::status::{
-    EndpointReport, EndpointRow, Inquiry, Listing, NodePart, NodeRow, Numbers, Paging, Part, Query,
-    TunnelRow, WorkerPart,
-};
-use std::time::Duration;
+use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, StatusQuery};
+use pico_core::internal::server::{Details, ToWorker, Worker as Machine};
+use pico_core::server::status::{Format, Listing, Metrics, Numbers, Paging, Query, Report};
+use std::sync::Arc;
 
-/// The kind of reply that the worker gets to a status query.
+/// The control plane's reaction to a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Said {
-    /// The second worker's contribution to the status response.
-    Worker,
-    /// The node's contribution to the status response, which reports this number of workers.
-    Node(u16),
-    /// A contribution from the node that answers a different query than the one asked.
-    Beside,
+    /// A request for the worker's part.
+    Gather,
+    /// The metrics, without this many workers.
+    Metrics(u16),
+    /// An empty list of tunnels.
+    Tunnels,
     /// An HTTP response from another node.
     Other,
     /// An error: the requested node is unknown.
@@ -31,28 +25,41 @@ pub enum Said {
 
 pub(super) fn draw_reply(choices: &mut Choices) -> Said {
     match choices.below(8) {
-        0..=2 => Said::Worker,
-        3..=4 => Said::Node(2),
-        5 => Said::Node(*choices.pick(&[0, 1, 3])),
-        6 => Said::Beside,
+        0..=2 => Said::Gather,
+        3..=4 | 6 => Said::Tunnels,
+        5 => Said::Metrics(*choices.pick(&[0, 1, 3])),
         _ => *choices.pick(&[Said::Other, Said::Refused]),
     }
 }
 
-/// Builds the message that carries a reply to `inquiry`.
-pub(super) fn reply(inquiry: &Inquiry, said: Said, other: WorkerId, node: Boot) -> ToWorker {
-    let part = match said {
-        Said::Worker => Part::Worker(other, worker_part(&inquiry.query, other, node)),
-        Said::Node(workers) => Part::Node(node_part(&inquiry.query, node), workers),
-        Said::Beside => Part::Node(NodePart::Endpoint(None), 2),
-        Said::Other => Part::Other(404, "{}\n".into()),
-        Said::Refused => Part::Refused(Reason::UnknownNode),
+/// Builds the control plane's message about `request`.
+pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
+    let report = |report| Response::Report(Box::new((report, Details::default())));
+    let response = match said {
+        Said::Gather => return ToWorker::Gather(1, Arc::clone(request)),
+        Said::Metrics(silent) => {
+            let (about, tally) = Default::default();
+            let numbers = Numbers {
+                ready: true,
+                draining: false,
+                endpoints: 1,
+                endpoints_here: 1,
+                gossip: None,
+            };
+            let metrics = Metrics { about, tally, workers: 4, silent, numbers };
+            report(Report::Metrics(Box::new(metrics), Format::Prometheus))
+        }
+        Said::Tunnels => {
+            report(Report::Tunnels(Listing { total: 0, items: Vec::new(), next: None, silent: 0 }))
+        }
+        Said::Other => Response::Json(404, "{}\n".into()),
+        Said::Refused => Response::Error(Reason::UnknownNode),
     };
-    ToWorker::StatusPart(inquiry.ask, Box::new(part))
+    ToWorker::AdminResponse(request.id.1, response)
 }
 
-/// Builds a status query that the other worker sends on behalf of its own operator.
-pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> ToWorker {
+/// Builds the request for the worker's part of a query that another worker has received.
+pub(super) fn inquiry(which: usize, serial: u64) -> ToWorker {
     let after = Some("a:0:1".to_owned());
     let queries = [
         Query::Metrics,
@@ -61,78 +68,8 @@ pub(super) fn inquiry(which: usize, serial: u64, by: WorkerId) -> ToWorker {
         Query::Tunnels(Paging { after, limit: 1 }),
         Query::Gossip,
     ];
-    let query = queries[which % queries.len()].clone();
-    ToWorker::StatusQuery(Box::new(Inquiry { by, ask: AskId(serial), query, node: None }))
-}
-
-fn worker_part(query: &Query, other: WorkerId, node: Boot) -> WorkerPart {
-    match query {
-        Query::Metrics => WorkerPart::Tally(Box::default()),
-        Query::Nodes(_) => WorkerPart::Links(vec![(node, LinkState::Up)]),
-        Query::Tunnels(_) => {
-            let row = TunnelRow {
-                endpoint: "a".parse().expect("a valid name"),
-                id: (other, 1),
-                peer: ([10, 0, 0, 9], 999).into(),
-                subject: String::new(),
-                paused: false,
-                shortcut: None,
-                agent: Identity { id: "agent".into(), agent: "law/1".into() },
-                age: Duration::from_secs(1),
-                rtt: None,
-                calls: 0,
-            };
-            WorkerPart::Tunnels(vec![row], 1)
-        }
-        Query::Revoke(_) => WorkerPart::Tunnels(Vec::new(), 1),
-        Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
-            WorkerPart::Nothing
-        }
-    }
-}
-
-fn node_part(query: &Query, node: Boot) -> NodePart {
-    let numbers = || {
-        let (endpoints, endpoints_here) = (1, 1);
-        let numbers =
-            Numbers { ready: true, draining: false, endpoints, endpoints_here, gossip: None };
-        Box::new(numbers)
-    };
-    let row = || EndpointRow {
-        endpoint: "a".parse().expect("a valid name"),
-        upstreams: 1,
-        nodes: vec!["n2".into()],
-        nodes_total: 1,
-    };
-    match query {
-        Query::Metrics => NodePart::Numbers(numbers()),
-        Query::Gossip => NodePart::Gossip(numbers()),
-        Query::Nodes(_) => {
-            let row = NodeRow {
-                id: "n2".into(),
-                boot: node,
-                state: State::Alive,
-                addr: None,
-                version: None,
-                this: false,
-                endpoints: 1,
-                age: None,
-                rtt: None,
-                links: [0; 3],
-            };
-            NodePart::Nodes(Listing { total: 1, items: vec![row], next: None, silent: 0 })
-        }
-        Query::Endpoints(_) => {
-            NodePart::Endpoints(Listing { total: 1, items: vec![row()], next: None, silent: 0 })
-        }
-        Query::Endpoint(_) => {
-            NodePart::Endpoint(Some(EndpointReport { row: row(), places: Vec::new() }))
-        }
-        Query::Revocations(_) => {
-            NodePart::Revocations(Listing { total: 0, items: Vec::new(), next: None, silent: 0 })
-        }
-        Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
-    }
+    let job = Job::Status(Box::new(StatusQuery::new(queries[which % queries.len()].clone())));
+    ToWorker::Gather(serial, Arc::new(Request::new(Caller::Peer, Operation::Query(job, None))))
 }
 
 /// Checks that the worker's metrics match its actual request, call and connection counts.
@@ -172,13 +109,14 @@ pub(super) fn check_metrics(machine: &Machine) -> Result<(), String> {
 /// forwarded by other nodes.
 pub(super) const STATUS_REQUESTS: [&[u8]; 10] = [
     b"GET /metrics HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"GET /metrics HTTP/1.1\r\nHost: node\r\nAccept: application/openmetrics-text\r\n\r\n",
+    b"GET /status/traffic HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /status/nodes HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /status/tunnels?limit=1 HTTP/1.1\r\nHost: node\r\n\r\n",
     b"HEAD /status/endpoints HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /status/endpoints/a?node=n2 HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /status/gossip HTTP/1.1\r\nHost: node\r\n\r\nGET / HTTP/1.1\r\nHost: node\r\n\r\n",
-    b"POST /status/nodes?x HTTP/1.1\r\nHost: node\r\nContent-Length: 2\r\n\r\nhi",
+    b"DELETE /revocations?token=a HTTP/1.1\r\nHost: node\r\nAuthorization: Bearer t\r\n\
+      Content-Length: 2\r\n\r\nhi",
     b"GET /pico/v1/status/tunnels HTTP/1.1\r\nHost: node\r\n\r\n",
     b"GET /pico/v1/status/nodes?node=n2 HTTP/1.1\r\nHost: node\r\n\r\n",
 ];

@@ -16,13 +16,14 @@ use pico_core::endpoints::EndpointRules;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::admin;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::server::{
     Assembly, Message, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
 };
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
-use pico_core::server::status::{self, Inquiry};
+use pico_core::server::status;
 use pico_core::server::{CallId, PendingCall, Settings};
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -64,7 +65,7 @@ pub struct Worker {
     /// Password checks that have not been answered.
     checks: VecDeque<PasswordCheck>,
     /// The status queries that the worker has sent on behalf of operators.
-    inquiries: Vec<Inquiry>,
+    inquiries: Vec<Arc<admin::Request>>,
     /// Whether a client has sent a FIN. The worker sees the half-close only after reading the
     /// preceding bytes, so from then on the delivery of a body depends on how reads are split.
     half_closed: bool,
@@ -200,7 +201,7 @@ impl Worker {
         seen.exact(&letter);
         match letter {
             Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
-            Message::Node(ToNode::StatusQuery(inquiry)) => self.inquiries.push(*inquiry),
+            Message::Node(ToNode::AdminRequest(request)) => self.inquiries.push(request),
             Message::Node(ToNode::Changed(change)) => self.routes.apply(&change),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
@@ -356,11 +357,11 @@ impl Subject for Worker {
             Step::Question(at, what) => Some(self.status_request(*at, *what)),
             Step::Inquire(which) => {
                 self.serial += 1;
-                Some(Self::message(operator::inquiry(*which, self.serial, OTHER)))
+                Some(Self::message(operator::inquiry(*which, self.serial)))
             }
             Step::Report(at, said) => at
                 .checked_rem(self.inquiries.len())
-                .map(|at| Self::message(operator::reply(&self.inquiries[at], *said, OTHER, NODE))),
+                .map(|at| Self::message(operator::reply(&self.inquiries[at], *said))),
             Step::Node(said) => Some(Self::message(match said {
                 Said::Ready(ready) => ToWorker::Ready(*ready),
                 Said::Shed(count) => ToWorker::Shed(*count),

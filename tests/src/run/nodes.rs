@@ -10,6 +10,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::admin::Renderer;
 use pico_core::internal::server::{Assembly, Message};
 use pico_core::server::{Membership, Settings};
 use std::sync::Arc;
@@ -61,7 +62,7 @@ impl Run {
             certificate_files: Arc::default(),
             history: shape.history.then(super::history::options),
             endpoint_metrics: usize::MAX,
-            render: Some(pico_shell::admin::render),
+            render: Renderer::Detailed(pico_shell::admin::render),
         };
         let mut restored = None;
         let mut machines = vec![self.world.add_machine(place, name, |seed, now| {

@@ -1,6 +1,7 @@
 //! Tests of a node and its links to other nodes, in which the test plays the agents and clients.
 
 mod acme;
+mod admin_requests;
 mod busy;
 mod calls;
 mod chunked_offers;
@@ -32,6 +33,7 @@ mod records;
 mod records_cluster;
 mod redirect;
 mod register;
+mod released_admin;
 mod revocations;
 mod selection;
 mod shed;

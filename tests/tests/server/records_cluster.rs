@@ -6,16 +6,16 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::revocations::request;
+use crate::revocations::{removal, request};
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
-use pico_core::id::{AskId, Boot, ConnId, WorkerId};
+use pico_core::id::{Boot, ConnId, WorkerId};
+use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
-use pico_core::server::status::Part;
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ struct Net {
     /// The revocations that each node has sent to its verifier.
     enforced: BTreeMap<u16, Index>,
     /// The responses to operators' requests.
-    responses: Vec<Part>,
+    responses: Vec<Response>,
     /// The number of revocations that each node enforced when it became ready.
     ready: BTreeMap<u16, usize>,
     /// Whether requests for records fail.
@@ -131,8 +131,11 @@ impl Net {
                 update.changes.iter().for_each(|change| index.apply(change));
                 self.send(node, ToNode::Enforced(WorkerId(0), update.serial));
             }
-            Action::Letter { letter: Message::Worker(ToWorker::StatusPart(_, part)), .. } => {
-                self.responses.push(*part);
+            Action::Letter {
+                letter: Message::Worker(ToWorker::AdminResponse(_, response)),
+                ..
+            } => {
+                self.responses.push(response);
             }
             Action::Letter { letter: Message::Worker(ToWorker::Ready(true)), .. } => {
                 self.ready.insert(node, self.enforced.get(&node).map_or(0, |one| one.all().len()));
@@ -259,7 +262,7 @@ fn an_older_node_does_not_bring_back_a_deleted_revocation() {
     net.send_to_old(gossip::Input::Serve { endpoint: revocation("a").entry(), upstreams: 1 });
     net.pass(SECOND * 3);
     assert_eq!(net.enforced[&1].all().len(), 1);
-    net.send(1, ToNode::Unrevoke((WorkerId(0), AskId(1)), Revoked::Subject, RevokedName::new("a")));
+    net.handle(1, removal("a"));
     net.start(2, Some(1));
     net.pass(SECOND * 3);
     for node in [1, 2] {
@@ -299,6 +302,6 @@ fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
         net.handle(1, request(revocation(name)));
         net.pass(SECOND / 10);
     }
-    assert!(matches!(net.responses[..], [Part::Node(..), Part::Other(503, _)]));
+    assert!(matches!(net.responses[..], [Response::Report(_), Response::Json(503, _)]));
     assert!(net.enforced[&1].all().contains(&revocation("beyond")));
 }

@@ -6,9 +6,10 @@ use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
+use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
-use pico_core::server::status::{Inquiry, Part, Query};
+use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, Wall};
 use serde_json::{Value, json};
@@ -23,9 +24,17 @@ fn subject(name: &str, until: u32) -> Revocation {
 
 /// Returns the input for an operator's request to apply `revocation`.
 pub(crate) fn request(revocation: Revocation) -> Input<Message> {
-    let query = Query::Revoke(revocation);
-    let inquiry = Inquiry { by: WorkerId(0), ask: AskId(1), query, node: None };
-    Input::Letter(Message::Node(ToNode::StatusQuery(Box::new(inquiry))))
+    edit(Edit::Add { revocation, tunnels: 0, issuers: [].into() })
+}
+
+/// Returns the input for an operator's request to remove the revocations of a subject.
+pub(crate) fn removal(subject: &str) -> Input<Message> {
+    edit(Edit::Remove(Revoked::Subject, RevokedName::new(subject)))
+}
+
+fn edit(edit: Edit) -> Input<Message> {
+    let request = Request::new(Caller::Operator(None), Operation::Revocations(edit));
+    Input::Letter(Message::Node(ToNode::AdminRequest(Arc::new(request))))
 }
 
 fn settings(tokens: &[Port]) -> Settings {
@@ -55,7 +64,7 @@ fn control_plane(tokens: &[Port]) -> Node {
 }
 
 #[test]
-fn the_verifier_receives_each_uneives_each_unexpired_revocation_once() {
+fn the_verifier_receives_each_unexpired_revocation_once() {
     for (tokens, expected) in [(&[Port::Proxy][..], &[20, 30, 50][..]), (&[], &[])] {
         let mut node = control_plane(tokens);
         let mut sent = Vec::new();
@@ -80,12 +89,11 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
     assert!(matches!(node.poll_event(), Some(Event::RevocationsNearlyFull { .. })));
     assert_eq!(node.poll_event(), None);
     let refused = feed(&mut node, request(subject("a", 99)));
-    let [Message::Worker(ToWorker::StatusPart(_, part))] = &refused[..] else {
+    let [Message::Worker(ToWorker::AdminResponse(_, response))] = &refused[..] else {
         panic!("{refused:?}")
     };
-    assert!(matches!(**part, Part::Other(503, _)));
-    let remove = ToNode::Unrevoke((WorkerId(0), AskId(2)), Revoked::Subject, RevokedName::new("7"));
-    feed(&mut node, Input::Letter(Message::Node(remove)));
+    assert!(matches!(response, Response::Json(503, _)));
+    feed(&mut node, removal("7"));
     assert_eq!(changes(&feed(&mut node, request(subject("a", 99)))).len(), 1);
     assert_eq!(changes(&feed(&mut node, Input::Wall(Wall::from_unix(10)))), []);
     let swapped = [Change::Add(subject("b", 99)), Change::Remove(subject("0", 10))];
@@ -96,10 +104,9 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
 fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks() {
     let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
     for (name, count) in [("a", 1), ("b", 2)] {
-        node.handle(
-            Instant::ZERO,
-            request(subject(name, 9)).translate(Letter::from_message).unwrap(),
-        );
+        let query = Query::Revoke(subject(name, 9));
+        let inquiry = Inquiry { by: WorkerId(0), ask: AskId(1), query, node: None };
+        node.handle(Instant::ZERO, Input::Letter(Letter::Inquire(Box::new(inquiry))));
         let mut seen = Vec::new();
         while let Some(action) = node.poll() {
             if let Action::Letter { letter: Letter::Revocations(all), .. } = &action {

@@ -21,6 +21,7 @@ use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::admin::Renderer;
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
 use pico_core::internal::server::{Assembly, Message, Stored, ToNode, ToVerifier};
@@ -292,7 +293,7 @@ impl Plan {
             certificate_files: Arc::new(node_files::file_rows(&server.tls_ports)),
             history: server.history.options(),
             endpoint_metrics: server.endpoint_metrics,
-            render: Some(admin::render),
+            render: Renderer::Detailed(admin::render),
         };
         Ok((assembly, writer))
     }

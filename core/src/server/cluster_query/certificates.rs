@@ -36,7 +36,6 @@ struct Fields {
 }
 
 impl ClusterQuery for Certificates {
-    const PATH: &'static str = "/status/certificates";
     const ASKS_WORKERS: bool = false;
 
     /// Holds one name more than a page, which shows that another page follows.

@@ -32,7 +32,6 @@ pub(in crate::server) struct Offline(OfflineFilter, Window);
 pub(in crate::server) struct Agents(AgentFilter, usize);
 
 impl ClusterQuery for Endpoint {
-    const PATH: &'static str = "/status/history/";
     const ASKS_WORKERS: bool = false;
     type Part = ();
 
@@ -48,7 +47,6 @@ impl ClusterQuery for Endpoint {
 }
 
 impl ClusterQuery for Unattributed {
-    const PATH: &'static str = "/status/history";
     const ASKS_WORKERS: bool = false;
     type Part = ();
 
@@ -64,7 +62,6 @@ impl ClusterQuery for Unattributed {
 }
 
 impl ClusterQuery for Offline {
-    const PATH: &'static str = "/status/offline";
     const ASKS_WORKERS: bool = false;
     type Part = ();
 
@@ -82,7 +79,6 @@ impl ClusterQuery for Offline {
 }
 
 impl ClusterQuery for Agents {
-    const PATH: &'static str = "/status/agents";
     const ASKS_WORKERS: bool = false;
     type Part = ();
 

@@ -1,146 +1,168 @@
-//! The list of cluster-wide queries, and the dispatch to their implementations.
+//! A query of any type, together with the parts of its result.
 
-use super::response::{self, Missing, NodePart, Response};
-use super::{ClusterQuery, Context, Parameters, Refusal};
+use super::response::{self, Json, Missing, NodePart};
+use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
 use crate::gossip::NodeId;
 use crate::reason::Reason;
+use crate::server::admin::Operation;
 use crate::server::node::Node;
-use crate::server::status::route::percent_decoded;
+use crate::server::status::query::StatusQuery;
+use crate::server::status::{self, PREFIX};
 use crate::server::worker::Worker;
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::String;
+use core::any::Any;
+use core::fmt::Debug;
 
-/// A parsed cluster-wide query, and the part of its result that has been collected so far.
+/// A parsed query, and the part of its result that has been collected so far.
 #[derive(Clone, Debug)]
-pub struct Job(Kind);
-
-macro_rules! queries {
-    ($($name:ident($query:ty),)+) => {
-        #[derive(Clone, Debug)]
-        enum Kind {
-            $($name(Box<$query>, Box<<$query as ClusterQuery>::Part>),)+
-        }
-
-        /// Returns whether `path` belongs to a cluster-wide query.
-        pub(in crate::server) fn is_known(path: &str) -> bool {
-            $(rest::<$query>(path).is_some())||+
-        }
-
-        impl Job {
-            fn new(path: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-                $(if let Some(rest) = rest::<$query>(path) {
-                    let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
-                    let query = <$query as ClusterQuery>::parse(&rest, parameters)?;
-                    return Ok(Self(Kind::$name(Box::new(query), Box::default())));
-                })+
-                Err(Reason::NotFound.into())
-            }
-
-            pub(in crate::server) fn asks_workers(&self) -> bool {
-                match self.0 {
-                    $(Kind::$name(..) => <$query>::ASKS_WORKERS,)+
-                }
-            }
-
-            pub(in crate::server) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
-                match &mut self.0 {
-                    $(Kind::$name(query, part) => **part = query.gather_worker(worker, cx),)+
-                }
-            }
-
-            pub(in crate::server) fn gather_node(&mut self, node: &Node, cx: &Context<'_>) {
-                match &mut self.0 {
-                    $(Kind::$name(query, part) => query.gather_node(node, cx, part),)+
-                }
-            }
-
-            /// Adds the part of a clone of this job.
-            pub(in crate::server) fn merge(&mut self, other: Self) {
-                match (&mut self.0, other.0) {
-                    $((Kind::$name(query, part), Kind::$name(_, other)) => {
-                        ClusterQuery::merge(&**query, part, *other);
-                    })+
-                    #[allow(unreachable_patterns, reason = "the list may have only one entry")]
-                    _ => debug_assert!(false, "only the parts of one query are merged"),
-                }
-            }
-
-            /// Adds the part in another node's response. Returns whether that part is complete, or
-            /// `None` if the response is invalid.
-            pub(in crate::server) fn merge_json(&mut self, json: &[u8]) -> Option<bool> {
-                match &mut self.0 {
-                    $(Kind::$name(query, part) => merge_json(&**query, part, json),)+
-                }
-            }
-
-            pub(in crate::server) fn next_round(&self) -> Option<String> {
-                match &self.0 {
-                    $(Kind::$name(query, part) => query.next_round(part),)+
-                }
-            }
-
-            pub(in crate::server) fn respond_to_peer(&self, complete: bool) -> Response {
-                match &self.0 {
-                    $(Kind::$name(_, part) => response::to_peer(part, complete),)+
-                }
-            }
-
-            pub(in crate::server) fn respond_to_operator(
-                self,
-                node: &Node,
-                cx: &Context<'_>,
-                missing: &Missing,
-            ) -> Response {
-                match self.0 {
-                    $(Kind::$name(query, part) => {
-                        response::to_operator(cx, missing, query.finish(node, cx, *part))
-                    })+
-                }
-            }
-        }
-    };
+pub enum Job {
+    /// A query to one node, whose result is a released report.
+    Status(Box<StatusQuery>),
+    /// A query to all nodes.
+    Cluster(ClusterJob),
 }
 
-queries! {
-    Certificates(super::certificates::Certificates),
-    Overview(super::overview::Overview),
-    Agents(super::history::Agents),
-    History(super::history::Endpoint),
-    Offline(super::history::Offline),
-    Unattributed(super::history::Unattributed),
-    Traffic(crate::server::traffic::Summary),
-    TrafficList(crate::server::traffic::List),
-    TrafficDetail(crate::server::traffic::Detail),
-    Failures(crate::server::traffic::Failures),
-    Explain(crate::server::traffic::Explain),
+/// A query to all nodes, and the parts merged so far.
+#[derive(Debug)]
+pub struct ClusterJob {
+    /// The request target that asks another node for its part.
+    peer_target: String,
+    query: Box<dyn AnyQuery>,
 }
 
 impl Job {
-    /// Parses a request target. Also returns the `node` parameter, unless the query has taken it.
-    pub(in crate::server) fn parse(target: &str) -> Result<(Self, Option<String>), Refusal> {
+    pub(in crate::server) const fn is_cluster_wide(&self) -> bool {
+        matches!(self, Self::Cluster(_))
+    }
+
+    pub(in crate::server) fn asks_workers(&self) -> bool {
+        match self {
+            Self::Status(status) => status.query.concerns_workers(),
+            Self::Cluster(job) => job.query.asks_workers(),
+        }
+    }
+
+    /// Returns the request target with which a node sends this query to another node.
+    pub(in crate::server) fn peer_target(&self) -> String {
+        match self {
+            Self::Status(status) => status::target(&status.query),
+            Self::Cluster(job) => job.peer_target.clone(),
+        }
+    }
+
+    pub(in crate::server) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
+        match self {
+            Self::Status(status) => status.gather_worker(worker),
+            Self::Cluster(job) => job.query.gather_worker(worker, cx),
+        }
+    }
+
+    pub(in crate::server) fn gather_node(&mut self, node: &Node, cx: &Context<'_>) {
+        match self {
+            Self::Status(status) => status.gather_node(node),
+            Self::Cluster(job) => job.query.gather_node(node, cx),
+        }
+    }
+
+    /// Adds the part of a clone of this job.
+    pub(in crate::server) fn merge(&mut self, other: Self) {
+        match (self, other) {
+            (Self::Status(status), Self::Status(other)) => status.merge(*other),
+            (Self::Cluster(job), Self::Cluster(other)) => job.query.merge(other.query),
+            _ => debug_assert!(false, "only the parts of one query are merged"),
+        }
+    }
+}
+
+impl ClusterJob {
+    /// Parses a request `target`. `rest` is the part of the path that follows the route's prefix.
+    pub(in crate::server) fn parse<Q: ClusterQuery>(
+        target: &str,
+        rest: &str,
+    ) -> Result<Operation, Refusal> {
         // The target is sent on to other nodes.
         if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Refusal::new(Reason::InvalidQuery, "the query must be percent-encoded"));
         }
-        let (path, text) = target.split_once('?').unwrap_or((target, ""));
-        let mut parameters = Parameters::read(text)?;
-        let job = Self::new(path, &mut parameters)?;
+        let mut parameters = Parameters::read(target.split_once('?').unwrap_or_default().1)?;
+        let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
+        let query = Box::new((Q::parse(&rest, &mut parameters)?, Q::Part::default()));
         let only = parameters.take("node");
         if only.as_ref().is_some_and(|name| NodeId::parse(name.as_bytes()).is_err()) {
             return Err(Refusal::new(Reason::InvalidQuery, "invalid value of parameter node"));
         }
         parameters.finish()?;
-        Ok((job, only))
+        let name = target.strip_prefix("/status/").unwrap_or_default();
+        let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");
+        Ok(Operation::Query(Job::Cluster(Self { peer_target, query }), only))
+    }
+
+    /// Adds the part in another node's response. Returns whether that part is complete, or `None`
+    /// if the response is invalid.
+    pub(in crate::server) fn merge_json(&mut self, json: &[u8]) -> Option<bool> {
+        self.query.merge_json(json)
+    }
+
+    /// Returns the whole result for an operator, or this node's part for another node.
+    pub(in crate::server) fn finish(self, node: &Node, cx: &Context<'_>, gaps: &Missing) -> Json {
+        self.query.finish(node, cx, gaps)
     }
 }
 
-/// Returns what follows the query's own path in `path`, or `None` if the path is another one.
-fn rest<Q: ClusterQuery>(path: &str) -> Option<&str> {
-    path.strip_prefix(Q::PATH).filter(|rest| rest.is_empty() || Q::PATH.ends_with('/'))
+impl Clone for ClusterJob {
+    fn clone(&self) -> Self {
+        Self { peer_target: self.peer_target.clone(), query: self.query.clone_box() }
+    }
 }
 
-fn merge_json<Q: ClusterQuery>(query: &Q, part: &mut Q::Part, json: &[u8]) -> Option<bool> {
-    let other: NodePart<Q::Part> = serde_json::from_slice(json).ok()?;
-    query.merge(part, other.part);
-    Some(other.complete)
+/// Erases the type of a [`ClusterQuery`] and its part.
+trait AnyQuery: Any + Debug + Send + Sync {
+    fn clone_box(&self) -> Box<dyn AnyQuery>;
+    fn asks_workers(&self) -> bool;
+    fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
+    fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
+    fn merge(&mut self, other: Box<dyn Any>);
+    fn merge_json(&mut self, json: &[u8]) -> Option<bool>;
+    fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
+}
+
+impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
+    fn clone_box(&self) -> Box<dyn AnyQuery> {
+        Box::new(self.clone())
+    }
+
+    fn asks_workers(&self) -> bool {
+        Q::ASKS_WORKERS
+    }
+
+    fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
+        self.1 = self.0.gather_worker(worker, cx);
+    }
+
+    fn gather_node(&mut self, node: &Node, cx: &Context<'_>) {
+        self.0.gather_node(node, cx, &mut self.1);
+    }
+
+    fn merge(&mut self, other: Box<dyn Any>) {
+        match other.downcast::<Self>() {
+            Ok(other) => self.0.merge(&mut self.1, other.1),
+            Err(_) => debug_assert!(false, "only the parts of one query are merged"),
+        }
+    }
+
+    fn merge_json(&mut self, json: &[u8]) -> Option<bool> {
+        let other: NodePart<Q::Part> = serde_json::from_slice(json).ok()?;
+        self.0.merge(&mut self.1, other.part);
+        Some(other.complete)
+    }
+
+    fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json {
+        let (query, part) = *self;
+        if cx.request.is_from_peer() {
+            return response::to_peer(&part, missing.is_empty());
+        }
+        response::to_operator(cx, missing, query.finish(node, cx, part))
+    }
 }

@@ -64,8 +64,6 @@ struct Row {
 }
 
 impl ClusterQuery for Overview {
-    const PATH: &'static str = "/status/cluster";
-
     type Part = BTreeMap<String, Health>;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {

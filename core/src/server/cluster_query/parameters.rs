@@ -1,29 +1,44 @@
-//! The query string of a cluster-wide query.
+//! The parser for query strings.
 
 use super::Refusal;
 use crate::reason::Reason;
 use crate::server::status::Paging;
-use crate::server::status::route::percent_decoded;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::str::FromStr;
 
-/// The percent-decoded parameters that a query has not taken yet.
+/// The percent-decoded parameters that a handler has not taken yet.
 #[derive(Debug)]
-pub(in crate::server) struct Parameters(BTreeMap<String, String>);
+pub struct Parameters(BTreeMap<String, String>);
 
 impl Parameters {
+    /// Parses a query string of the admin API, in which every name has one value.
     pub(in crate::server) fn read(text: &str) -> Result<Self, Refusal> {
         let mut all = BTreeMap::new();
-        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').ok_or(Reason::InvalidQuery)?;
+        for (name, value) in pairs(text) {
+            let value = value.ok_or(Reason::InvalidQuery)?;
             let value = percent_decoded(value).ok_or_else(|| refusal("invalid value of", name))?;
             if all.insert(name.into(), value).is_some() {
                 return Err(refusal("repeated", name));
             }
         }
         Ok(Self(all))
+    }
+
+    /// Parses a URL-encoded form as leniently as browsers write it: `+` is a space, a value may be
+    /// missing, and the last of several values applies.
+    pub fn read_form(text: &str) -> Self {
+        let (text, decode) =
+            (text.replace('+', " "), |it| percent_decoded(it).unwrap_or(it.into()));
+        let pairs = pairs(&text).map(|(name, value)| (name, value.unwrap_or_default()));
+        Self(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
+    }
+
+    /// Returns the remaining names and values.
+    pub fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
+        self.0.into_iter()
     }
 
     /// Removes a parameter and returns its value.
@@ -51,9 +66,27 @@ impl Parameters {
     }
 
     /// Refuses the request if a parameter has not been taken.
-    pub(super) fn finish(self) -> Result<(), Refusal> {
+    pub(in crate::server) fn finish(self) -> Result<(), Refusal> {
         self.0.keys().next().map_or(Ok(()), |name| Err(refusal("unknown", name)))
     }
+}
+
+fn pairs(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
+    let pairs = text.split('&').filter(|pair| !pair.is_empty());
+    pairs.map(|pair| pair.split_once('=').map_or((pair, None), |(name, value)| (name, Some(value))))
+}
+
+/// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
+pub(super) fn percent_decoded(value: &str) -> Option<String> {
+    let mut parts = value.split('%');
+    let mut bytes: Vec<u8> = parts.next()?.into();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        let is_byte = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| is_byte)?);
+        bytes.extend(rest.bytes());
+    }
+    String::from_utf8(bytes).ok()
 }
 
 fn refusal(problem: &str, name: &str) -> Refusal {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// An HTTP status code and a JSON body.
-pub(in crate::server) type Response = (u16, Bytes);
+pub(in crate::server) type Json = (u16, Bytes);
 
 /// The nodes whose part is missing from a result, by name.
 pub(in crate::server) type Missing = BTreeMap<String, Absence>;
@@ -78,12 +78,18 @@ impl Refusal {
     }
 
     /// Returns the response in the format of `spec/errors.md`.
-    pub(in crate::server) fn response(&self) -> Response {
+    pub(in crate::server) fn response(&self) -> Json {
         pretty(self.reason.told().status, &self.fields())
     }
 
     fn fields(&self) -> ErrorFields<'_> {
         ErrorFields { error: &self.message, code: self.reason.told().code, request_id: "" }
+    }
+}
+
+impl From<Refusal> for Reason {
+    fn from(refusal: Refusal) -> Self {
+        refusal.reason
     }
 }
 
@@ -99,8 +105,8 @@ pub(super) fn to_operator(
     cx: &Context<'_>,
     missing: &Missing,
     result: Result<impl Serialize, Refusal>,
-) -> Response {
-    let (node, time, complete) = (cx.node, cx.unix, missing.is_empty());
+) -> Json {
+    let (node, time, complete) = (cx.node, cx.request.unix, missing.is_empty());
     let missing = missing.iter().map(|(node, reason)| MissingNode { node, reason: *reason });
     let missing = missing.collect();
     match result {
@@ -113,14 +119,14 @@ pub(super) fn to_operator(
 }
 
 /// Builds the response to another node.
-pub(super) fn to_peer(part: &impl Serialize, complete: bool) -> Response {
+pub(super) fn to_peer(part: &impl Serialize, complete: bool) -> Json {
     match serde_json::to_vec(&NodePart { complete, part }) {
         Ok(json) if json.len() <= PART_MAX_BYTES => (200, json.into()),
         Ok(_) | Err(_) => Refusal::from(Reason::Internal).response(),
     }
 }
 
-fn pretty(status: u16, value: &impl Serialize) -> Response {
+fn pretty(status: u16, value: &impl Serialize) -> Json {
     let json = serde_json::to_vec_pretty(value);
     debug_assert!(json.is_ok(), "a result must serialize as a JSON object");
     let Ok(mut json) = json else { return Refusal::from(Reason::Internal).response() };

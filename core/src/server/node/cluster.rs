@@ -17,10 +17,9 @@ use crate::reason::Reason;
 use crate::records::{self, Summary};
 use crate::routing::{AvailabilityKey, Change, Peer, PeerHealth, Peers, Place, Upstream};
 use crate::seed::Seed;
+use crate::server::admin::{RequestId, Response};
 use crate::server::message::{Message, ToWorker};
-use crate::server::status::{Inquiry, Part, target};
 use crate::time::Instant;
-use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -53,10 +52,7 @@ pub(super) struct Cluster {
     /// The worker and connection on which each pending gossip sync request arrived.
     sync_requests: BTreeMap<AskId, (WorkerId, ConnId)>,
     asks: u64,
-    /// Responses to status queries on other nodes, waiting to be delivered to the requesting
-    /// workers.
-    reports: VecDeque<Action<Message>>,
-    /// The results of requests for records and parts, waiting to be returned from `pump`.
+    /// The results of requests to other nodes, waiting to be returned from `pump`.
     pulled: Vec<Event>,
     /// Whether any other node has advertised records.
     peers_have_records: bool,
@@ -86,6 +82,8 @@ pub(super) enum Event {
     Records(records::Input),
     /// The result of asking the named node for its part of a cluster-wide query.
     Part(u64, String, Result<(u16, Bytes), Reason>),
+    /// The response to a request that was forwarded to another node.
+    Forwarded(RequestId, Response),
     /// The state of another node has changed.
     Member(gossip::Member),
     /// The initial sync is over, so the node may become ready.
@@ -121,7 +119,6 @@ impl Cluster {
             ids: ConnIds::new(Side::Dialed),
             sync_requests: BTreeMap::new(),
             asks: 0,
-            reports: VecDeque::new(),
             pulled: Vec::new(),
             peers_have_records: false,
             awaiting_records: None,
@@ -154,32 +151,33 @@ impl Cluster {
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
 
-    /// Forwards an operator's status query to another node. Returns the reason if the query cannot
-    /// be sent.
-    pub(super) fn query_peer(&mut self, now: Instant, inquiry: &Inquiry) -> Option<Reason> {
-        let mut peers = self.peers.values();
-        let Some(peer) = peers.find(|peer| Some(&peer.id) == inquiry.node.as_ref()) else {
-            return Some(Reason::UnknownNode);
-        };
+    /// Forwards an operator's status query to the node with the name `node`.
+    pub(super) fn forward(
+        &mut self,
+        now: Instant,
+        id: RequestId,
+        node: &str,
+        target: String,
+    ) -> Result<(), Reason> {
+        let peer = self.peers.values().find(|peer| peer.id == node).ok_or(Reason::UnknownNode)?;
         if self.requests.len() >= REQUESTS_MAX {
-            return Some(Reason::Overloaded);
+            return Err(Reason::Overloaded);
         }
-        let purpose = Purpose::Status(inquiry.by, inquiry.ask, target(&inquiry.query));
         let due = now + self.limits.status_remote_timeout;
-        self.dial(PeerRequest::new(purpose, peer.addr, due));
-        None
+        self.dial(PeerRequest::new(Purpose::Status(id, target), peer.addr, due));
+        Ok(())
     }
 
     /// Requests another node's part of a cluster-wide query. [`Event::Part`] always follows.
     pub(super) fn request_part(
         &mut self,
-        round: u64,
+        query: u64,
         node: String,
         target: String,
         addr: SocketAddr,
         due: Instant,
     ) {
-        self.dial(PeerRequest::new(Purpose::Part(round, node, target), addr, due));
+        self.dial(PeerRequest::new(Purpose::Part(query, node, target), addr, due));
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
@@ -273,14 +271,10 @@ impl Cluster {
                 let body = answer.ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
                 self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
             }
-            Purpose::Part(round, node, _) => self.pulled.push(Event::Part(round, node, answer)),
-            Purpose::Status(worker, ask, _) => {
-                let part = match answer {
-                    Ok((status, bytes)) => Part::Other(status, bytes),
-                    Err(reason) => Part::Refused(reason),
-                };
-                let message = ToWorker::StatusPart(ask, Box::new(part));
-                self.reports.push_back(message.send(worker));
+            Purpose::Part(query, node, _) => self.pulled.push(Event::Part(query, node, answer)),
+            Purpose::Status(id, _) => {
+                let response = answer.map_or_else(Response::Error, Response::from);
+                self.pulled.push(Event::Forwarded(id, response));
             }
         }
     }
@@ -313,7 +307,6 @@ impl Cluster {
         self.poll_seeds(now);
         self.pump_requests(now);
         let mut events = core::mem::take(&mut self.pulled);
-        self.actions.append(&mut self.reports);
         while let Some(action) = self.gossip.poll() {
             match action {
                 gossip::Action::Datagram { to, bytes } => {

@@ -1,9 +1,9 @@
 //! The control plane of a node: routing table, cluster membership and shutdown.
 
 mod acme;
+mod admin;
 mod balance;
 mod cluster;
-mod cluster_queries;
 mod health;
 mod history;
 mod lifecycle;
@@ -13,7 +13,6 @@ mod quotas;
 mod replication;
 mod report;
 pub(crate) mod revocations;
-mod revoke_requests;
 mod seeds;
 mod silent_tunnels;
 mod traffic;
@@ -21,6 +20,7 @@ mod traffic;
 pub use cluster::Membership;
 
 use super::acme_client::ToAcme;
+use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
 use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::settings::Settings;
@@ -44,13 +44,11 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use cluster::{Cluster, Event};
-use cluster_queries::ClusterQueries;
 use health::Health;
 use lifecycle::Lifecycle;
 use pending_calls::PendingCalls;
 use quotas::Quotas;
-use revocations::Revocations;
-use revoke_requests::RevokeRequests;
+use revocations::{Input as RevocationsInput, Revocations};
 
 /// The control plane of a node.
 ///
@@ -81,8 +79,7 @@ pub struct Node {
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
-    revoke_requests: RevokeRequests,
-    cluster_queries: ClusterQueries,
+    queries: Queries,
     quotas: Quotas,
     lifecycle: Lifecycle,
     /// The cluster state, or `None` if the node is in no cluster.
@@ -125,9 +122,8 @@ impl Node {
             traffic: crate::traffic::Store::default(),
             records: records::Machine::new(records),
             history: assembly.history.map(history),
-            revocations: Revocations::default(),
-            revoke_requests: RevokeRequests::default(),
-            cluster_queries: ClusterQueries::default(),
+            revocations: Revocations::new(workers, settings.tokens.clone()),
+            queries: Queries::new(workers, Arc::clone(&settings)),
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
             cluster: assembly.membership.clone().map(join),
@@ -197,9 +193,8 @@ impl Node {
                     cluster.handle_sync_request(now, (worker, conn), bytes);
                 }
             }
-            ToNode::StatusQuery(inquiry) => self.handle_inquiry(&inquiry),
-            ToNode::ClusterQuery(request) => self.start_cluster_query(*request),
-            ToNode::Gathered(round, job) => self.add_worker_part(round, job),
+            ToNode::AdminRequest(request) => self.handle_admin_request(request),
+            ToNode::Gathered(id, job) => self.send_to_queries(queries::Input::WorkerPart(id, job)),
             ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
@@ -231,12 +226,11 @@ impl Node {
                     self.send_to_worker(worker, ToWorker::MoveAgents(since));
                 }
             }
-            ToNode::Revoked(revocation) => self.extend_revocation(&revocation),
-            ToNode::RevokeIfUnambiguous(inquiry) => self.survey_issuers(inquiry),
-            ToNode::Issuers(request, issuers) => self.add_issuers(request, issuers),
-            ToNode::Unrevoke(request, of, name) => self.unrevoke(request, of, &name),
-            ToNode::Enforced(worker, serial) => self.on_enforced(worker, serial),
-            ToNode::TrustedIssuers(issuers) => self.revoke_requests.trusted_issuers = issuers,
+            ToNode::Revoked(one) => self.send_to_revocations(RevocationsInput::Extend(one)),
+            ToNode::Enforced(worker, serial) => {
+                self.send_to_revocations(RevocationsInput::Enforced(worker, serial));
+            }
+            ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
             ToNode::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.gossip.set_keys(keys);
@@ -400,9 +394,12 @@ impl Node {
                 self.routes.set_available(key, place, count);
                 self.changed = true;
             }
-            Event::Revoked(revocation) => self.import_revocation(&revocation),
+            Event::Revoked(one) => self.send_to_revocations(RevocationsInput::Import(one)),
             Event::Records(input) => self.send_to_records(input),
-            Event::Part(round, node, result) => self.add_peer_part(round, node, result),
+            Event::Part(id, node, result) => {
+                self.send_to_queries(queries::Input::PeerPart(id, node, result));
+            }
+            Event::Forwarded(id, response) => self.respond(id, response),
             Event::Member(member) => self.report_member(&member),
             Event::Ready => self.ready(),
             // A duplicate node ID normally stops the node immediately. A draining node is about to
@@ -474,7 +471,7 @@ impl Machine for Node {
             return;
         }
         if let Input::Wall(wall) = input {
-            self.expire_revocations(wall);
+            self.send_to_revocations(RevocationsInput::Wall(wall));
             self.traffic.align(now, wall);
             self.send_to_records(records::Input::Wall(wall));
             self.send_to_history(HistoryInput::Wall(wall));
@@ -506,8 +503,8 @@ impl Machine for Node {
         }
         // Finish the work that was due now, so that `deadline` does not return a time in the past.
         if !self.lifecycle.is_over() {
-            self.finish_surveys();
-            self.advance_cluster_queries();
+            self.queries.tick(now);
+            self.pump_queries();
             self.tick_history(now);
             self.records.tick(now);
             self.pump_records();
@@ -543,8 +540,7 @@ impl Machine for Node {
             self.pending.deadline(),
             self.quotas.deadline(),
             self.records.deadline(),
-            self.revoke_requests.deadline(),
-            self.cluster_queries.deadline(),
+            self.queries.deadline(),
             self.history().and_then(Machine::deadline),
             self.traffic.deadline(),
             cluster.and_then(Cluster::deadline),

@@ -4,12 +4,13 @@ use crate::gossip::CONSULT_MAX;
 use crate::head::{Fields, RequestHead};
 use crate::host::{Fault, Interest};
 use crate::http1::client;
-use crate::id::{AskId, Boot, WorkerId};
+use crate::id::{AskId, Boot};
 use crate::limits::Limits;
 use crate::machine::Machine as _;
 use crate::note::Missing;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::server::admin::RequestId;
 use crate::server::tunnel::CONSULT_PATH;
 use crate::time::Instant;
 use alloc::format;
@@ -41,9 +42,9 @@ pub(super) enum Purpose {
     Gossip(AskId, Bytes),
     /// A request for the records of this instance, with this body.
     Records(Boot, Bytes),
-    /// An operator's status query: the requesting worker, the query ID and the request target.
-    Status(WorkerId, AskId, String),
-    /// A request for a part of a cluster-wide query: the round, the node and the request target.
+    /// An operator's status query: its ID and its request target.
+    Status(RequestId, String),
+    /// A request for a part of a cluster-wide query: its number, the node and the request target.
     Part(u64, String, String),
 }
 
@@ -172,13 +173,14 @@ const STATUS_MAX: usize = 4 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::WorkerId;
     use alloc::vec;
 
     /// Feeds a status response with a body of `bytes` bytes to a request, and returns the outcome.
     fn receive(bytes: usize) -> Progress {
         let now = Instant::ZERO;
         let due = now + core::time::Duration::from_secs(1);
-        let purpose = Purpose::Status(WorkerId(0), AskId(1), "/status/tunnels".into());
+        let purpose = Purpose::Status((WorkerId(0), AskId(1)), "/status/tunnels".into());
         let mut request = PeerRequest::new(purpose, ([127, 0, 0, 1], 1).into(), due);
         request.connected(now, &Arc::default());
         let out = request.outbox().map_or(0, Outbox::len);

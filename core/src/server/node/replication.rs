@@ -1,11 +1,12 @@
 //! Connects the node's records to the cluster, to storage, and to the features that use them.
 
-use super::Node;
+use super::{Lifecycle, Node, revocations};
 use crate::gossip;
 use crate::history;
+use crate::host;
 use crate::machine::Machine as _;
 use crate::records::{Action, Input, Kind};
-use crate::server::message::ToDriver;
+use crate::server::message::{ToDriver, ToVerifier, ToWorker};
 
 impl Node {
     pub(super) fn send_to_records(&mut self, input: Input) {
@@ -18,7 +19,10 @@ impl Node {
         while let Some(action) = self.records.poll() {
             match action {
                 Action::Changed(record) if record.kind == Kind::REVOCATION => {
-                    self.apply_revocation(&record);
+                    let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+                    let input = revocations::Input::Record { record, is_joining };
+                    self.revocations.handle(input, &mut self.records);
+                    self.pump_revocations();
                 }
                 Action::Changed(record) if record.kind == Kind::ACME => {
                     self.report_acme_record(&record.key);
@@ -38,18 +42,50 @@ impl Node {
                     }
                 }
                 Action::Store(batch) => self.actions.push_back(ToDriver::Store(batch).send()),
-                Action::Stored { .. } => self.confirm_requests(),
                 Action::Changed(record) if history::is_own(record.kind) => {
                     if let Some(history) = &mut self.history {
                         history.handle(self.clock.now(), history::Input::Record(record));
                     }
                 }
                 // Records of unknown kinds are only relayed.
-                Action::Changed(_) => {}
+                Action::Changed(_) | Action::Stored { .. } => {}
             }
         }
+        let gossip = self.cluster.as_ref().map(|cluster| &cluster.gossip);
+        self.revocations.confirm(&self.records, gossip);
+        self.pump_revocations();
         if let Some(cluster) = &mut self.cluster {
             self.actions.append(&mut cluster.actions);
+        }
+    }
+
+    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
+    /// restores revocations must deliver this message before it starts the workers.
+    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
+        self.revocations.take_update().map(|update| ToVerifier::UpdateRevocations(update.into()))
+    }
+
+    pub(super) fn publish_revocations(&mut self) {
+        let update = self.take_revocation_update();
+        self.actions.extend(update.map(ToVerifier::send));
+    }
+
+    pub(super) fn send_to_revocations(&mut self, input: revocations::Input) {
+        self.revocations.handle(input, &mut self.records);
+        self.pump_revocations();
+        self.pump_records();
+    }
+
+    fn pump_revocations(&mut self) {
+        use revocations::Action;
+        while let Some(action) = self.revocations.poll() {
+            match action {
+                Action::Gossip(input) => self.send_to_gossip(input),
+                Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
+                Action::Respond(id, response) => self.respond(id, response),
+                Action::Note(note) => self.actions.push_back(host::Action::Note(note)),
+                Action::Event(event) => self.events.push(event),
+            }
         }
     }
 }

@@ -2,64 +2,21 @@
 
 use super::{Lifecycle, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
-use crate::id::{AskId, WorkerId};
-use crate::reason::Reason;
 use crate::routing::{EndpointId, PeerHealth, Place, Upstream};
 use crate::server::cluster_query::overview::Health;
-use crate::server::message::ToWorker;
+use crate::server::status::details::Details;
 use crate::server::status::{
-    EndpointReport, EndpointRow, GossipNumbers, Inquiry, Listing, NODES_NAMED, NodePart, NodeRow,
-    Numbers, PLACES_SHOWN, Paging, Part, PlaceRow, Query, listing,
+    EndpointReport, EndpointRow, GossipNumbers, Listing, NODES_NAMED, NodePart, NodeRow, Numbers,
+    PLACES_SHOWN, Paging, PlaceRow, Query, listing,
 };
 use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 impl Node {
-    /// Handles a status query from a worker. Replies with the control plane's part and asks the
-    /// other workers for theirs, or forwards the query to another node.
-    pub(super) fn handle_inquiry(&mut self, inquiry: &Inquiry) {
-        let now = self.clock.now();
-        let (by, ask) = (inquiry.by, inquiry.ask);
-        if inquiry.node.as_ref().is_some_and(|node| *node != self.settings.node_id) {
-            let refusal = match &mut self.cluster {
-                Some(cluster) => {
-                    let refusal = cluster.query_peer(now, inquiry);
-                    self.actions.append(&mut cluster.actions);
-                    refusal
-                }
-                None => Some(Reason::UnknownNode),
-            };
-            if let Some(reason) = refusal {
-                self.report(by, ask, Part::Refused(reason));
-            }
-            return;
-        }
-        let part = self.part_of(&inquiry.query);
-        if let Some(health) = self.health_details(&inquiry.query, &part) {
-            let traffic = (inquiry.query == Query::Metrics).then(|| self.traffic.labeled());
-            self.send_details(by, ask, None, health, traffic.unwrap_or_default());
-        }
-        if !inquiry.query.concerns_workers() {
-            return self.report(by, ask, Part::Node(part, 0));
-        }
-        for worker in (0..self.workers).map(WorkerId).filter(|worker| *worker != by) {
-            self.send_to_worker(worker, ToWorker::StatusQuery(Box::new(inquiry.clone())));
-        }
-        // Revoke only after sending the query, so that workers count the affected tunnels before
-        // closing them.
-        if let Query::Revoke(revocation) = &inquiry.query {
-            return self.revoke((by, ask), revocation);
-        }
-        self.report(by, ask, Part::Node(part, self.workers));
-    }
-
-    pub(super) fn report(&mut self, to: WorkerId, ask: AskId, part: Part) {
-        self.send_to_worker(to, ToWorker::StatusPart(ask, Box::new(part)));
-    }
-
-    fn part_of(&self, query: &Query) -> NodePart {
-        match query {
+    /// Returns the control plane's part of a result, and the number of workers that also have one.
+    pub(in crate::server) fn status_part(&self, query: &Query) -> (NodePart, u16) {
+        let part = match query {
             Query::Metrics => NodePart::Numbers(Box::new(self.numbers())),
             Query::Gossip => NodePart::Gossip(Box::new(self.numbers())),
             Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
@@ -67,8 +24,22 @@ impl Node {
             Query::Endpoint(endpoint) => NodePart::Endpoint(
                 self.endpoint(endpoint).or_else(|| self.endpoint(&endpoint.tcp_key()?)),
             ),
-            Query::Revocations(paging) => NodePart::Revocations(self.revocations.list.page(paging)),
+            Query::Revocations(paging) => NodePart::Revocations(self.revocations.page(paging)),
             Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
+        };
+        (part, if query.concerns_workers() { self.workers } else { 0 })
+    }
+
+    /// Returns the additions to the result of `query`, of which `part` is the control plane's part.
+    pub(in crate::server) fn status_details(&self, query: &Query, part: &NodePart) -> Details {
+        Details {
+            revocations: self.revocations.len(),
+            storage_failing: self.records.is_failing(),
+            renew_by: self.renew_by.clone(),
+            acme: self.certificates().acme.clone(),
+            health: self.health_details(query, part).unwrap_or_default(),
+            traffic: if *query == Query::Metrics { self.traffic.labeled() } else { Vec::new() },
+            ..Details::default()
         }
     }
 

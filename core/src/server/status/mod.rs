@@ -1,17 +1,17 @@
 //! Status queries on the admin port, and the data types of their results.
 //!
-//! The worker that owns the operator's connection sends the query to the control plane, which
-//! forwards it to the other workers. Each of them replies with its part of the result, and a
-//! timeout bounds the wait. `spec/admin.md` specifies which parts of the API are stable.
+//! Each worker and the control plane contribute a part of the result. `spec/admin.md` specifies
+//! which parts of the API are stable.
 
 pub(crate) mod details;
 mod paging;
+pub(crate) mod query;
 pub(crate) mod route;
 
 pub use crate::event::ShortcutKind;
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
-pub(super) use route::{PREFIX, Revoke, Route, inquiry, methods, route, target, tunnel_key};
+pub(super) use route::{PREFIX, target, tunnel_key};
 
 use super::tally::{LinkState, Tally};
 use crate::auth::Revocation;
@@ -328,7 +328,7 @@ pub type Write = fn(Page<'_>) -> Written;
 
 impl Query {
     /// Returns whether the workers contribute to the result of this query.
-    pub(super) const fn concerns_workers(&self) -> bool {
+    pub(crate) const fn concerns_workers(&self) -> bool {
         match self {
             Self::Metrics | Self::Nodes(_) | Self::Tunnels(_) | Self::Revoke(_) => true,
             Self::Endpoints(_) | Self::Endpoint(_) | Self::Gossip | Self::Revocations(_) => false,

@@ -35,8 +35,6 @@ struct Fields {
 }
 
 impl ClusterQuery for Detail {
-    const PATH: &'static str = "/status/traffic/endpoints/";
-
     type Part = Parts;
 
     fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {

@@ -74,7 +74,7 @@ struct Totals {
 
 impl<'a> Writer<'a> {
     pub(super) fn new(node: &'a Node, cx: &Context<'_>, window: u64, part: &'a Part) -> Self {
-        Self { node, part, window, elapsed: node.traffic().elapsed(cx.now), unix: cx.unix }
+        Self { node, part, window, elapsed: node.traffic().elapsed(cx.now), unix: cx.request.unix }
     }
 
     pub(super) fn window_seconds(&self) -> f64 {

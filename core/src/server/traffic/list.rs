@@ -49,8 +49,6 @@ impl List {
 }
 
 impl ClusterQuery for List {
-    const PATH: &'static str = "/status/traffic/endpoints";
-
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {

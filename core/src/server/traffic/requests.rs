@@ -69,8 +69,6 @@ struct Hop {
 }
 
 impl ClusterQuery for Failures {
-    const PATH: &'static str = "/status/failures";
-
     type Part = Requests;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
@@ -95,8 +93,6 @@ impl ClusterQuery for Failures {
 }
 
 impl ClusterQuery for Explain {
-    const PATH: &'static str = "/status/requests/";
-
     type Part = Requests;
 
     fn parse(rest: &str, _parameters: &mut Parameters) -> Result<Self, Refusal> {
@@ -174,7 +170,7 @@ impl Request {
         Self {
             id: trace.id.clone(),
             node: cx.node.into(),
-            at: cx.unix.saturating_sub(age.as_secs()),
+            at: cx.request.unix.saturating_sub(age.as_secs()),
             age_ms: millis(age),
             endpoint: trace.endpoint.as_ref().map(|key| name(key).into()),
             protocol: trace.endpoint.as_ref().map_or("http", protocol).into(),

@@ -37,8 +37,6 @@ struct Fields {
 }
 
 impl ClusterQuery for Summary {
-    const PATH: &'static str = "/status/traffic";
-
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {

@@ -14,20 +14,18 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
+use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
-use crate::server::answer::{self, Reply};
-use crate::server::cluster_query::{Origin, PART_PREFIX};
+use crate::server::answer::Reply;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::settings::Settings;
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
-use crate::server::status::{Format, inquiry};
 use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -155,26 +153,13 @@ impl InboundLink {
 
     /// Handles a gossip sync request or status query from the peer.
     fn inquire(&mut self, query: PeerQuery, bytes: Bytes) {
-        let target = match query {
-            PeerQuery::Gossip => return self.actions.push_back(Action::Consult(bytes)),
-            PeerQuery::Status(target) => target,
+        let PeerQuery::Status(target) = query else {
+            return self.actions.push_back(Action::Consult(bytes));
         };
-        let text = core::str::from_utf8(&target).map_err(|_| Reason::NotFound);
-        if let Some(rest) = text.ok().and_then(|text| text.strip_prefix(PART_PREFIX)) {
-            let target = format!("/status/{rest}");
-            return self.actions.push_back(Action::ClusterQuery(Origin::Peer, target));
-        }
-        let refusal = match text.and_then(inquiry) {
-            Ok((query, None)) => {
-                let format = Format::Prometheus;
-                return self.actions.push_back(Action::Inquire(query, None, format));
-            }
-            // A forwarded query must not be forwarded again.
-            Ok((_, Some(_))) => Reason::InvalidQuery,
-            Err(reason) => reason,
-        };
-        if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.reply(self.clock.now(), answer::error_response(refusal, ""));
+        match (admin::peer_request(&target), &mut self.stage) {
+            (Ok(request), _) => self.actions.push_back(Action::Admin(Box::new(request))),
+            (Err(reply), Stage::Opening(handshake)) => handshake.reply(self.clock.now(), reply),
+            (Err(_), Stage::Open(_) | Stage::Closed) => {}
         }
     }
 

@@ -4,7 +4,6 @@ mod admin;
 mod agents;
 mod calls;
 mod checks;
-mod cluster_queries;
 mod count;
 mod drain;
 mod eviction;
@@ -20,7 +19,7 @@ mod shortcuts;
 mod tokens;
 mod traffic;
 
-use super::admin::AdminConnection;
+use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
 use super::answer;
 use super::assembly::Assembly;
@@ -50,7 +49,6 @@ use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
 use crate::traffic::Meter;
 use crate::wall::Wall;
-use admin::StatusQueries;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -116,7 +114,8 @@ pub struct Worker {
     snapshot: Arc<Snapshot>,
     /// The token buckets for rate limits.
     rates: Rates,
-    status_queries: StatusQueries,
+    admin_requests: OpenRequests,
+    renderer: Renderer,
     ready: bool,
     /// Whether the proxy port may still deliver new connections.
     listening: bool,
@@ -165,7 +164,8 @@ impl Worker {
             snapshot: assembly.snapshot(),
             passwords: Passwords::new(),
             rates: Rates::default(),
-            status_queries: StatusQueries::new(assembly.render),
+            admin_requests: OpenRequests::default(),
+            renderer: assembly.render,
             ready: false,
             listening: true,
             lifecycle: Lifecycle::Serving,
@@ -232,7 +232,9 @@ impl Worker {
                 )))
             }
             Port::Admin => {
-                Kind::Admin(Box::new(AdminConnection::new(now, self.ready, admission, settings)))
+                let admin =
+                    AdminConnection::new(now, self.ready, admission, self.renderer, &settings);
+                Kind::Admin(Box::new(admin))
             }
             Port::Gossip => {
                 let seed = self.seed.fork_at("relay", self.accepted);
@@ -347,16 +349,7 @@ impl Worker {
             connection::Action::Relayed { answered, stalls } => {
                 self.tally.end_relayed(answered, stalls);
             }
-            connection::Action::Inquire(query, node, format) => {
-                self.inquire(conn, query, node, format);
-            }
-            connection::Action::ClusterQuery(origin, target) => {
-                self.start_cluster_query(conn, origin, target);
-            }
-            connection::Action::RevokeIfUnambiguous(revocation) => {
-                self.revoke_if_unambiguous(conn, revocation);
-            }
-            connection::Action::Unrevoke(of, name) => self.unrevoke(conn, of, name),
+            connection::Action::Admin(request) => self.start_admin_request(conn, *request),
             connection::Action::Consult(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }
@@ -454,10 +447,8 @@ impl Worker {
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
             ToWorker::SyncResponse { to, bytes } => self.reply(to, answer::bytes(&bytes)),
-            ToWorker::StatusQuery(inquiry) => self.report_part(&inquiry),
-            ToWorker::StatusPart(ask, part) => self.reported(ask, *part),
-            ToWorker::StatusDetails(ask, details) => self.add_details(ask, details),
-            ToWorker::Gather(round, unix, job) => self.gather(round, unix, job),
+            ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
+            ToWorker::Gather(query, request) => self.gather(query, &request),
             ToWorker::Ready(ready) => {
                 self.ready = ready;
                 self.each(|entry, _| {
@@ -488,7 +479,6 @@ impl Worker {
             ToWorker::Disconnect(endpoint) => self.disconnect(&endpoint),
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
-            ToWorker::ListIssuers(request, revocation) => self.report_issuers(request, &revocation),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
             ToWorker::Snapshot(snapshot) => self.apply_snapshot(snapshot),
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
@@ -551,7 +541,7 @@ impl Machine for Worker {
             }
         }
         self.tick_passwords(now);
-        self.tick_status(now);
+        self.tick_admin_requests(now);
         self.tick_traffic(now);
         self.tick_shutdown(now);
     }
@@ -569,7 +559,11 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self.due().into_iter().chain(self.status_due()).chain(self.passwords.deadline());
+        let own = self
+            .due()
+            .into_iter()
+            .chain(self.admin_requests.deadline())
+            .chain(self.passwords.deadline());
         let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }

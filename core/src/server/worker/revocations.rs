@@ -8,7 +8,7 @@ use super::Worker;
 use super::holders::Holders;
 use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
 use crate::auth::{Grant, Revocation, Revoked, RevokedName};
-use crate::id::{AskId, ConnId, WorkerId};
+use crate::id::ConnId;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
 use crate::server::connection::Kind;
@@ -51,7 +51,7 @@ impl Postdated {
 }
 
 impl Worker {
-    fn unix_time(&self) -> u64 {
+    pub(super) fn unix_time(&self) -> u64 {
         self.wall.map_or(0, Wall::as_unix)
     }
 
@@ -154,12 +154,14 @@ impl Worker {
         keys.map(|key| self.serving.range((key.clone(), 0)..=(key, u64::MAX)).count()).sum()
     }
 
-    /// Sends the control plane the issuers of the tunnels that `revocation` would close.
-    pub(super) fn report_issuers(&mut self, request: (WorkerId, AskId), revocation: &Revocation) {
+    /// Returns the issuers of the tunnels that `revocation` would close.
+    pub(in crate::server) fn affected_issuers(
+        &self,
+        revocation: &Revocation,
+    ) -> BTreeSet<RevokedName> {
         let extended = self.extend_to_postdated(revocation);
         let tokens = self.revoked_tunnels(&extended).filter_map(AgentConnection::credentials);
-        let issuers: BTreeSet<_> = tokens.map(|(.., access)| access.grant().issuer()).collect();
-        self.send_to_node(ToNode::Issuers(request, issuers));
+        tokens.map(|(.., access)| access.grant().issuer()).collect()
     }
 
     fn revoked_tunnels(&self, revocation: &Revocation) -> impl Iterator<Item = &AgentConnection> {

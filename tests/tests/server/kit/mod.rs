@@ -18,6 +18,7 @@ use pico_core::auth::Grant;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::admin::Renderer;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
 use pico_core::internal::server::{
@@ -153,7 +154,7 @@ impl Rig {
 
     /// Makes the admin port render the details of its responses, as `pico server` does.
     pub fn with_details(self) -> Self {
-        self.reassembled(|node| node.render = Some(pico_shell::admin::render))
+        self.reassembled(|node| node.render = Renderer::Detailed(pico_shell::admin::render))
     }
 
     pub fn with_history(self) -> Self {

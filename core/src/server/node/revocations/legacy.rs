@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 /// The entries that this node publishes in its gossip directory.
 #[derive(Debug, Default)]
-pub(in crate::server::node) struct LegacyEntries {
+pub(super) struct LegacyEntries {
     /// The revocations that each entry stands for. Those that differ only in the issuer share one.
     published: BTreeMap<EndpointId, Vec<Revocation>>,
     /// The revocations for which the directory has no room.
@@ -22,11 +22,7 @@ pub(in crate::server::node) struct LegacyEntries {
 
 impl LegacyEntries {
     /// Publishes or withdraws a revocation. Returns the inputs for gossip.
-    pub(in crate::server::node) fn set(
-        &mut self,
-        revocation: &Revocation,
-        active: bool,
-    ) -> Vec<gossip::Input> {
+    pub(super) fn set(&mut self, revocation: &Revocation, active: bool) -> Vec<gossip::Input> {
         let mut inputs = Vec::new();
         let endpoint = revocation.entry();
         if active {
@@ -52,7 +48,7 @@ impl LegacyEntries {
 
     /// Returns whether the older node `boot` has `revocation` or has room for it. Such a node
     /// republishes every entry that it holds, so its directory shows both.
-    pub(in crate::server::node) fn reaches(
+    pub(super) fn reaches(
         &self,
         revocation: &Revocation,
         (gossip, boot): (&gossip::Machine, Boot),
@@ -70,7 +66,7 @@ impl LegacyEntries {
 }
 
 /// Iterates over the live nodes that predate records. Both such releases advertise version 0.1.0.
-pub(in crate::server::node) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
+pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
     let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
     let older = live.filter(|member| {
         let version = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);

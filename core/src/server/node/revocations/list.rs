@@ -11,7 +11,7 @@ use core::ops::Bound;
 /// Expired revocations are kept until their space is needed, so that a briefly wrong clock cannot
 /// make revoked tokens valid again.
 #[derive(Debug, Default)]
-pub(in crate::server::node) struct List {
+pub(super) struct List {
     active: BTreeSet<Revocation>,
     expired: BTreeSet<Revocation>,
     /// All revocations, by expiry time. The revocation is always `Some`. `None` serves as the bound
@@ -23,26 +23,26 @@ pub(in crate::server::node) struct List {
 
 impl List {
     /// Returns the number of unexpired revocations.
-    pub(in crate::server::node) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.active.len()
     }
 
     /// Returns the wall-clock time, in Unix seconds.
-    pub(in crate::server::node) const fn now(&self) -> u64 {
+    pub(super) const fn now(&self) -> u64 {
         self.now
     }
 
-    pub(in crate::server::node) fn is_expired(&self, revocation: &Revocation) -> bool {
+    pub(super) fn is_expired(&self, revocation: &Revocation) -> bool {
         u64::from(revocation.until) <= self.now
     }
 
-    pub(in crate::server::node) fn contains(&self, revocation: &Revocation) -> bool {
+    pub(super) fn contains(&self, revocation: &Revocation) -> bool {
         self.active.contains(revocation)
     }
 
     /// Sets the wall-clock time. Returns the revocations that have expired as a result or, if the
     /// clock went back, have become active again.
-    pub(in crate::server::node) fn set_time(&mut self, now: u64) -> Vec<Revocation> {
+    pub(super) fn set_time(&mut self, now: u64) -> Vec<Revocation> {
         let before = core::mem::replace(&mut self.now, now);
         let range = (before.min(now) + 1, None)..(before.max(now) + 1, None);
         let moved: Vec<_> = self.by_expiry.range(range).filter_map(|one| one.1.clone()).collect();
@@ -56,36 +56,32 @@ impl List {
     }
 
     /// Adds a revocation. Returns `false` if it has expired or is already in the list.
-    pub(in crate::server::node) fn insert(&mut self, revocation: &Revocation) -> bool {
+    pub(super) fn insert(&mut self, revocation: &Revocation) -> bool {
         !self.is_expired(revocation)
             && self.active.insert(revocation.clone())
             && self.by_expiry.insert((revocation.until.into(), Some(revocation.clone())))
     }
 
     /// Removes a revocation. Returns `false` if it is not in the list.
-    pub(in crate::server::node) fn remove(&mut self, revocation: &Revocation) -> bool {
+    pub(super) fn remove(&mut self, revocation: &Revocation) -> bool {
         self.by_expiry.remove(&(revocation.until.into(), Some(revocation.clone())));
         self.active.remove(revocation) || self.expired.remove(revocation)
     }
 
     /// Returns the revocation that expired first, if the list is over its limit.
-    pub(in crate::server::node) fn surplus(&self) -> Option<Revocation> {
+    pub(super) fn surplus(&self) -> Option<Revocation> {
         let first = self.by_expiry.first().filter(|_| self.by_expiry.len() > REVOCATIONS_MAX)?;
         first.1.clone().filter(|first| self.is_expired(first))
     }
 
     /// Returns all revocations of exactly this kind and name, including expired ones.
-    pub(in crate::server::node) fn named(
-        &self,
-        of: Revoked,
-        name: &RevokedName,
-    ) -> Vec<Revocation> {
+    pub(super) fn named(&self, of: Revoked, name: &RevokedName) -> Vec<Revocation> {
         let sets = [&self.expired, &self.active].into_iter();
         sets.flat_map(|set| set.range(Revocation::named(of, name))).cloned().collect()
     }
 
     /// Returns the requested page of unexpired revocations.
-    pub(in crate::server::node) fn page(&self, paging: &Paging) -> Listing<Revocation> {
+    pub(super) fn page(&self, paging: &Paging) -> Listing<Revocation> {
         let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.active.range((from, Bound::Unbounded));

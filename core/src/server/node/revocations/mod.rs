@@ -3,173 +3,323 @@
 
 pub(super) mod legacy;
 pub(crate) mod list;
+mod requests;
 
-use self::legacy::LegacyEntries;
-use self::list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
-use super::{Lifecycle, Node};
 use crate::auth::index::{Change, Update};
-use crate::auth::{Revocation, Revoked};
+use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::event::Event;
-use crate::host::Action;
+use crate::gossip;
+use crate::host::Port;
+use crate::id::WorkerId;
 use crate::note::Note;
-use crate::records::{Kind, Record, WriteError};
-use crate::server::message::{ToVerifier, ToWorker};
+use crate::reason::Reason;
+use crate::records::{self, Kind, Record};
+use crate::routing::EndpointId;
+use crate::server::admin::{RequestId, Response};
+use crate::server::status::details::{Details, Receipt};
+use crate::server::status::{Listing, Paging, Report, listing};
 use crate::wall::Wall;
-use alloc::sync::Arc;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use legacy::{LegacyEntries, older_nodes};
+use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
+use requests::{Requested, Unconfirmed, ambiguous, refusal};
 
 /// The revocations that the node enforces, decoded from its records.
-#[derive(Debug, Default)]
+///
+/// After each input, the parent passes back the records that have changed, and then calls
+/// [`confirm`](Self::confirm).
+#[derive(Debug)]
 pub(super) struct Revocations {
-    pub(super) list: List,
-    pub(super) legacy: LegacyEntries,
+    list: List,
+    legacy: LegacyEntries,
+    unconfirmed: Unconfirmed,
     /// The changes that have not been sent to the verifier yet.
     changes: Vec<Change>,
     /// The serial number of the last update that was sent.
     sent: u64,
     /// Whether the node has warned that the list is filling up.
     warned: bool,
+    /// The issuers that this node's token rules name.
+    trusted_issuers: BTreeSet<RevokedName>,
+    /// The ports that require tokens.
+    token_ports: Vec<Port>,
+    actions: VecDeque<Action>,
+}
+
+/// An operator's change to the revocations.
+#[derive(Clone, Debug)]
+pub enum Edit {
+    /// Add a revocation.
+    Add {
+        /// The revocation.
+        revocation: Revocation,
+        /// The number of this node's tunnels that the revocation closes.
+        tunnels: usize,
+        /// The issuers of those tunnels, if the operator has named none. Several are an error.
+        issuers: BTreeSet<RevokedName>,
+    },
+    /// Remove all revocations of exactly this kind and name.
+    Remove(Revoked, RevokedName),
+}
+
+/// An input to [`Revocations`].
+#[derive(Debug)]
+pub(super) enum Input {
+    /// The wall-clock time, by which revocations expire.
+    Wall(Wall),
+    /// A record has changed, possibly during the node's initial sync.
+    Record { record: Record, is_joining: bool },
+    /// An operator's request.
+    Edit(RequestId, Edit),
+    /// A revocation from an older node. A removal takes precedence.
+    Import(Revocation),
+    /// A revocation from the revocations file, or from a worker that has extended one to a later
+    /// time. A removal takes precedence.
+    Extend(Revocation),
+    /// This worker enforces all updates up to this serial number.
+    Enforced(WorkerId, u64),
+    /// The issuers that the token rules name.
+    Issuers(BTreeSet<RevokedName>),
+}
+
+/// An action of [`Revocations`].
+#[derive(Debug)]
+pub(super) enum Action {
+    /// Publish or withdraw an entry for older nodes.
+    Gossip(gossip::Input),
+    /// Close all tunnels of this endpoint.
+    Disconnect(EndpointId),
+    Respond(RequestId, Response),
+    Note(Note),
+    Event(Event),
 }
 
 impl Revocations {
-    /// Returns the serial number of the update that covers all changes so far.
-    pub(super) fn serial(&self) -> u64 {
-        self.sent + u64::from(!self.changes.is_empty())
-    }
-}
-
-impl Node {
-    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
-    /// restores revocations must deliver this message before it starts the workers.
-    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
-        let revocations = &mut self.revocations;
-        if revocations.changes.is_empty() {
-            return None;
-        }
-        revocations.sent += 1;
-        let (serial, changes) = (revocations.sent, core::mem::take(&mut revocations.changes));
-        Some(ToVerifier::UpdateRevocations(Arc::new(Update { serial, changes })))
-    }
-
-    pub(super) fn publish_revocations(&mut self) {
-        if let Some(update) = self.take_revocation_update() {
-            self.actions.push_back(update.send());
+    pub(super) fn new(workers: u16, token_ports: Vec<Port>) -> Self {
+        Self {
+            list: List::default(),
+            legacy: LegacyEntries::default(),
+            unconfirmed: Unconfirmed::new(workers),
+            changes: Vec::new(),
+            sent: 0,
+            warned: false,
+            trusted_issuers: BTreeSet::new(),
+            token_ports,
+            actions: VecDeque::new(),
         }
     }
 
-    /// Sets the wall-clock time by which revocations expire.
-    pub(super) fn expire_revocations(&mut self, wall: Wall) {
-        for revocation in self.revocations.list.set_time(wall.as_unix()) {
-            self.sync_legacy_entry(&revocation);
-        }
-    }
-
-    /// Writes the revocation that an operator of this node has requested.
-    pub(super) fn write_revocation(&mut self, revocation: &Revocation) -> Result<(), WriteError> {
-        let list = &self.revocations.list;
-        if list.is_expired(revocation) || list.contains(revocation) {
-            return Ok(());
-        }
-        if list.len() >= REVOCATIONS_MAX && revocation.of != Revoked::Tunnels {
-            return Err(WriteError::Full);
-        }
-        let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
-        self.records.put(Kind::REVOCATION, key.as_bytes(), &[], expires)?;
-        self.pump_records();
-        Ok(())
-    }
-
-    /// Deletes a revocation on all nodes.
-    pub(super) fn delete_revocation(&mut self, revocation: &Revocation) -> Result<(), WriteError> {
-        // An expired tombstone stays in force until its space is needed. Letting it expire early
-        // thus changes nothing, except that removals make room in a full list.
-        let expires = Wall::from_unix(self.revocations.list.now() + TOMBSTONE_SECONDS);
-        self.records.delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)?;
-        self.pump_records();
-        // The record of an expired revocation may have been evicted already.
-        self.forget_revocation(revocation);
-        Ok(())
-    }
-
-    /// Adds a revocation that no operator of this node has requested. A removal takes precedence.
-    pub(super) fn import_revocation(&mut self, revocation: &Revocation) {
-        if self.revocations.list.is_expired(revocation) {
-            return;
-        }
-        let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
-        // Ignore a full list here: the node that received the operator's request reports it.
-        _ = self.records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
-        self.pump_records();
-    }
-
-    /// Enforces or lifts the revocation in a changed record.
-    pub(super) fn apply_revocation(&mut self, record: &Record) {
-        let Some(revocation) = Revocation::from_key(&record.key) else { return };
-        let what = revocation.of.word();
-        if record.value.is_none() {
-            if self.forget_revocation(&revocation) {
-                self.events.push(Event::RevocationRemoved { what, name: revocation.name.text() });
+    /// Handles an input. It writes to `records` directly, because a response depends on the result.
+    pub(super) fn handle(&mut self, input: Input, records: &mut records::Machine) {
+        match input {
+            Input::Wall(wall) => {
+                for revocation in self.list.set_time(wall.as_unix()) {
+                    self.sync_legacy_entry(&revocation);
+                }
             }
+            Input::Record { record, is_joining } => match Revocation::from_key(&record.key) {
+                Some(revocation) if record.value.is_some() => self.enforce(&revocation, is_joining),
+                Some(revocation) => self.lift(&revocation),
+                None => {}
+            },
+            Input::Edit(id, edit) => match self.edit(edit, records) {
+                Ok(change) => {
+                    self.unconfirmed.push(id, change);
+                    records.retry_storage();
+                }
+                Err(response) => self.actions.push_back(Action::Respond(id, response)),
+            },
+            Input::Import(revocation) => self.import(&revocation, records),
+            Input::Extend(revocation) => {
+                self.import(&revocation, records);
+                self.unconfirmed.extend(&revocation);
+            }
+            Input::Enforced(worker, serial) => self.unconfirmed.acknowledge(worker, serial),
+            Input::Issuers(issuers) => self.trusted_issuers = issuers,
+        }
+    }
+
+    /// Responds to the requests whose changes are enforced, and are stored or have failed to be.
+    pub(super) fn confirm(&mut self, records: &records::Machine, gossip: Option<&gossip::Machine>) {
+        let serial = self.sent + u64::from(!self.changes.is_empty());
+        while let Some((id, change, is_stored)) = self.unconfirmed.pop(serial, records) {
+            let response = if is_stored {
+                self.confirmation(change, records.has_storage(), gossip)
+            } else {
+                refusal(Reason::Internal, NOT_STORED)
+            };
+            self.actions.push_back(Action::Respond(id, response));
+        }
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Returns the changes that the verifier lacks, if there are any.
+    pub(super) fn take_update(&mut self) -> Option<Update> {
+        self.changes.first()?;
+        self.sent += 1;
+        Some(Update { serial: self.sent, changes: core::mem::take(&mut self.changes) })
+    }
+
+    /// Returns the number of unexpired revocations.
+    pub(super) fn len(&self) -> usize {
+        self.list.len()
+    }
+
+    /// Returns the requested page of unexpired revocations.
+    pub(super) fn page(&self, paging: &Paging) -> Listing<Revocation> {
+        self.list.page(paging)
+    }
+
+    /// Writes an operator's change. Returns the response instead if there is nothing to confirm.
+    fn edit(&mut self, edit: Edit, records: &mut records::Machine) -> Result<Requested, Response> {
+        match edit {
+            Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous(&issuers)),
+            Edit::Add { revocation, tunnels, .. } => {
+                let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+                let is_new = !self.list.is_expired(&revocation) && !self.list.contains(&revocation);
+                let disconnects = revocation.of == Revoked::Tunnels;
+                if is_new
+                    && (self.list.len() >= REVOCATIONS_MAX && !disconnects
+                        || records.put(Kind::REVOCATION, key.as_bytes(), &[], expires).is_err())
+                {
+                    return Err(refusal(Reason::Overloaded, FULL));
+                } else if disconnects {
+                    // Closing tunnels has no lasting effect.
+                    let report = Report::Revoked(revocation, tunnels);
+                    return Err(Response::Report(Box::new((report, Details::default()))));
+                }
+                Ok(Requested::Add(revocation, tunnels))
+            }
+            Edit::Remove(of, name) => {
+                let found = self.list.named(of, &name);
+                found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED))?;
+                // An expired tombstone stays in force until its space is needed. Letting it expire
+                // early thus changes nothing, except that removals make room in a full list.
+                let expires = Wall::from_unix(self.list.now() + TOMBSTONE_SECONDS);
+                for revocation in &found {
+                    records
+                        .delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)
+                        .map_err(|_| Response::Error(Reason::Internal))?;
+                    // The record of an expired revocation may have been evicted already.
+                    self.lift(revocation);
+                }
+                Ok(Requested::Remove(found))
+            }
+        }
+    }
+
+    fn import(&self, revocation: &Revocation, records: &mut records::Machine) {
+        if !self.list.is_expired(revocation) {
+            let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+            // Ignore a full list here: the node that received the operator's request reports it.
+            _ = records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
+        }
+    }
+
+    fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
+        if !self.list.insert(revocation) {
             return;
         }
-        if !self.revocations.list.insert(&revocation) {
-            return;
-        }
-        self.sync_legacy_entry(&revocation);
-        self.queue_change(&revocation, Change::Add);
-        if let Some(expired) = self.revocations.list.surplus() {
-            self.forget_revocation(&expired);
+        self.publish(revocation, Change::Add);
+        if let Some(expired) = self.list.surplus() {
+            self.list.remove(&expired);
+            self.publish(&expired, Change::Remove);
         }
         self.warn_if_nearly_full();
         // A node that is still joining the cluster has nothing to close: all its connections were
         // opened after the revocation was issued.
-        if matches!(self.lifecycle, Lifecycle::Joining) {
+        if is_joining {
             return;
         }
-        let name = revocation.name.text();
-        if revocation.of == Revoked::Tunnels
-            && let Ok(endpoint) = name.parse()
-        {
-            self.broadcast(&ToWorker::Disconnect(endpoint));
+        let (what, name) = (revocation.of.word(), revocation.name.text());
+        if revocation.of == Revoked::Tunnels {
+            self.actions.extend(name.parse().map(Action::Disconnect));
         }
         self.actions.push_back(Action::Note(Note::Revoked { what, name }));
     }
 
-    /// Stops enforcing a revocation. Returns `false` if it was not in the list.
-    fn forget_revocation(&mut self, revocation: &Revocation) -> bool {
-        let removed = self.revocations.list.remove(revocation);
-        if removed {
-            self.sync_legacy_entry(revocation);
-            self.queue_change(revocation, Change::Remove);
+    fn lift(&mut self, revocation: &Revocation) {
+        if self.list.remove(revocation) {
+            self.publish(revocation, Change::Remove);
+            let (what, name) = (revocation.of.word(), revocation.name.text());
+            self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
         }
-        removed
     }
 
-    /// Queues a change for the verifier. There is no verifier if no port requires tokens.
-    fn queue_change(&mut self, revocation: &Revocation, change: fn(Revocation) -> Change) {
-        if revocation.of != Revoked::Tunnels && !self.settings.tokens.is_empty() {
-            self.revocations.changes.push(change(revocation.clone()));
+    /// Passes a change of the list to older nodes and to the verifier. There is no verifier if no
+    /// port requires tokens.
+    fn publish(&mut self, revocation: &Revocation, change: fn(Revocation) -> Change) {
+        self.sync_legacy_entry(revocation);
+        if revocation.of != Revoked::Tunnels && !self.token_ports.is_empty() {
+            self.changes.push(change(revocation.clone()));
         }
     }
 
     /// Publishes a revocation for older nodes if it is active, and withdraws it otherwise.
     fn sync_legacy_entry(&mut self, revocation: &Revocation) {
-        let Revocations { list, legacy, .. } = &mut self.revocations;
-        for input in legacy.set(revocation, list.contains(revocation)) {
-            self.send_to_gossip(input);
-        }
+        let inputs = self.legacy.set(revocation, self.list.contains(revocation));
+        self.actions.extend(inputs.into_iter().map(Action::Gossip));
     }
 
     fn warn_if_nearly_full(&mut self) {
-        let count = self.revocations.list.len();
+        let (count, limit) = (self.list.len(), REVOCATIONS_MAX);
         // Warn again only after the list has become clearly shorter.
-        self.revocations.warned &= count > REVOCATIONS_WARNING / 10 * 9;
-        if count >= REVOCATIONS_WARNING && !core::mem::replace(&mut self.revocations.warned, true) {
-            self.events.push(Event::RevocationsNearlyFull { count, limit: REVOCATIONS_MAX });
+        self.warned &= count > REVOCATIONS_WARNING / 10 * 9;
+        if count >= REVOCATIONS_WARNING && !core::mem::replace(&mut self.warned, true) {
+            self.actions.push_back(Action::Event(Event::RevocationsNearlyFull { count, limit }));
         }
+    }
+
+    /// Returns the response to a change that this node enforces and has stored.
+    fn confirmation(
+        &self,
+        change: Requested,
+        stored: bool,
+        gossip: Option<&gossip::Machine>,
+    ) -> Response {
+        let older =
+            || gossip.into_iter().flat_map(|it| older_nodes(it).map(move |boot| (it, boot)));
+        let mut open_ports = Vec::from([Port::Upstream, Port::Proxy]);
+        open_ports.retain(|port| !self.token_ports.contains(port));
+        let older_nodes = older().count();
+        let mut receipt =
+            Receipt { added: None, stored, open_ports, older_nodes, unknown_issuer: false };
+        let report = match change {
+            Requested::Add(revocation, tunnels) => {
+                if !older().all(|node| self.legacy.reaches(&revocation, node, self.list.now())) {
+                    return refusal(Reason::Overloaded, OLDER_NODES_FULL);
+                }
+                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
+                    issuer != RevokedName::no_issuer() && !self.trusted_issuers.contains(&issuer)
+                });
+                receipt.added = Some(revocation.clone());
+                Report::Revoked(revocation, tunnels)
+            }
+            Requested::Remove(all) => Report::Revocations(listing(
+                all.len(),
+                all.into_iter(),
+                Paging::MOST,
+                Revocation::key,
+            )),
+        };
+        let (revocations, receipt) = (self.list.len(), Some(receipt));
+        Response::Report(Box::new((report, Details { revocations, receipt, ..Details::default() })))
     }
 }
 
+const FULL: &str = "nothing was revoked, because the revocation list is full: remove entries with \
+    pico revoke remove, or rotate the signing key";
+const NOT_REVOKED: &str =
+    "no revocation has this type, name and issuer: see pico status revocations";
+const NOT_STORED: &str = "the change is in effect but could not be stored, so a restart may undo \
+    it: the node keeps retrying, and its log has the cause";
+const OLDER_NODES_FULL: &str = "the revocation is not in effect on nodes older than 0.1.2, which \
+    hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
 /// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
 /// removal.
 const TOMBSTONE_SECONDS: u64 = 60 * 60;

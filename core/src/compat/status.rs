@@ -1,0 +1,158 @@
+//! The released letters about status queries.
+//!
+//! `Letter` specifies that the worker which receives a query collects its parts, and has no way to
+//! carry a finished report. The released worker therefore still collects them. The queries that
+//! were added later, and the removal of revocations, have no letters at all.
+
+use super::letter::Letter;
+use super::revocations::WholeList;
+use crate::host::{Action, Address, Input};
+use crate::id::{AskId, WorkerId};
+use crate::machine::Machine;
+use crate::reason::Reason;
+use crate::server::Settings;
+use crate::server::admin::{Caller, Operation, Request, Response};
+use crate::server::cluster_query::Job;
+use crate::server::message::{Message, ToNode, ToWorker};
+use crate::server::status::query::{StatusQuery, Tallies};
+use crate::server::status::{Inquiry, NodePart, Part, Report};
+use crate::server::worker::Worker;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+
+/// The queries for which a released worker is collecting parts.
+#[derive(Debug)]
+pub(super) struct Collector {
+    open: BTreeMap<AskId, (StatusQuery, Instant)>,
+    tallies: Tallies,
+    replies: VecDeque<Action<Letter>>,
+    settings: Arc<Settings>,
+}
+
+impl Collector {
+    pub(super) fn new(settings: Arc<Settings>) -> Self {
+        Self { open: BTreeMap::new(), tallies: Tallies::new(), replies: VecDeque::new(), settings }
+    }
+
+    pub(super) fn handle(&mut self, worker: &mut Worker, now: Instant, input: Input<Letter>) {
+        let convert = |letter: Letter| letter.into_message(Address::Worker(WorkerId(0)));
+        if let Input::Letter(Letter::Reported(ask, part)) = input {
+            if let Some(response) = self.add(ask, *part) {
+                self.open.remove(&ask);
+                respond(worker, now, ask, response);
+            }
+        } else if let Input::Letter(Letter::Inquire(inquiry)) = input {
+            self.tick(worker, now);
+            let (id, part) = worker.status_part(&inquiry.query);
+            self.replies.push_back(report(inquiry.by, inquiry.ask, Part::Worker(id, part)));
+        } else if let Some(input) = input.translate(convert) {
+            worker.handle(now, input);
+        }
+    }
+
+    /// Answers the queries that have timed out with the parts received so far.
+    pub(super) fn tick(&mut self, worker: &mut Worker, now: Instant) {
+        for (ask, (query, _)) in self.open.extract_if(.., |_, (_, due)| *due <= now) {
+            respond(worker, now, ask, query.finish(&mut self.tallies, self.settings.about));
+        }
+        worker.tick(now);
+    }
+
+    pub(super) fn poll(&mut self, worker: &mut Worker) -> Option<Action<Letter>> {
+        while self.replies.is_empty() {
+            let action = worker.poll()?;
+            let Action::Letter { letter: Message::Node(ToNode::AdminRequest(request)), .. } =
+                action
+            else {
+                match action.translate(Letter::from_message) {
+                    Some(action) => return Some(action),
+                    None => continue,
+                }
+            };
+            let (ask, writes) = (request.id.1, self.settings.write.is_some());
+            let reason = match request.job() {
+                Some(Job::Status(query)) if writes => {
+                    let mut query = StatusQuery::clone(query);
+                    query.gather_worker(worker);
+                    self.open.insert(ask, (query, request.due));
+                    return inquire(Address::Node, &request);
+                }
+                None if writes => Reason::NotImplemented,
+                Some(_) | None => Reason::NotFound,
+            };
+            // The worker's clock never goes back, so it keeps its current time.
+            respond(worker, Instant::ZERO, ask, Response::Error(reason));
+        }
+        self.replies.pop_front()
+    }
+
+    /// Adds a part, and returns the response if the query is complete.
+    fn add(&mut self, ask: AskId, part: Part) -> Option<Response> {
+        let (query, _) = self.open.get_mut(&ask)?;
+        match part {
+            Part::Worker(worker, part) => query.workers.extend([(worker, part)]),
+            Part::Node(part, workers) => query.node = Some((part, workers)),
+            Part::Other(status, json) => return Some(Response::Json(status, json)),
+            Part::Refused(reason) => return Some(Response::Error(reason)),
+        }
+        query.silent().filter(|silent| *silent == 0)?;
+        Some(self.open.remove(&ask)?.0.finish(&mut self.tallies, self.settings.about))
+    }
+}
+
+fn respond(worker: &mut Worker, now: Instant, ask: AskId, response: Response) {
+    worker.handle(now, Input::Letter(Message::Worker(ToWorker::AdminResponse(ask, response))));
+}
+
+/// Converts a letter to the control plane.
+pub(super) fn to_node(letter: Letter) -> Option<Message> {
+    let Letter::Inquire(inquiry) = letter else { return letter.into_message(Address::Node) };
+    let Inquiry { by, ask, query, node } = *inquiry;
+    let operation = Operation::Query(Job::Status(Box::new(StatusQuery::new(query))), node);
+    let request = Request { id: (by, ask), ..Request::new(Caller::Operator(None), operation) };
+    Some(Message::Node(ToNode::AdminRequest(Arc::new(request))))
+}
+
+/// Converts an action of the control plane, which then receives no data from the workers.
+pub(super) fn from_node(node: &mut WholeList, action: Action<Message>) -> Option<Action<Letter>> {
+    let Action::Letter { to: Address::Worker(to), letter: Message::Worker(message) } = action
+    else {
+        return action.translate(Letter::from_message);
+    };
+    if let ToWorker::Gather(query, request) = message {
+        let empty = Message::Node(ToNode::Gathered(query, request.job()?.clone()));
+        node.handle(Instant::ZERO, Input::Letter(empty));
+        return inquire(Address::Worker(to), &request).filter(|_| to != request.id.0);
+    }
+    let ToWorker::AdminResponse(ask, response) = message else {
+        return message.send(to).translate(Letter::from_message);
+    };
+    let part = match response {
+        Response::Json(status, json) => Part::Other(status, json),
+        Response::Error(reason) => Part::Refused(reason),
+        Response::Report(report) => match report.0 {
+            Report::Metrics(all, _) => {
+                Part::Node(NodePart::Numbers(all.numbers.into()), node.workers)
+            }
+            Report::Nodes(list) => Part::Node(NodePart::Nodes(list), node.workers),
+            Report::Tunnels(_) | Report::Revoked(..) => Part::Node(NodePart::Nothing, node.workers),
+            Report::Endpoints(list) => Part::Node(NodePart::Endpoints(list), 0),
+            Report::Endpoint(report) => Part::Node(NodePart::Endpoint(Some(report)), 0),
+            Report::Gossip(numbers) => Part::Node(NodePart::Gossip(numbers), 0),
+            Report::Revocations(list) => Part::Node(NodePart::Revocations(list), 0),
+        },
+    };
+    Some(report(to, ask, part))
+}
+
+fn inquire(to: Address, request: &Request) -> Option<Action<Letter>> {
+    let Operation::Query(Job::Status(status), node) = &request.operation else { return None };
+    let ((by, ask), query, node) = (request.id, status.query.clone(), node.clone());
+    Some(Action::Letter { to, letter: Letter::Inquire(Box::new(Inquiry { by, ask, query, node })) })
+}
+
+fn report(to: WorkerId, ask: AskId, part: Part) -> Action<Letter> {
+    Action::Letter { to: Address::Worker(to), letter: Letter::Reported(ask, Box::new(part)) }
+}

@@ -1,0 +1,88 @@
+//! A worker's requests that wait for the control plane, and the rendering of their responses.
+
+use super::{Operation, Request, Response};
+use crate::id::{AskId, ConnId, WorkerId};
+use crate::limits::Limits;
+use crate::reason::Reason;
+use crate::server::answer::{self, Reply};
+use crate::server::cluster_query::Job;
+use crate::server::status::details::{Details, Render};
+use crate::server::status::{Page, Query, Write};
+use crate::time::Instant;
+use alloc::collections::BTreeMap;
+
+/// The connections that wait for a [`Response`], each with its timeout.
+#[derive(Default, Debug)]
+pub(in crate::server) struct OpenRequests {
+    open: BTreeMap<AskId, (ConnId, Instant)>,
+    opened: u64,
+}
+
+impl OpenRequests {
+    /// Gives a request from `conn` its ID and timeout. Fails if too many requests are open.
+    pub(in crate::server) fn open(
+        &mut self,
+        now: Instant,
+        (worker, conn): (WorkerId, ConnId),
+        request: &mut Request,
+        limits: &Limits,
+    ) -> Result<(), Reason> {
+        if self.open.len() >= REQUESTS_MAX {
+            return Err(Reason::Overloaded);
+        }
+        // Changes wait for the disk, which can take as long as another node.
+        let is_local = matches!(&request.operation, Operation::Query(Job::Status(status), None)
+            if !matches!(status.query, Query::Revoke(_)));
+        let wait = if is_local { limits.status_timeout } else { limits.status_remote_timeout };
+        self.opened += 1;
+        request.id = (worker, AskId(self.opened));
+        request.due = now + limits.status_timeout + wait;
+        self.open.insert(request.id.1, (conn, request.due));
+        Ok(())
+    }
+
+    /// Removes a request and returns its connection, unless the request has timed out.
+    pub(in crate::server) fn close(&mut self, ask: AskId) -> Option<ConnId> {
+        self.open.remove(&ask).map(|(conn, _)| conn)
+    }
+
+    /// Returns a request that has timed out.
+    pub(in crate::server) fn overdue(&self, now: Instant) -> Option<AskId> {
+        self.open.iter().find(|(_, (_, due))| *due <= now).map(|(ask, _)| *ask)
+    }
+
+    pub(in crate::server) fn deadline(&self) -> Option<Instant> {
+        self.open.values().map(|(_, due)| *due).min()
+    }
+}
+
+/// The function that formats pages and reports.
+#[derive(Clone, Copy, Debug)]
+pub enum Renderer {
+    /// A function that also receives the details.
+    Detailed(Render),
+    /// The [`Settings::write`](crate::server::Settings::write) of the released worker, which receives no details.
+    Released(Option<Write>),
+}
+
+impl Renderer {
+    pub(super) fn page(self, page: Page<'_>, details: Option<&Details>) -> Reply {
+        match self {
+            Self::Detailed(render) => answer::page(&render(page, details)),
+            Self::Released(Some(write)) => answer::page(&write(page)),
+            Self::Released(None) => answer::error_response(Reason::NotFound, ""),
+        }
+    }
+
+    /// Converts a response of the node with the name `node` to HTTP.
+    pub(in crate::server) fn response(self, node: &str, response: &Response) -> Reply {
+        match response {
+            Response::Json(status, json) => answer::json(*status, json),
+            Response::Report(report) => self.page(Page::Report(node, &report.0), Some(&report.1)),
+            Response::Error(reason) => answer::error_response(*reason, ""),
+        }
+    }
+}
+
+/// The maximum number of open requests per worker. Operators need few.
+const REQUESTS_MAX: usize = 64;

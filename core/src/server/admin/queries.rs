@@ -1,0 +1,268 @@
+//! Runs the queries of the admin API: asks the workers and the other nodes for their parts, and
+//! merges the parts.
+
+use super::{Operation, Request, RequestId, Response};
+use crate::gossip::State;
+use crate::id::WorkerId;
+use crate::machine::Machine;
+use crate::reason::Reason;
+use crate::server::cluster_query::response::{Absence, Missing};
+use crate::server::cluster_query::{ClusterJob, Job, Refusal};
+use crate::server::node::revocations::Edit;
+use crate::server::settings::Settings;
+use crate::server::status::query::Tallies;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::net::SocketAddr;
+
+/// The queries in progress on a node.
+#[derive(Debug)]
+pub(in crate::server) struct Queries {
+    open: BTreeMap<u64, Query>,
+    started: u64,
+    /// The number of requests to other nodes that are in flight.
+    requests: usize,
+    tallies: Tallies,
+    workers: u16,
+    settings: Arc<Settings>,
+    actions: VecDeque<Action>,
+}
+
+/// The name, gossip address and state of another node.
+pub(in crate::server) type Member = (String, SocketAddr, State);
+
+/// An input to [`Queries`]. A number identifies the query.
+#[derive(Debug)]
+pub(in crate::server) enum Input {
+    /// Starts a query in a cluster with these other members.
+    Start(Arc<Request>, Vec<Member>),
+    /// The result of an [`Action::AskWorker`].
+    WorkerPart(u64, Job),
+    /// The result of an [`Action::AskNode`].
+    NodePart(u64, Job),
+    /// The result of an [`Action::AskPeer`], with the name of the node.
+    PeerPart(u64, String, Result<(u16, Bytes), Reason>),
+}
+
+/// An action of [`Queries`].
+#[derive(Debug)]
+pub(in crate::server) enum Action {
+    /// Request a worker's part.
+    AskWorker(WorkerId, u64, Arc<Request>),
+    /// Add the control plane's part to the merged parts of the workers, before the next tick.
+    AskNode(u64, Arc<Request>, Job),
+    /// Request another node's part. The result must always follow.
+    AskPeer {
+        query: u64,
+        node: String,
+        addr: SocketAddr,
+        target: String,
+        due: Instant,
+    },
+    /// Build and send the response to a cluster-wide query.
+    Finish(Arc<Request>, ClusterJob, Missing),
+    /// Apply a revocation whose effect the workers have reported.
+    Revoke(RequestId, Edit),
+    Respond(RequestId, Response),
+}
+
+/// One query. The parts are merged into `job` as they arrive.
+#[derive(Debug)]
+struct Query {
+    request: Arc<Request>,
+    job: Job,
+    local: Local,
+    /// The nodes that have not been asked yet.
+    queued: VecDeque<Member>,
+    /// The nodes that have been asked and have not responded.
+    asked: BTreeSet<String>,
+    missing: Missing,
+    due: Instant,
+}
+
+/// The progress of this node's own part.
+#[derive(Debug)]
+enum Local {
+    /// Holds the parts so far, the number of workers that have not replied, and their timeout.
+    Workers(Job, u16, Instant),
+    Node,
+    Done,
+}
+
+impl Queries {
+    pub(in crate::server) fn new(workers: u16, settings: Arc<Settings>) -> Self {
+        let (open, tallies, actions) = Default::default();
+        Self { open, started: 0, requests: 0, tallies, workers, settings, actions }
+    }
+
+    fn start(&mut self, now: Instant, request: Arc<Request>, mut members: Vec<Member>) {
+        let Operation::Query(job, only) = &request.operation else {
+            return debug_assert!(false, "only queries have parts");
+        };
+        let is_wanted = |name: &String| only.as_ref().is_none_or(|only| only == name);
+        let asks_peers = job.is_cluster_wide() && !request.is_from_peer();
+        members.retain(|(name, _, state)| asks_peers && is_wanted(name) && *state != State::Left);
+        let is_local = is_wanted(&self.settings.node_id);
+        // Each kind of caller has its own limit, so that operators cannot crowd out other nodes.
+        let is_rival = |other: &&Query| {
+            other.job.is_cluster_wide() && other.request.is_from_peer() == request.is_from_peer()
+        };
+        if job.is_cluster_wide() && self.open.values().filter(is_rival).count() >= QUERIES_MAX {
+            return self.refuse(request.id, Reason::Overloaded);
+        } else if !is_local && members.is_empty() {
+            return self.refuse(request.id, Reason::UnknownNode);
+        }
+        self.started += 1;
+        let (id, limits) = (self.started, &self.settings.limits);
+        let workers = if is_local && job.asks_workers() { self.workers } else { 0 };
+        let ask = |worker| Action::AskWorker(WorkerId(worker), id, Arc::clone(&request));
+        self.actions.extend((0..workers).map(ask));
+        let local = Local::Workers(job.clone(), workers, now + limits.status_timeout);
+        let dead = members.extract_if(.., |(.., state)| !state.is_live());
+        let query = Query {
+            job: job.clone(),
+            local: if is_local { local } else { Local::Done },
+            missing: dead.map(|(name, ..)| (name, Absence::Dead)).collect(),
+            queued: members.into(),
+            asked: BTreeSet::new(),
+            due: now + limits.status_remote_timeout,
+            request,
+        };
+        self.open.insert(id, query);
+    }
+
+    fn refuse(&mut self, id: RequestId, reason: Reason) {
+        self.actions.push_back(Action::Respond(id, Refusal::from(reason).response().into()));
+    }
+
+    /// Sends the requests that a query is ready for. Returns whether the query is still waiting.
+    fn advance(&mut self, now: Instant, id: u64, query: &mut Query) -> bool {
+        match core::mem::replace(&mut query.local, Local::Node) {
+            Local::Workers(job, silent, due) if silent == 0 || due <= now => {
+                let node = (silent > 0).then(|| self.settings.node_id.clone());
+                query.missing.extend(node.map(|node| (node, Absence::Partial)));
+                self.actions.push_back(Action::AskNode(id, Arc::clone(&query.request), job));
+            }
+            local @ (Local::Workers(..) | Local::Node | Local::Done) => query.local = local,
+        }
+        let is_complete = query.queued.is_empty() && query.asked.is_empty();
+        if matches!(query.local, Local::Done) && (is_complete || query.due <= now) {
+            return false;
+        }
+        while self.requests < REQUESTS_MAX
+            && query.asked.len() < REQUESTS_PER_QUERY
+            && let Some((node, addr, state)) = query.queued.pop_front()
+        {
+            // A node that has probably failed must not delay every query by the full timeout.
+            let soon = now + self.settings.limits.status_timeout;
+            let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
+            query.asked.insert(node.clone());
+            self.requests += 1;
+            let target = query.job.peer_target();
+            self.actions.push_back(Action::AskPeer { query: id, node, addr, target, due });
+        }
+        true
+    }
+
+    fn finish(&mut self, Query { request, job, queued, asked, mut missing, .. }: Query) {
+        missing.extend(asked.into_iter().map(|node| (node, Absence::Timeout)));
+        missing.extend(queued.into_iter().map(|(node, ..)| (node, Absence::Overloaded)));
+        self.actions.push_back(match job {
+            Job::Cluster(job) => Action::Finish(request, job, missing),
+            Job::Status(status) if let Some(edit) = status.edit() => {
+                Action::Revoke(request.id, edit)
+            }
+            Job::Status(status) => {
+                Action::Respond(request.id, status.finish(&mut self.tallies, self.settings.about))
+            }
+        });
+    }
+}
+
+impl Query {
+    /// Merges another node's part, or records why it is missing.
+    fn add_peer_part(&mut self, node: String, result: Result<(u16, Bytes), Reason>) {
+        let absence = match (result, &mut self.job) {
+            (Ok((200, json)), Job::Cluster(job)) => match job.merge_json(&json) {
+                Some(complete) => (!complete).then_some(Absence::Partial),
+                None => Some(Absence::Failed),
+            },
+            (Ok((400 | 404, _)), _) => Some(Absence::Unsupported),
+            (Ok((503, _)), _) => Some(Absence::Overloaded),
+            (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(Absence::Timeout),
+            (Ok(_), _) => Some(Absence::Failed),
+            (Err(_), _) => Some(Absence::Unreachable),
+        };
+        self.asked.remove(&node);
+        self.missing.extend(absence.map(|absence| (node, absence)));
+    }
+
+    fn add_node_part(&mut self, part: Job) {
+        self.local = Local::Done;
+        if self.job.is_cluster_wide() && !self.request.is_from_peer() {
+            self.job.merge(part);
+        } else {
+            self.job = part;
+        }
+    }
+}
+
+impl Machine for Queries {
+    type Input = Input;
+    type Action = Action;
+
+    /// Ignores a part that arrives after its timeout.
+    fn handle(&mut self, now: Instant, input: Input) {
+        match input {
+            Input::Start(request, members) => self.start(now, request, members),
+            Input::WorkerPart(id, part) => {
+                let local = self.open.get_mut(&id).map(|query| &mut query.local);
+                if let Some(Local::Workers(job, silent, _)) = local {
+                    job.merge(part);
+                    *silent = silent.saturating_sub(1);
+                }
+            }
+            Input::NodePart(id, part) => {
+                _ = self.open.get_mut(&id).map(|query| query.add_node_part(part));
+            }
+            Input::PeerPart(id, node, result) => {
+                self.requests = self.requests.saturating_sub(1);
+                _ = self.open.get_mut(&id).map(|query| query.add_peer_part(node, result));
+            }
+        }
+        self.tick(now);
+    }
+
+    fn tick(&mut self, now: Instant) {
+        let mut open = core::mem::take(&mut self.open);
+        let over = open.extract_if(.., |id, query| !self.advance(now, *id, query));
+        for (_, query) in over.collect::<Vec<_>>() {
+            self.finish(query);
+        }
+        self.open = open;
+    }
+
+    fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let due = |query: &Query| match query.local {
+            Local::Workers(.., due) => due,
+            Local::Node | Local::Done => query.due,
+        };
+        self.open.values().map(due).min()
+    }
+}
+
+/// The maximum number of cluster-wide queries in progress from operators, and also from other
+/// nodes. Each worker limits the other queries.
+const QUERIES_MAX: usize = 32;
+/// The maximum number of requests for parts in flight. Further requests wait.
+const REQUESTS_MAX: usize = 48;
+/// The maximum number of nodes that one query waits for at a time.
+const REQUESTS_PER_QUERY: usize = 16;

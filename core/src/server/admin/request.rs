@@ -1,0 +1,86 @@
+//! The requests that a worker passes to the control plane, and their responses.
+
+use crate::auth::Grant;
+use crate::id::{AskId, WorkerId};
+use crate::reason::Reason;
+use crate::server::cluster_query::Job;
+use crate::server::node::revocations::Edit;
+use crate::server::status::Report;
+use crate::server::status::details::Details;
+use crate::time::Instant;
+use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::sync::Arc;
+use bytes::Bytes;
+
+/// Identifies a request by the worker that received it and that worker's ID for it.
+pub type RequestId = (WorkerId, AskId);
+
+/// An authorized request to the admin API, as every handler receives it.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The recipient of the response.
+    pub id: RequestId,
+    /// Who sent the request.
+    pub caller: Caller,
+    /// The meaning of the method, path and query string.
+    pub operation: Operation,
+    /// The request body. It is empty for GET and HEAD.
+    pub body: Bytes,
+    /// When the request reached this node, in Unix seconds.
+    pub unix: u64,
+    /// When the worker stops waiting for the response.
+    pub due: Instant,
+}
+
+/// The sender of a request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Caller {
+    /// A client of the admin port, with the grant of its token if the port requires one.
+    Operator(Option<Arc<Grant>>),
+    /// Another node, which receives only this node's data.
+    Peer,
+}
+
+/// What a request asks the control plane to do.
+#[derive(Clone, Debug)]
+pub enum Operation {
+    /// Run a query, on the named node only if there is one.
+    Query(Job, Option<String>),
+    /// Change the revocations.
+    Revocations(Edit),
+}
+
+/// The control plane's response to a [`Request`].
+#[derive(Clone, Debug)]
+pub enum Response {
+    /// An HTTP status code and a JSON body.
+    Json(u16, Bytes),
+    /// A result that the worker renders.
+    Report(Box<(Report, Details)>),
+    /// The standard error response for this reason.
+    Error(Reason),
+}
+
+impl Request {
+    /// Creates a request without a body. The worker sets the ID and the times.
+    pub fn new(caller: Caller, operation: Operation) -> Self {
+        let (id, body) = ((WorkerId(0), AskId(0)), Bytes::new());
+        Self { id, caller, operation, body, unix: 0, due: Instant::ZERO }
+    }
+
+    /// Returns the query, without any parts, if the request is one.
+    pub const fn job(&self) -> Option<&Job> {
+        if let Operation::Query(job, _) = &self.operation { Some(job) } else { None }
+    }
+
+    pub(in crate::server) fn is_from_peer(&self) -> bool {
+        self.caller == Caller::Peer
+    }
+}
+
+impl From<(u16, Bytes)> for Response {
+    fn from((status, json): (u16, Bytes)) -> Self {
+        Self::Json(status, json)
+    }
+}

@@ -1,0 +1,406 @@
+//! The routes of the admin API (`spec/admin.md`).
+
+use super::{Caller, Operation, Request};
+use crate::auth::jwt::contains_jwt;
+use crate::auth::{Revocation, Revoked, RevokedName};
+use crate::gossip::NodeId;
+use crate::head::{Fields, RequestHead};
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use crate::server::answer::{self, Reply};
+use crate::server::cluster_query::{
+    ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
+};
+use crate::server::node::revocations::Edit;
+use crate::server::status::query::StatusQuery;
+use crate::server::status::route::format;
+use crate::server::status::{Page, Paging, Query, tunnel_key};
+use crate::server::traffic;
+use crate::wall::Wall;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use http::Method;
+
+/// The method, path and parser of each route. GET includes HEAD, and `*` matches the rest of a path.
+const ROUTES: &[(&str, &str, Parser)] = &[
+    ("GET", "/", |_| Ok(Route::Page(Page::Home))),
+    ("GET", "/page.js", |_| Ok(Route::Page(Page::Script))),
+    ("GET", "/page.css", |_| Ok(Route::Page(Page::Style))),
+    ("GET", "/openapi.json", |_| Ok(Route::Page(Page::Description))),
+    ("GET", "/health", |_| Ok(Route::Health)),
+    ("GET", "/ready", |_| Ok(Route::Ready)),
+    ("GET", "/metrics", |to| Ok(metrics(to))),
+    ("GET", "/status/nodes", |to| list(to, Query::Nodes, is_node)),
+    ("GET", "/status/endpoints", |to| list(to, Query::Endpoints, is_endpoint)),
+    ("GET", "/status/endpoints/*", |to| status(to, |_| Ok(Query::Endpoint(to.rest.parse()?)))),
+    ("GET", "/status/tunnels", |to| list(to, Query::Tunnels, |key| tunnel_key(key).is_some())),
+    ("GET", "/status/gossip", |to| status(to, |_| Ok(Query::Gossip))),
+    ("GET", "/status/revocations", |to| list(to, Query::Revocations, is_revocation)),
+    ("GET", "/status/cluster", cluster::<overview::Overview>),
+    ("GET", "/status/certificates", cluster::<certificates::Certificates>),
+    ("GET", "/status/agents", cluster::<history::Agents>),
+    ("GET", "/status/offline", cluster::<history::Offline>),
+    ("GET", "/status/history", cluster::<history::Unattributed>),
+    ("GET", "/status/history/*", cluster::<history::Endpoint>),
+    ("GET", "/status/traffic", cluster::<traffic::Summary>),
+    ("GET", "/status/traffic/endpoints", cluster::<traffic::List>),
+    ("GET", "/status/traffic/endpoints/*", cluster::<traffic::Detail>),
+    ("GET", "/status/failures", cluster::<traffic::Failures>),
+    ("GET", "/status/requests/*", cluster::<traffic::Explain>),
+    ("POST", "/revocations", |to| revoke(to, Revoked::Endpoint)),
+    ("DELETE", "/revocations", |to| revoke(to, Revoked::Endpoint)),
+    ("POST", "/disconnect", |to| revoke(to, Revoked::Tunnels)),
+];
+
+type Parser = fn(&Target<'_>) -> Result<Route, Reason>;
+
+/// How to respond to a request. The first three variants expose no node data, and need no token.
+#[derive(Debug)]
+pub(super) enum Route {
+    Health,
+    Ready,
+    Page(Page<'static>),
+    /// Pass the request to the control plane.
+    Run(Operation),
+    /// Send this error, but only to an authorized caller.
+    Refuse(Reply),
+}
+
+/// The input of a route's parser.
+struct Target<'a> {
+    head: &'a RequestHead,
+    /// The path and the query string.
+    text: &'a str,
+    /// The part of the path that `*` has matched.
+    rest: &'a str,
+    query: &'a str,
+    wall: Option<Wall>,
+}
+
+/// Determines the route of a request. Anybody may receive the error.
+pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Reply> {
+    let text = core::str::from_utf8(head.target()).unwrap_or_default();
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
+    let mut allowed = Vec::new();
+    for (own, pattern, parse) in ROUTES {
+        let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
+        let Some(rest) = rest.or((*pattern == path).then_some("")) else { continue };
+        if *own == method {
+            let route = parse(&Target { head, text, rest, query, wall });
+            return route.map_err(|reason| answer::error_response(reason, ""));
+        }
+        allowed.push(if *own == "GET" { "GET, HEAD" } else { own });
+    }
+    if allowed.is_empty() {
+        return Err(answer::error_response(Reason::NotFound, ""));
+    }
+    let mut reply = answer::error_response(Reason::MethodNotAllowed, "");
+    reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
+    Err(reply)
+}
+
+/// Parses the target of another node's GET request, which starts with `/status/`.
+pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
+    let text = core::str::from_utf8(target).unwrap_or_default();
+    let part = text.strip_prefix(PART_PREFIX).map(|rest| format!("/status/{rest}"));
+    let target = part.as_deref().unwrap_or(text).as_bytes();
+    let reason = match route(&RequestHead::new(Method::GET, target, Fields::new()), None)? {
+        Route::Run(Operation::Query(job, node)) if job.is_cluster_wide() == part.is_some() => {
+            // A forwarded query must not be forwarded again.
+            if part.is_some() || node.is_none() {
+                return Ok(Request::new(Caller::Peer, Operation::Query(job, None)));
+            }
+            Reason::InvalidQuery
+        }
+        Route::Refuse(reply) => return Err(reply),
+        Route::Health | Route::Ready | Route::Page(_) | Route::Run(_) => Reason::NotFound,
+    };
+    Err(answer::error_response(reason, ""))
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
+fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
+    Ok(match ClusterJob::parse::<Q>(target.text, target.rest) {
+        Ok(operation) => Route::Run(operation),
+        Err(refusal) => {
+            let (status, json) = refusal.response();
+            Route::Refuse(answer::json(status, &json))
+        }
+    })
+}
+
+fn run(query: StatusQuery, node: Option<String>) -> Route {
+    Route::Run(Operation::Query(Job::Status(Box::new(query)), node))
+}
+
+fn metrics(target: &Target<'_>) -> Route {
+    let mut query = StatusQuery::new(Query::Metrics);
+    query.format = format(target.head);
+    run(query, None)
+}
+
+/// Parses a query that the `node` parameter can forward to another node.
+fn status(
+    target: &Target<'_>,
+    parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
+) -> Result<Route, Reason> {
+    let mut parameters = Parameters::read(target.query)?;
+    let (node, query) = (parameters.take("node"), parse(&mut parameters));
+    parameters.finish()?;
+    // No valid value needs encoding, and older nodes do not decode these queries.
+    if target.query.contains(['%', '+']) || !node.as_deref().is_none_or(is_node) {
+        return Err(Reason::InvalidQuery);
+    }
+    Ok(run(StatusQuery::new(query?), node))
+}
+
+/// Parses a query for one page of a list.
+fn list(
+    target: &Target<'_>,
+    query: fn(Paging) -> Query,
+    is_cursor: fn(&str) -> bool,
+) -> Result<Route, Reason> {
+    status(target, |parameters| {
+        let paging = Paging { after: parameters.take("after"), limit: parameters.limit()? };
+        let is_valid = paging.after.as_deref().is_none_or(is_cursor);
+        if is_valid { Ok(query(paging)) } else { Err(Reason::InvalidQuery) }
+    })
+}
+
+fn is_node(text: &str) -> bool {
+    NodeId::parse(text.as_bytes()).is_ok()
+}
+
+fn is_endpoint(text: &str) -> bool {
+    text.parse::<EndpointId>().is_ok()
+}
+
+fn is_revocation(text: &str) -> bool {
+    Revocation::from_key(text.as_bytes()).is_some() || is_endpoint(text)
+}
+
+/// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.
+fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
+    let (removes, disconnects) =
+        (target.head.method == Method::DELETE, endpoint == Revoked::Tunnels);
+    let (mut names, mut issuer) = (Vec::new(), None);
+    let mut lasts = if disconnects { DISCONNECTED } else { REVOKED };
+    for (key, value) in Parameters::read(target.query)?.into_pairs() {
+        match key.as_str() {
+            _ if contains_jwt(&value) => {
+                let reply = answer::error_with_message(Reason::InvalidQuery, &TOKEN_AS_NAME, "");
+                return Ok(Route::Refuse(reply));
+            }
+            _ if value.is_empty() => return Err(Reason::InvalidQuery),
+            "endpoint" => names.push((endpoint, value.parse::<EndpointId>()?.to_string())),
+            _ if disconnects => return Err(Reason::InvalidQuery),
+            "token" => names.push((Revoked::Token, value)),
+            "subject" => names.push((Revoked::Subject, value)),
+            "issuer" => issuer = Some(value),
+            "lasts" if !removes => lasts = value.parse().unwrap_or(0),
+            _ => return Err(Reason::InvalidQuery),
+        }
+    }
+    let (&[(of, ref name)], 1..) = (&names[..], lasts) else { return Err(Reason::InvalidQuery) };
+    let name = match issuer.as_deref() {
+        Some(_) if !of.has_issuer() => return Err(Reason::InvalidQuery),
+        Some("*") | None => RevokedName::new(name),
+        Some(issuer) => RevokedName::new(name).with_issuer(&RevokedName::new(issuer)),
+    };
+    if removes {
+        return Ok(Route::Run(Operation::Revocations(Edit::Remove(of, name))));
+    }
+    let Some(wall) = target.wall else {
+        return Ok(Route::Refuse(answer::error_response(Reason::Internal, "")));
+    };
+    let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
+    // The workers first report the tunnels that the revocation affects.
+    let mut query = StatusQuery::new(Query::Revoke(Revocation::lasting(of, name, at, lasts)));
+    query.issuers = (of.has_issuer() && issuer.is_none()).then(BTreeSet::new);
+    Ok(run(query, None))
+}
+
+/// The default retention of a revocation, in seconds. It is ten years, because the lifetime of the
+/// revoked tokens is unknown.
+const REVOKED: u32 = 10 * 366 * 24 * 60 * 60;
+/// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
+const DISCONNECTED: u32 = 60;
+/// The error message for a token in place of a name. It must not repeat the token.
+const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token instead of a \
+    name: pass the ID that pico token show prints, or use pico revoke token";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::status::{Format, PREFIX};
+
+    /// The comparable form of a route.
+    #[derive(PartialEq, Debug)]
+    enum Parsed {
+        Health,
+        Ready,
+        Home,
+        Metrics(Format),
+        Status(Query, Option<String>),
+        /// A revocation, and whether it is refused if it affects several issuers.
+        Revoke(Revocation, bool),
+        Unrevoke(Revoked, RevokedName),
+        TokenAsName,
+    }
+
+    fn asked(method: Method, target: &str, accept: &str) -> Result<Parsed, Reason> {
+        let mut fields = Fields::new();
+        fields.push(b"accept", accept.as_bytes());
+        let head = RequestHead::new(method, target.as_bytes(), fields);
+        let route = route(&head, Some(Wall::from_unix(0))).map_err(|reply| {
+            let is_sent = |reason: &Reason| answer::error_response(*reason, "").1 == reply.1;
+            Reason::ALL.into_iter().find(is_sent).expect("a standard error")
+        });
+        Ok(match route? {
+            Route::Health => Parsed::Health,
+            Route::Ready => Parsed::Ready,
+            Route::Page(Page::Home) => Parsed::Home,
+            Route::Run(Operation::Query(Job::Status(status), node)) => {
+                if let Query::Revoke(revocation) = status.query {
+                    Parsed::Revoke(revocation, status.issuers.is_some())
+                } else if status.query == Query::Metrics {
+                    Parsed::Metrics(status.format)
+                } else {
+                    Parsed::Status(status.query, node)
+                }
+            }
+            Route::Run(Operation::Revocations(Edit::Remove(of, name))) => {
+                Parsed::Unrevoke(of, name)
+            }
+            Route::Refuse((_, body)) if String::from_utf8_lossy(&body).contains(TOKEN_AS_NAME) => {
+                Parsed::TokenAsName
+            }
+            other @ (Route::Page(_) | Route::Run(_) | Route::Refuse(_)) => panic!("{other:?}"),
+        })
+    }
+
+    #[test]
+    fn admin_paths_and_query_parameters_are_parsed_strictly() {
+        let paging = |after: Option<&str>, limit| Paging { after: after.map(Into::into), limit };
+        let status = |query, node: Option<&str>| Ok(Parsed::Status(query, node.map(Into::into)));
+        let cases = [
+            ("/status/nodes", status(Query::Nodes(Paging::default()), None)),
+            ("/status/nodes?node=n-1", status(Query::Nodes(Paging::default()), Some("n-1"))),
+            (
+                "/status/endpoints?limit=1000&after=a.b~c",
+                status(Query::Endpoints(paging(Some("a.b~c"), 1_000)), None),
+            ),
+            (
+                "/status/tunnels?after=a:0:1&",
+                status(Query::Tunnels(paging(Some("a:0:1"), 100)), None),
+            ),
+            (
+                "/status/endpoints/A?node=x",
+                status(Query::Endpoint("a".parse().expect("valid endpoint ID")), Some("x")),
+            ),
+            ("/status/endpoints/", Err(Reason::InvalidEndpoint)),
+            ("/status/endpoints/a/b", Err(Reason::InvalidEndpoint)),
+            ("/status/gossip", status(Query::Gossip, None)),
+            ("/status/gossip?limit=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=0", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=1001", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=+1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit=1&limit=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?node=a&node=a", Err(Reason::InvalidQuery)),
+            ("/status/nodes?node=", Err(Reason::InvalidQuery)),
+            ("/status/nodes?after=%41", Err(Reason::InvalidQuery)),
+            ("/status/tunnels?after=a", Err(Reason::InvalidQuery)),
+            ("/status/tunnels?after=a:65536:1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?other=1", Err(Reason::InvalidQuery)),
+            ("/status/nodes?limit", Err(Reason::InvalidQuery)),
+            ("/status", Err(Reason::NotFound)),
+            ("/status/", Err(Reason::NotFound)),
+            ("/status/nodes/", Err(Reason::NotFound)),
+            ("/statusnodes", Err(Reason::NotFound)),
+            ("/status/revocations", status(Query::Revocations(Paging::default()), None)),
+            ("/", Ok(Parsed::Home)),
+            ("/ready?x", Ok(Parsed::Ready)),
+        ];
+        for (target, expected) in cases {
+            assert_eq!(asked(Method::GET, target, "*/*"), expected, "{target}");
+        }
+        assert_eq!(asked(Method::HEAD, "/health", ""), Ok(Parsed::Health));
+        assert_eq!(asked(Method::POST, "/metrics", ""), Err(Reason::MethodNotAllowed));
+        assert_eq!(asked(Method::POST, "/nothing", ""), Err(Reason::NotFound));
+    }
+
+    #[test]
+    fn revocation_request_must_name_exactly_one_target() {
+        let revoke = |of, name, lasts, issuer_omitted| {
+            Ok(Parsed::Revoke(Revocation::lasting(of, name, 0, lasts), issuer_omitted))
+        };
+        let ended = |of, name, lasts| revoke(of, RevokedName::new(name), lasts, of.has_issuer());
+        let name = RevokedName::new("a");
+        let scoped = name.with_issuer(&RevokedName::new("b"));
+        let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");
+        assert_eq!(removal, Ok(Parsed::Unrevoke(Revoked::Token, scoped.clone())));
+        for (target, expected) in [
+            ("/revocations?issuer=b&token=a", revoke(Revoked::Token, scoped, REVOKED, false)),
+            ("/revocations?token=a&issuer=*", revoke(Revoked::Token, name, REVOKED, false)),
+            ("/revocations?endpoint=a&issuer=b", Err(Reason::InvalidQuery)),
+            ("/revocations?token=eyJhbGciOiJIUzI1NiJ9.e30.c2ln", Ok(Parsed::TokenAsName)),
+            ("/revocations?subject=Bearer+eyJhbGciOiJIUzI1NiJ9.e3", Ok(Parsed::TokenAsName)),
+            ("/revocations?subject=a%3Ab", ended(Revoked::Subject, "a:b", REVOKED)),
+            ("/revocations?token=X&lasts=60", ended(Revoked::Token, "X", 60)),
+            ("/revocations?endpoint=Shop", ended(Revoked::Endpoint, "shop", REVOKED)),
+            ("/disconnect?endpoint=shop", ended(Revoked::Tunnels, "shop", DISCONNECTED)),
+            ("/revocations", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=a&token=b", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%4", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%+4", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=%ff", Err(Reason::InvalidQuery)),
+            ("/revocations?subject=a&lasts=0", Err(Reason::InvalidQuery)),
+            ("/revocations?endpoint=a/b", Err(Reason::InvalidEndpoint)),
+            ("/disconnect?subject=a", Err(Reason::InvalidQuery)),
+        ] {
+            assert_eq!(asked(Method::POST, target, ""), expected, "{target}");
+            assert_eq!(asked(Method::GET, target, ""), Err(Reason::MethodNotAllowed), "{target}");
+        }
+    }
+
+    #[test]
+    fn metrics_format_is_negotiated_from_the_accept_header() {
+        let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,\
+            application/openmetrics-text;version=0.0.1;q=0.4,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
+        let cases = [
+            ("", Format::Prometheus),
+            ("*/*", Format::Prometheus),
+            ("text/plain", Format::Prometheus),
+            (prometheus, Format::OpenMetrics),
+            ("application/openmetrics-text", Format::OpenMetrics),
+            ("Application/OpenMetrics-Text; version=\"1.0.0\"", Format::OpenMetrics),
+            ("application/openmetrics-text; version=0.0.1", Format::Prometheus),
+            ("application/openmetrics-text;q=0", Format::Prometheus),
+            ("application/openmetrics-text;q=0.2, text/plain;q=0.25", Format::Prometheus),
+            ("application/openmetrics-text;q=x", Format::Prometheus),
+        ];
+        for (accept, format) in cases {
+            assert_eq!(
+                asked(Method::GET, "/metrics", accept),
+                Ok(Parsed::Metrics(format)),
+                "{accept}"
+            );
+        }
+    }
+
+    #[test]
+    fn status_query_round_trips_when_forwarded_to_another_node() {
+        for path in
+            ["nodes?limit=7&after=n", "tunnels?limit=1&after=a:1:2", "endpoints/a", "gossip"]
+        {
+            let path = format!("/status/{path}");
+            let request = peer_request(path.as_bytes()).expect("valid status query");
+            assert_eq!(request.job().map(Job::peer_target), Some(format!("{PREFIX}{path}")));
+        }
+    }
+}

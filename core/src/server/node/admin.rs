@@ -1,0 +1,80 @@
+//! Dispatches the requests of the admin API, and connects its queries to the workers and the
+//! cluster.
+
+use super::{Node, revocations};
+use crate::gossip;
+use crate::machine::Machine as _;
+use crate::reason::Reason;
+use crate::server::admin::queries::{Action, Input};
+use crate::server::admin::{Operation, Request, RequestId, Response};
+use crate::server::cluster_query::{Context, Job};
+use crate::server::message::ToWorker;
+use alloc::sync::Arc;
+
+impl Node {
+    pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
+        match &request.operation {
+            Operation::Query(job @ Job::Status(_), Some(node))
+                if *node != self.settings.node_id =>
+            {
+                let now = self.clock.now();
+                let sent = self.cluster.as_mut().ok_or(Reason::UnknownNode);
+                let sent = sent.and_then(|it| it.forward(now, request.id, node, job.peer_target()));
+                if let Err(reason) = sent {
+                    self.respond(request.id, Response::Error(reason));
+                }
+            }
+            Operation::Query(..) => {
+                let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
+                let members = views.map(|view| view.member);
+                let members =
+                    members.map(|it| (it.id.as_str().into(), it.addr, it.state)).collect();
+                self.send_to_queries(Input::Start(request, members));
+            }
+            Operation::Revocations(edit) => {
+                self.send_to_revocations(revocations::Input::Edit(request.id, edit.clone()));
+            }
+        }
+    }
+
+    pub(super) fn respond(&mut self, (worker, ask): RequestId, response: Response) {
+        self.send_to_worker(worker, ToWorker::AdminResponse(ask, response));
+    }
+
+    pub(super) fn send_to_queries(&mut self, input: Input) {
+        self.queries.handle(self.clock.now(), input);
+        self.pump_queries();
+    }
+
+    pub(super) fn pump_queries(&mut self) {
+        while let Some(action) = self.queries.poll() {
+            match action {
+                Action::AskWorker(worker, query, request) => {
+                    self.send_to_worker(worker, ToWorker::Gather(query, request));
+                }
+                Action::AskNode(query, request, mut job) => {
+                    job.gather_node(self, &self.query_context(&request));
+                    self.queries.handle(self.clock.now(), Input::NodePart(query, job));
+                }
+                Action::AskPeer { query, node, addr, target, due } => {
+                    if let Some(cluster) = &mut self.cluster {
+                        cluster.request_part(query, node, target, addr, due);
+                        self.actions.append(&mut cluster.actions);
+                    }
+                }
+                Action::Finish(request, job, missing) => {
+                    let json = job.finish(self, &self.query_context(&request), &missing);
+                    self.respond(request.id, json.into());
+                }
+                Action::Revoke(id, edit) => {
+                    self.send_to_revocations(revocations::Input::Edit(id, edit));
+                }
+                Action::Respond(id, response) => self.respond(id, response),
+            }
+        }
+    }
+
+    fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {
+        Context { now: self.clock.now(), node: &self.settings.node_id, request }
+    }
+}
