@@ -31,10 +31,15 @@ pub mod agent {
     pub use crate::agent::status::{Outcomes, Status};
 }
 
+/// The JSON responses of cluster-wide queries.
+pub mod api {
+    pub use crate::api::{Absence, Envelope, Error, MissingNode, Text, history, traffic};
+}
+
 /// A node's certificates, and its ACME client.
 pub mod certificates {
     pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
-    pub use crate::server::certificates::{AcmeReport, Inventory, Row, STATES};
+    pub use crate::server::certificates::{AcmeReport, Entry, Inventory, Page, Row, STATES};
 }
 
 /// The responses to ACME challenges.

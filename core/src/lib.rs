@@ -300,6 +300,7 @@ extern crate alloc;
 
 mod acme;
 pub mod agent;
+mod api;
 #[doc(hidden)]
 pub mod auth;
 mod backoff;

@@ -1,5 +1,6 @@
 //! A node's certificates, as the status API and the metrics report them.
 
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -71,6 +72,29 @@ impl Row {
         };
         Self { state: state.into(), ..self }
     }
+}
+
+/// The response to `/status/certificates`.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Page {
+    /// The cursor for the next page.
+    pub next: Option<String>,
+    /// The certificates, sorted by name.
+    pub certificates: Vec<Entry>,
+}
+
+/// A certificate and the nodes that report it identically.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// The certificate.
+    #[serde(flatten)]
+    pub row: Row,
+    /// The names of the first few nodes.
+    pub nodes: BTreeSet<String>,
+    /// The number of nodes.
+    pub nodes_total: usize,
 }
 
 /// The states of a certificate.

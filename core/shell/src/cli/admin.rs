@@ -14,7 +14,7 @@ use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
-use serde::Deserialize;
+use pico_core::internal::api;
 use std::io;
 use std::time::Duration;
 
@@ -45,13 +45,6 @@ pub(super) struct Session {
     credentials: Credentials,
     /// What to do if the port is unreachable.
     hint: String,
-}
-
-/// The JSON body of an error response from the admin API.
-#[derive(Deserialize)]
-struct ErrorBody {
-    error: String,
-    code: String,
 }
 
 impl Session {
@@ -156,8 +149,8 @@ impl Session {
             return String::from_utf8(body)
                 .map_err(|_| self.failure("the response is not valid UTF-8"));
         }
-        Err(match serde_json::from_slice::<ErrorBody>(&body) {
-            Ok(ErrorBody { error, code }) => {
+        Err(match serde_json::from_slice::<api::Error>(&body) {
+            Ok(api::Error { error, code, .. }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
                 // Suggest a token only if one could help. A node without `admin.auth.*` keys

@@ -1,6 +1,6 @@
 //! The connected agents of the whole cluster.
 
-use super::{Page, contains, non_empty};
+use super::{Page, api, contains, non_empty};
 use crate::history::entry::{Agent, Kind, TokenTimes};
 use crate::history::summary::OpenEntry;
 use crate::history::{History, Millis, millis};
@@ -10,11 +10,9 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::IpAddr;
 use core::time::Duration;
 use data_encoding::HEXLOWER;
 use ipnet::IpNet;
-use serde::Serialize;
 
 /// Selects agents. An agent must satisfy all conditions that are set.
 #[derive(Clone, Default, Debug)]
@@ -108,41 +106,9 @@ impl<'a> Process<'a> {
     }
 }
 
-#[derive(Serialize)]
-struct Report {
-    outdated: usize,
-    expiring: usize,
-    unhealthy: usize,
-    paused: usize,
-    #[serde(flatten)]
-    page: Page<Row>,
-}
-
-#[derive(Serialize)]
-struct Row {
-    id: String,
-    name: String,
-    address: IpAddr,
-    version: String,
-    outdated: bool,
-    subject: Option<String>,
-    token_expires_ms: Option<Millis>,
-    token_expiring: bool,
-    state: &'static str,
-    connected_ms: Millis,
-    nodes: Vec<String>,
-    endpoints: Vec<String>,
-    endpoints_total: usize,
-}
-
 impl History {
     /// Returns up to `limit` connected agents, sorted by name.
-    pub fn agents(
-        &self,
-        now: Instant,
-        filter: &AgentFilter,
-        limit: usize,
-    ) -> impl Serialize + use<> {
+    pub fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
         let (now_ms, links) = (self.at(now).unix, self.links(filter.endpoint.as_ref()));
         let all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Process::of).collect();
         let count =
@@ -162,7 +128,7 @@ impl History {
             format!("{}-{:x}", HEXLOWER.encode(last.agent.name.as_bytes()), last.agent.instance)
         });
         let items = found.iter().map(|it| self.agent_row(it, now_ms)).collect();
-        Report {
+        api::Agents {
             outdated: count(&|process| is_outdated(&process.agent.version)),
             expiring: count(&|process| process.is_expiring(now_ms)),
             unhealthy: count(&|process| process.state == AgentState::Unhealthy),
@@ -184,20 +150,20 @@ impl History {
         links
     }
 
-    fn agent_row(&self, process: &Process<'_>, now: Millis) -> Row {
+    fn agent_row(&self, process: &Process<'_>, now: Millis) -> api::Agent {
         let Agent { instance, address, name, version, subject } = process.agent;
         let entries = || process.links.iter().map(|(.., entry)| entry);
         let nodes: BTreeSet<_> = entries().filter_map(|it| self.nodes.name(it.node)).collect();
-        Row {
+        api::Agent {
             id: format!("{instance:016x}"),
             name: name.clone(),
-            address: *address,
+            address: Some(*address),
             version: version.clone(),
             outdated: is_outdated(version),
             subject: non_empty(subject),
             token_expires_ms: process.token.map(|token| token.expires),
             token_expiring: process.is_expiring(now),
-            state: process.state.name(),
+            state: process.state.name().into(),
             connected_ms: entries().map(|entry| entry.last).min().unwrap_or(now),
             nodes: nodes.into_iter().map(String::from).collect(),
             endpoints: process

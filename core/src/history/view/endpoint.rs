@@ -1,8 +1,8 @@
 //! The history of one endpoint.
 
 use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
-use super::timeline::{self, Segment};
-use super::{Item, Page, Who, Window};
+use super::timeline;
+use super::{Item, Page, Who, Window, api};
 use crate::history::entry::{Entry, Kind};
 use crate::history::log::Log;
 use crate::history::nodes::Nodes;
@@ -13,26 +13,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
-use serde::Serialize;
-
-#[derive(Serialize)]
-struct Report {
-    endpoint: String,
-    state: &'static str,
-    availability: Option<f64>,
-    timeline: Vec<Segment>,
-    #[serde(flatten)]
-    page: Page<Item>,
-}
 
 impl History {
     /// Returns the events and the timeline of an endpoint.
-    pub fn endpoint(
-        &self,
-        now: Instant,
-        id: &EndpointId,
-        window: Window,
-    ) -> impl Serialize + use<> {
+    pub fn endpoint(&self, now: Instant, id: &EndpointId, window: Window) -> api::Endpoint<Cause> {
         let (from, now) = self.period(now, window);
         let log = self.store.get(id).unwrap_or_default();
         let lifetime = Lifetime::of(&log, &self.nodes);
@@ -49,12 +33,12 @@ impl History {
         items.reverse();
         let is_online = self.online.contains(id);
         let timeline = timeline::segments(&log, &lifetime, is_online, (from, now));
-        Report {
+        api::Endpoint {
             endpoint: id.as_str().into(),
             state: match (is_online, timeline.is_empty() && items.is_empty()) {
-                (true, _) => "online",
-                (false, false) => "offline",
-                (false, true) => "unknown",
+                (true, _) => "online".into(),
+                (false, false) => "offline".into(),
+                (false, true) => "unknown".into(),
             },
             availability: timeline::availability(&timeline),
             timeline,
@@ -169,7 +153,7 @@ fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
         }
         let item = Item::new(end, "reported", &message, Who::of(entry, nodes));
         let reason = entry.errors.last().map(|(cause, _)| *cause);
-        Item { reason, count: entry.count, source: "agent", ..item }
+        Item { reason, count: entry.count, source: "agent".into(), ..item }
     };
     let outages = log.entries.iter().filter(|entry| entry.kind == Kind::Outage);
     without_duplicates(outages.map(item).collect())
@@ -177,9 +161,9 @@ fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
 
 /// Of overlapping items that different nodes recorded for one agent, keeps the most frequent.
 fn without_duplicates(mut items: Vec<Item>) -> Vec<Item> {
-    items.sort_by(|a, b| (a.event, &a.who.agent, a.at_ms).cmp(&(b.event, &b.who.agent, b.at_ms)));
+    items.sort_by(|a, b| (&a.event, &a.who.agent, a.at_ms).cmp(&(&b.event, &b.who.agent, b.at_ms)));
     items.dedup_by(|item, kept| {
-        let is_same = (item.event, &item.who.agent) == (kept.event, &kept.who.agent)
+        let is_same = (&item.event, &item.who.agent) == (&kept.event, &kept.who.agent)
             && item.who.node != kept.who.node
             && item.at_ms <= kept.last_ms + 1_000;
         if is_same {

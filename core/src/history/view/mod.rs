@@ -17,16 +17,15 @@ use super::entry::{Agent, Entry};
 use super::nodes::Nodes;
 use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
+use crate::api::history::{self as api, Page, Who};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use core::net::IpAddr;
 use core::str::FromStr;
 use core::time::Duration;
-use serde::Serialize;
 
 /// The part of a list that a query asks for. Lists are sorted from the newest item to the oldest.
 #[derive(Clone, Copy, Debug)]
@@ -58,14 +57,6 @@ impl FromStr for Cursor {
     }
 }
 
-#[derive(Serialize)]
-struct Page<T> {
-    now_ms: Millis,
-    total: usize,
-    next: Option<String>,
-    items: Vec<T>,
-}
-
 impl<T> Page<T> {
     /// Sorts `items` by `time`, keeping the order of equal ones, and selects one page.
     fn of(now_ms: Millis, mut items: Vec<T>, window: Window, time: impl Fn(&T) -> Millis) -> Self {
@@ -87,31 +78,28 @@ impl<T> Page<T> {
     }
 }
 
-/// One line of a history.
-#[derive(Clone, Serialize)]
-struct Item {
-    at_ms: Millis,
-    last_ms: Millis,
-    count: u64,
-    event: &'static str,
-    reason: Option<Cause>,
-    message: String,
-    hint: Option<&'static str>,
-    #[serde(flatten)]
-    who: Who,
-    source: &'static str,
-}
+type Item = api::Item<Cause>;
 
 impl Item {
     /// Creates an item that a node has observed once.
     fn new(at_ms: Millis, event: &'static str, message: &str, who: Who) -> Self {
-        let (reason, hint, message) = (None, None, message.into());
-        Self { at_ms, last_ms: at_ms, count: 1, event, reason, message, hint, who, source: "node" }
+        let (event, message, source) = (event.into(), message.into(), "node".into());
+        Self {
+            at_ms,
+            last_ms: at_ms,
+            count: 1,
+            event,
+            reason: None,
+            message,
+            hint: None,
+            who,
+            source,
+        }
     }
 
     fn with_cause(at_ms: Millis, event: &'static str, cause: Cause, who: Who) -> Self {
         let item = Self::new(at_ms, event, cause.message(), who);
-        Self { reason: Some(cause), hint: cause.hint(), ..item }
+        Self { reason: Some(cause), hint: cause.hint().map(Into::into), ..item }
     }
 
     /// Adds other occurrences of the same event. The latest one provides the details.
@@ -122,16 +110,6 @@ impl Item {
         }
         (self.at_ms, self.count) = (at_ms, count);
     }
-}
-
-/// The node and the agent that an item concerns.
-#[derive(Clone, Default, Serialize)]
-struct Who {
-    node: Option<String>,
-    agent: Option<String>,
-    address: Option<IpAddr>,
-    version: Option<String>,
-    subject: Option<String>,
 }
 
 impl Who {

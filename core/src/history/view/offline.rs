@@ -3,12 +3,11 @@
 use super::endpoint::refusals;
 use super::lifetime::Lifetime;
 use super::unattributed::Suspects;
-use super::{Item, Page, Who, Window, contains};
+use super::{Page, Who, Window, api, contains};
 use crate::history::{Cause, History, Millis};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::string::String;
-use serde::Serialize;
 
 /// Selects offline endpoints.
 #[derive(Clone, Default, Debug)]
@@ -19,18 +18,7 @@ pub struct OfflineFilter {
     pub reason: Option<Cause>,
 }
 
-#[derive(Serialize)]
-struct Row {
-    endpoint: String,
-    since_ms: Millis,
-    reason: Cause,
-    message: &'static str,
-    hint: Option<&'static str>,
-    #[serde(flatten)]
-    who: Who,
-    was_online: bool,
-    last_refusal: Option<Item>,
-}
+type Row = api::Offline<Cause>;
 
 impl History {
     /// Returns the offline endpoints, starting with the one that went offline last.
@@ -39,7 +27,7 @@ impl History {
         now: Instant,
         filter: &OfflineFilter,
         window: Window,
-    ) -> impl Serialize + use<> {
+    ) -> Page<Option<Row>> {
         let ((from, now), suspects) = (self.period(now, window), self.suspects());
         let is_wanted = |row: &Row| {
             let refusal = row.last_refusal.as_ref();
@@ -85,8 +73,8 @@ impl History {
             endpoint: id.as_str().into(),
             since_ms,
             reason,
-            message: reason.message(),
-            hint: reason.hint(),
+            message: reason.message().into(),
+            hint: reason.hint().map(Into::into),
             who,
             was_online: lifetime.last_tunnel().is_some(),
             last_refusal: later.max_by_key(|item| (item.source == "node", item.last_ms)),

@@ -1,6 +1,6 @@
 //! The request body of the webhook.
 
-use super::Who;
+use crate::api::history::Who;
 use crate::history::entry::Kind;
 use crate::history::log::Log;
 use crate::history::nodes::Nodes;

@@ -1,31 +1,13 @@
 //! The availability of an endpoint over time.
 
 use super::lifetime::Lifetime;
+use crate::api::history::State;
 use crate::history::entry::Kind;
 use crate::history::log::Log;
 use crate::history::{Cause, Millis};
 use alloc::vec::Vec;
-use serde::Serialize;
 
-/// A period in which the state of an endpoint did not change.
-#[derive(Serialize)]
-pub(super) struct Segment {
-    from_ms: Millis,
-    to_ms: Millis,
-    state: State,
-    reason: Option<Cause>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum State {
-    Online,
-    Paused,
-    Unhealthy,
-    Flapping,
-    Offline,
-    Unknown,
-}
+type Segment = crate::api::history::Segment<Cause>;
 
 /// Returns the segments from the first known moment at or after `from` until `now`.
 pub(super) fn segments(

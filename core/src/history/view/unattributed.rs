@@ -1,7 +1,7 @@
 //! The events that belong to no endpoint, and the endpoints that they may concern.
 
 use super::lifetime::{Lifetime, Period};
-use super::{Item, Page, Who, Window, non_empty};
+use super::{Item, Page, Who, Window, api, non_empty};
 use crate::history::cause::alert_name;
 use crate::history::strangers::{RETENTION, Stranger};
 use crate::history::summary::Summary;
@@ -12,18 +12,8 @@ use alloc::collections::{BTreeMap, BTreeSet, btree_map};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::net::IpAddr;
-use serde::Serialize;
 
-#[derive(Serialize)]
-struct Row {
-    #[serde(flatten)]
-    item: Item,
-    port: Option<&'static str>,
-    server_name: Option<String>,
-    alert: Option<String>,
-    endpoints: Vec<String>,
-    endpoints_total: usize,
-}
+type Row = api::Unattributed<Cause>;
 
 impl Row {
     fn new(item: Item, stranger: Option<&Stranger>) -> Self {
@@ -31,7 +21,7 @@ impl Row {
         let claimed = stranger.and_then(|it| it.endpoint.as_ref()).map(|id| id.as_str().into());
         Self {
             item,
-            port: stranger.map(|it| if it.on_proxy_port { "proxy" } else { "upstream" }),
+            port: stranger.map(|it| if it.on_proxy_port { "proxy" } else { "upstream" }.into()),
             server_name: stranger.and_then(|it| non_empty(&it.server_name)),
             alert: alert.map(|code| alert_name(code).map_or_else(|| code.to_string(), Into::into)),
             endpoints_total: claimed.iter().len(),
@@ -82,7 +72,7 @@ impl Suspects {
 
 impl History {
     /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
-    pub fn unattributed(&self, now: Instant, window: Window) -> impl Serialize + use<> {
+    pub fn unattributed(&self, now: Instant, window: Window) -> Page<Row> {
         let (from, now) = self.period(now, window);
         let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
         let stops = self.nodes.stopped().map(|(instance, cause)| {
@@ -106,7 +96,7 @@ impl History {
     pub(super) fn suspects(&self) -> Suspects {
         let mut suspects = Suspects::default();
         for (stranger, item) in self.failures() {
-            let item = Item { source: "unverified", ..item };
+            let item = Item { source: "unverified".into(), ..item };
             match &stranger.endpoint {
                 Some(id) => suspects.by_endpoint.entry(id.clone()).or_default().push(item),
                 None => suspects.by_address.entry(stranger.address).or_default().push(item),

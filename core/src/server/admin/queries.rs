@@ -2,11 +2,12 @@
 //! merges the parts.
 
 use super::{Operation, Request, RequestId, Response};
+use crate::api::Absence;
 use crate::gossip::State;
 use crate::id::WorkerId;
 use crate::machine::Machine;
 use crate::reason::Reason;
-use crate::server::cluster_query::response::{Absence, Missing};
+use crate::server::cluster_query::response::Missing;
 use crate::server::cluster_query::{ClusterJob, Job, Refusal};
 use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;

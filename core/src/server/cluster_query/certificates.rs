@@ -2,13 +2,13 @@
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
 use crate::reason::Reason;
-use crate::server::certificates::{Row, STATES};
+use crate::server::certificates::{Entry, Page, STATES};
 use crate::server::node::Node;
 use crate::server::status::NODES_NAMED;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.
 #[derive(Clone, Debug)]
@@ -17,22 +17,6 @@ pub(in crate::server) struct Certificates {
     limit: usize,
     after: Option<String>,
     state: Option<String>,
-}
-
-/// A certificate and the nodes that report it identically.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::server) struct Entry {
-    #[serde(flatten)]
-    row: Row,
-    nodes: BTreeSet<String>,
-    nodes_total: usize,
-}
-
-#[derive(Serialize)]
-struct Fields {
-    next: Option<String>,
-    certificates: Vec<Entry>,
 }
 
 impl ClusterQuery for Certificates {
@@ -76,7 +60,7 @@ impl ClusterQuery for Certificates {
         let next = part.keys().next_back().filter(|_| has_more).cloned();
         let mut certificates: Vec<Entry> = part.into_values().flatten().collect();
         certificates.sort_by(|a, b| a.row.cmp(&b.row));
-        Ok(Fields { next, certificates })
+        Ok(Page { next, certificates })
     }
 }
 

@@ -1,10 +1,10 @@
 //! The JSON responses of cluster-wide queries, to operators and to other nodes.
 
 use super::{Context, PART_MAX_BYTES};
+use crate::api::{self, Absence, Envelope, MissingNode};
 use crate::reason::Reason;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -13,26 +13,6 @@ pub(in crate::server) type Json = (u16, Bytes);
 
 /// The nodes whose part is missing from a result, by name.
 pub(in crate::server) type Missing = BTreeMap<String, Absence>;
-
-/// Why a node's part is missing.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(in crate::server) enum Absence {
-    /// Gossip has declared the node dead.
-    Dead,
-    /// The connection to the node failed.
-    Unreachable,
-    /// The node did not respond in time.
-    Timeout,
-    /// The node's version lacks the query or one of its parameters.
-    Unsupported,
-    /// The node, or the node that asks it, has too many queries in progress.
-    Overloaded,
-    /// The node sent an error or an invalid response.
-    Failed,
-    /// One of the node's workers did not reply. The rest of the part is included.
-    Partial,
-}
 
 /// The error response to a query.
 #[derive(Debug)]
@@ -49,29 +29,6 @@ pub(super) struct NodePart<T> {
     pub(super) part: T,
 }
 
-#[derive(Serialize)]
-struct Envelope<'a, T> {
-    node: &'a str,
-    time: u64,
-    complete: bool,
-    missing: Vec<MissingNode<'a>>,
-    #[serde(flatten)]
-    fields: T,
-}
-
-#[derive(Serialize)]
-struct MissingNode<'a> {
-    node: &'a str,
-    reason: Absence,
-}
-
-#[derive(Serialize)]
-struct ErrorFields<'a> {
-    error: &'a str,
-    code: &'a str,
-    request_id: &'a str,
-}
-
 impl Refusal {
     pub(in crate::server) fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
@@ -82,8 +39,9 @@ impl Refusal {
         pretty(self.reason.told().status, &self.fields())
     }
 
-    fn fields(&self) -> ErrorFields<'_> {
-        ErrorFields { error: &self.message, code: self.reason.told().code, request_id: "" }
+    fn fields(&self) -> api::Error {
+        let (error, code) = (self.message.clone(), self.reason.told().code.into());
+        api::Error { error, code, request_id: String::new() }
     }
 }
 
@@ -106,8 +64,8 @@ pub(super) fn to_operator(
     missing: &Missing,
     result: Result<impl Serialize, Refusal>,
 ) -> Json {
-    let (node, time, complete) = (cx.node, cx.request.unix, missing.is_empty());
-    let missing = missing.iter().map(|(node, reason)| MissingNode { node, reason: *reason });
+    let (node, time, complete) = (cx.node.into(), cx.request.unix, missing.is_empty());
+    let missing = missing.clone().into_iter().map(|(node, reason)| MissingNode { node, reason });
     let missing = missing.collect();
     match result {
         Ok(fields) => pretty(200, &Envelope { node, time, complete, missing, fields }),

@@ -1,8 +1,9 @@
 //! `/status/traffic/endpoints/<id>`: the traffic and time series of one endpoint.
 
-use super::json::{Point, Row, Writer};
+use super::json::Writer;
 use super::part::Part;
 use super::{choice, name, window};
+use crate::api::traffic as api;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
@@ -10,7 +11,6 @@ use crate::server::node::Node;
 use crate::server::worker::Worker;
 use crate::traffic::STEPS;
 use alloc::format;
-use alloc::vec::Vec;
 use serde::Serialize;
 
 /// The query for one endpoint.
@@ -25,14 +25,6 @@ pub(in crate::server) struct Detail {
 
 /// The parts for a query's key and for its fallback.
 type Parts = (Part, Part);
-
-#[derive(Serialize)]
-struct Fields {
-    window_seconds: f64,
-    #[serde(flatten)]
-    row: Row,
-    series: Vec<Point>,
-}
 
 impl ClusterQuery for Detail {
     type Part = Parts;
@@ -78,6 +70,6 @@ impl ClusterQuery for Detail {
         };
         let writer = Writer::new(node, cx, self.window, part);
         let (row, series) = (writer.row(key), writer.series());
-        Ok(Fields { window_seconds: writer.window_seconds(), row, series })
+        Ok(api::Detail { window_seconds: writer.window_seconds(), row, series })
     }
 }

@@ -1,16 +1,14 @@
-//! The JSON objects that the traffic queries share, as described in `spec/openapi.json`.
+//! Builds the JSON objects that the traffic queries share.
 
 use super::part::{Part, count_upstreams};
 use super::{name, protocol};
+use crate::api::traffic::{Point, Row, Totals, Traffic};
 use crate::routing::EndpointId;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
-use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use serde::Serialize;
 
 /// Builds the objects of one response.
 pub(super) struct Writer<'a> {
@@ -21,55 +19,6 @@ pub(super) struct Writer<'a> {
     /// How much of the current step has passed.
     elapsed: Duration,
     unix: u64,
-}
-
-#[derive(Serialize)]
-pub(super) struct Row {
-    endpoint: String,
-    protocol: &'static str,
-    upstreams: u64,
-    unavailable: u64,
-    nodes: Vec<String>,
-    nodes_total: usize,
-    state: &'static str,
-    cause: Option<&'static str>,
-    remedy: Option<&'static str>,
-    diagnosis: Option<String>,
-    traffic: Traffic,
-}
-
-#[derive(Serialize)]
-pub(super) struct Traffic {
-    #[serde(flatten)]
-    totals: Totals,
-    rate: f64,
-    current_rate: f64,
-    error_ratio: f64,
-    rejected: u64,
-    slow: u64,
-    service_4xx: u64,
-    causes: BTreeMap<&'static str, u64>,
-    max_ms: Option<f64>,
-    open: u64,
-}
-
-#[derive(Serialize)]
-pub(super) struct Point {
-    at: u64,
-    seconds: f64,
-    #[serde(flatten)]
-    totals: Totals,
-}
-
-#[derive(Serialize)]
-struct Totals {
-    requests: u64,
-    errors: u64,
-    bytes_in: u64,
-    bytes_out: u64,
-    p50_ms: Option<f64>,
-    p95_ms: Option<f64>,
-    p99_ms: Option<f64>,
 }
 
 impl<'a> Writer<'a> {
@@ -90,14 +39,14 @@ impl<'a> Writer<'a> {
         let diagnosis = activity.diagnose(state, self.part.slow);
         Row {
             endpoint: name(endpoint).into(),
-            protocol: protocol(endpoint),
+            protocol: protocol(endpoint).into(),
             upstreams,
             unavailable: upstreams - available,
             nodes: listed.nodes,
             nodes_total: listed.nodes_total,
-            state: state.name(),
-            cause: diagnosis.as_ref().map(|one| one.cause),
-            remedy: diagnosis.as_ref().map(|one| one.remedy),
+            state: state.name().into(),
+            cause: diagnosis.as_ref().map(|one| one.cause.into()),
+            remedy: diagnosis.as_ref().map(|one| one.remedy.into()),
             diagnosis: diagnosis.map(|one| one.text),
             traffic: self.traffic(activity),
         }
@@ -114,7 +63,7 @@ impl<'a> Writer<'a> {
             rejected: counts.rejected(),
             slow: counts.slow(),
             service_4xx: counts.service_4xx(),
-            causes: counts.codes().collect(),
+            causes: counts.codes().map(|(code, count)| (code.into(), count)).collect(),
             max_ms: percentile(&counts, 100),
             open: activity.open,
         }

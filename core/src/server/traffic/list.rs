@@ -1,8 +1,9 @@
 //! `/status/traffic/endpoints`: searches, sorts and pages the endpoints with their traffic.
 
-use super::json::{Row, Writer};
+use super::json::Writer;
 use super::part::{Part, Ranked, Ranking, capacity, matches};
 use super::{by_name, choice, page, window};
+use crate::api::traffic as api;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
@@ -25,16 +26,6 @@ pub(in crate::server) struct List {
     ascending: bool,
     offset: usize,
     limit: usize,
-}
-
-#[derive(Serialize)]
-struct Fields {
-    window_seconds: f64,
-    approximate: bool,
-    total: usize,
-    offset: usize,
-    next: Option<usize>,
-    endpoints: Vec<Row>,
 }
 
 impl List {
@@ -121,7 +112,7 @@ impl ClusterQuery for List {
             Some(rank) => one.compare(other, rank, self.ascending),
             None => self.by_name(one.endpoint, other.endpoint),
         });
-        Ok(Fields {
+        Ok(api::List {
             window_seconds: writer.window_seconds(),
             approximate: part.truncated && !self.ignores_traffic(),
             total,

@@ -2,6 +2,7 @@
 
 use super::json::millis;
 use super::{name, number, page, protocol};
+use crate::api::traffic::{Hop, Request, Requests};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
@@ -11,8 +12,7 @@ use crate::varint::narrow;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::IpAddr;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.
 #[derive(Clone, Debug)]
@@ -25,47 +25,6 @@ pub(in crate::server) struct Failures {
 #[derive(Clone, Debug)]
 pub(in crate::server) struct Explain {
     id: String,
-}
-
-/// A list of requests, newest first. It is both a node's part and the response.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::server) struct Requests {
-    requests: Vec<Request>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Request {
-    id: String,
-    node: String,
-    at: u64,
-    age_ms: f64,
-    endpoint: Option<String>,
-    protocol: String,
-    method: Option<String>,
-    path: String,
-    client: Option<IpAddr>,
-    status: u16,
-    outcome: String,
-    cause: String,
-    diagnosis: String,
-    remedy: String,
-    refused_by: Option<String>,
-    upload_ms: f64,
-    response_ms: Option<f64>,
-    total_ms: f64,
-    bytes_in: u64,
-    bytes_out: u64,
-    attempts: Vec<Hop>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Hop {
-    via: String,
-    node: Option<String>,
-    tunnel: Option<String>,
-    start_ms: f64,
-    duration_ms: f64,
-    error: Option<String>,
 }
 
 impl ClusterQuery for Failures {

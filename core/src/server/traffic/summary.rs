@@ -1,8 +1,9 @@
 //! `/status/traffic`: the traffic of the whole cluster, and the endpoints that stand out.
 
-use super::json::{Point, Row, Traffic, Writer, millis};
+use super::json::{Writer, millis};
 use super::part::{Part, Ranked, Ranking, capacity};
 use super::{number, page, window};
+use crate::api::traffic as api;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use crate::server::worker::Worker;
@@ -18,22 +19,6 @@ pub(in crate::server) struct Summary {
     window: u64,
     /// The maximum length of each list.
     limit: usize,
-}
-
-#[derive(Serialize)]
-struct Fields {
-    window_seconds: f64,
-    slow_ms: f64,
-    approximate: bool,
-    endpoints: usize,
-    states: BTreeMap<&'static str, usize>,
-    traffic: Traffic,
-    unknown_requests: u64,
-    attention: Vec<Row>,
-    busiest: Vec<Row>,
-    slowest: Vec<Row>,
-    failing: Vec<Row>,
-    series: Vec<Point>,
 }
 
 impl ClusterQuery for Summary {
@@ -88,12 +73,12 @@ impl ClusterQuery for Summary {
                 page(&mut listed, 0, self.limit, |one, other| one.compare(other, rank, false));
             top.iter().map(|one| writer.row(one.endpoint)).collect()
         };
-        Ok(Fields {
+        Ok(api::Summary {
             window_seconds: writer.window_seconds(),
             slow_ms: millis(part.slow),
             approximate: part.truncated,
             endpoints,
-            states,
+            states: states.into_iter().map(|(name, count)| (name.into(), count)).collect(),
             traffic: writer.traffic(&part.total),
             unknown_requests: part.unknown_requests,
             attention: top(Rank::State, &|one| one.state > State::Ok),

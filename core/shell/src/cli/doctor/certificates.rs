@@ -3,18 +3,13 @@
 use super::Problem;
 use crate::cli::admin::Session;
 use crate::sys::clock::Clock;
-use pico_core::internal::certificates::Row;
-use serde::Deserialize;
-
-#[derive(Deserialize)]
-struct Page {
-    certificates: Vec<Row>,
-}
+use pico_core::internal::certificates::{Page, Row};
 
 /// Returns the node's certificates, or none if the admin port does not list them.
 pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
     let text = admin.get("/status/certificates?limit=1000").unwrap_or_default();
-    serde_json::from_str::<Page>(&text).map(|page| page.certificates).unwrap_or_default()
+    let page: Page = serde_json::from_str(&text).unwrap_or_default();
+    page.certificates.into_iter().map(|entry| entry.row).collect()
 }
 
 /// Describes a certificate that is not valid, or whose last order failed.

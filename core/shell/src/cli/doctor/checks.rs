@@ -379,8 +379,9 @@ impl<P: Platform> Checks<P> {
         let Response { head, body } =
             response.map_err(|why| self.request_problem(&origin, &why))?;
         if !tunnel.has_sent(&body) {
-            let error = serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default();
-            let error = error["error"].as_str().unwrap_or("the response is not from the tunnel");
+            let error = serde_json::from_slice::<pico_core::internal::api::Error>(&body);
+            let error =
+                error.as_ref().map_or("the response is not from the tunnel", |it| &it.error);
             let fix = "check that all addresses in DNS belong to one cluster, and that no \
                 endpoint rule or token requirement blocks the request";
             let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());

@@ -6,27 +6,10 @@ use crate::cli::table::{Table, wrapped};
 use crate::log;
 use crate::log::units::span;
 use crate::sys::clock::Clock;
-use pico_core::internal::certificates::Row;
-use serde::Deserialize;
+use pico_core::internal::api::Envelope;
+use pico_core::internal::certificates::{Entry, Page, Row};
 use std::fmt::Write as _;
 use std::io;
-
-/// One page of `/status/certificates`.
-#[derive(Deserialize)]
-struct Page {
-    /// The responding node's clock, in Unix seconds.
-    time: u64,
-    next: Option<String>,
-    certificates: Vec<Entry>,
-}
-
-#[derive(Deserialize)]
-struct Entry {
-    #[serde(flatten)]
-    row: Row,
-    nodes: Vec<String>,
-    nodes_total: usize,
-}
 
 /// Formats up to `limit` names as a table, followed by the errors.
 pub(super) fn view(fetch: Fetch<'_>, limit: usize, width: Option<usize>) -> io::Result<String> {
@@ -35,11 +18,11 @@ pub(super) fn view(fetch: Fetch<'_>, limit: usize, width: Option<usize>) -> io::
     let (mut notes, mut left, mut after) = (Vec::new(), limit, None);
     loop {
         let text = fetch(Some(left.min(PAGE_MAX)), after.as_deref())?;
-        let page: Page = read(&text)?;
-        notes.extend(missing::warning(&read(&text)?));
+        let Envelope::<Page> { time, missing, fields: page, .. } = read(&text)?;
+        notes.extend(missing::warning(&missing));
         for entry in page.certificates {
             notes.extend(error(&entry.row));
-            table.row(cells(entry, page.time));
+            table.row(cells(entry, time));
         }
         (left, after) = (left.saturating_sub(PAGE_MAX), page.next.as_deref().map(encode));
         if left == 0 || after.is_none() {
@@ -68,6 +51,7 @@ fn cells(Entry { row, nodes, nodes_total }: Entry, now: u64) -> [String; 7] {
         (None, None) => String::new(),
     };
     let more = |count: usize| if count > 0 { format!(" and {count} more") } else { String::new() };
+    let unnamed = more(nodes_total.saturating_sub(nodes.len()));
     [
         row.name + &more(row.names.len().saturating_sub(1)),
         row.state,
@@ -75,7 +59,7 @@ fn cells(Entry { row, nodes, nodes_total }: Entry, now: u64) -> [String; 7] {
         next,
         row.file.unwrap_or_else(|| format!("ACME {}", row.challenge.unwrap_or_default())),
         row.ports.join(", "),
-        nodes.join(", ") + &more(nodes_total.saturating_sub(nodes.len())),
+        Vec::from_iter(nodes).join(", ") + &unnamed,
     ]
 }
 

@@ -1,18 +1,20 @@
 //! `pico explain`: shows what happened to a recent failed or slow request.
 
-use super::units::{age, items, latency, size, text};
+use super::units::{age, size};
 use super::{missing, traffic, view};
 use crate::cli::admin::{self, Session};
 use crate::cli::flag;
 use crate::cli::table::{entries, width};
 use crate::config::Refusal;
 use crate::log;
+use crate::log::units::latency;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use pico_core::internal::api::Envelope;
+use pico_core::internal::api::traffic::{Hop, Request, Requests};
 use std::io;
 
 pub(in crate::cli) fn command() -> Command {
@@ -32,8 +34,8 @@ pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failu
     }
     let target = format!("/status/requests/{}", utf8_percent_encode(id, NON_ALPHANUMERIC));
     let json = traffic::get(&mut Session::open::<P>(matches)?, &target)?;
-    let found: Value = view::read(&json)?;
-    let (requests, warning) = (items(&found["requests"]), missing::warning(&found));
+    let found: Envelope<Requests> = view::read(&json)?;
+    let (requests, warning) = (found.fields.requests, missing::warning(&found.missing));
     if matches.get_flag("json") {
         log::write_stdout(&json)?;
     } else if !requests.is_empty() {
@@ -49,71 +51,60 @@ pub(in crate::cli) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failu
     Ok(())
 }
 
-fn describe(request: &Value) -> String {
-    let field = |name: &str| text(&request[name]);
-    let at = request["at"].as_u64().and_then(Clock::utc).unwrap_or_default();
-    let age = age(&request["age_ms"]);
-    let status = if request["protocol"] == "tcp" { None } else { request["status"].as_u64() };
-    let status = status.map(|status| format!(" with status {status}")).unwrap_or_default();
+fn describe(request: &Request) -> String {
+    let (at, is_tcp) = (Clock::utc(request.at).unwrap_or_default(), request.protocol == "tcp");
+    let status = if is_tcp { String::new() } else { format!(" with status {}", request.status) };
+    let client = request.client.map_or("an unknown address".into(), |client| client.to_string());
     let mut lines = vec![
-        ("id", field("id")),
-        ("time", format!("{at} ({age} ago)")),
-        ("endpoint", traffic::name(request)),
-        ("request", format!("{} {}", field("method"), field("path")).trim().into()),
-        ("result", field("outcome") + &status),
-        ("cause", format!("{} ({})", field("diagnosis"), field("cause"))),
-        ("refused by", field("refused_by")),
-        ("entry", format!("node {}, from {}", field("node"), client(request))),
+        ("id", request.id.clone()),
+        ("time", format!("{at} ({} ago)", age(request.age_ms))),
+        ("endpoint", traffic::endpoint_of(request)),
+        ("request", traffic::request_line(request).trim().into()),
+        ("result", request.outcome.clone() + &status),
+        ("cause", format!("{} ({})", request.diagnosis, request.cause)),
+        ("refused by", request.refused_by.clone().unwrap_or_default()),
+        ("entry", format!("node {}, from {client}", request.node)),
     ];
-    for (number, attempt) in (1..).zip(items(&request["attempts"])) {
+    for (number, attempt) in (1..).zip(&request.attempts) {
         lines.push(("attempt", format!("{number}. {}", describe_attempt(attempt, request))));
     }
-    let number = |value: &Value| value.as_f64().unwrap_or_default();
-    match items(&request["attempts"]).last() {
+    match request.attempts.last() {
         None => lines.push(("attempt", "none: the request was not sent to an agent".into())),
-        Some(last) if !last["error"].is_null() && request["response_ms"].is_null() => {
-            let ended = number(&last["start_ms"]) + number(&last["duration_ms"]);
-            let wait = number(&request["total_ms"]) - ended;
-            let line =
-                format!("none further, after {} of waiting for an agent", latency(&wait.into()));
+        Some(last) if last.error.is_some() && request.response_ms.is_none() => {
+            let wait = request.total_ms - (last.start_ms + last.duration_ms);
+            let line = format!("none further, after {} of waiting for an agent", latency(wait));
             lines.extend((wait >= WAIT_SHOWN_MS).then_some(("attempt", line)));
         }
         Some(_) => {}
     }
+    let upload = (request.bytes_in != 0 && !is_tcp).then_some(request.upload_ms);
+    let (response, end) = (request.response_ms, Some(request.total_ms));
+    let times = [("request body", upload), ("response headers", response), ("end", end)];
     let times =
-        [("request body", "upload_ms"), ("response headers", "response_ms"), ("end", "total_ms")];
-    let times = times.into_iter().filter(|(_, key)| match *key {
-        "upload_ms" => request["bytes_in"] != 0 && request["protocol"] != "tcp",
-        key => !request[key].is_null(),
-    });
-    let times = times.map(|(name, key)| format!("{name} after {}", latency(&request[key])));
-    let (received, sent) = (size(&request["bytes_in"]), size(&request["bytes_out"]));
+        times.iter().filter_map(|(name, ms)| Some(format!("{name} after {}", latency((*ms)?))));
+    let (received, sent) = (size(request.bytes_in), size(request.bytes_out));
     lines.extend([
         ("timing", times.collect::<Vec<_>>().join(", ")),
         ("bytes", format!("{received} from the client, {sent} to the client")),
-        ("remedy", field("remedy")),
+        ("remedy", request.remedy.clone()),
     ]);
     lines.retain(|(_, value)| !value.is_empty());
     entries(&lines, width())
 }
 
-fn client(request: &Value) -> &str {
-    request["client"].as_str().unwrap_or("an unknown address")
-}
-
-fn describe_attempt(attempt: &Value, request: &Value) -> String {
-    let node = attempt["node"].as_str().unwrap_or("(unknown)");
-    let route = match (attempt["via"].as_str(), text(&attempt["tunnel"])) {
-        (Some("link"), _) => format!("link to node {node}"),
-        (Some("shortcut"), tunnel) => format!("shortcut {tunnel}, bypassing node {node}"),
+fn describe_attempt(attempt: &Hop, request: &Request) -> String {
+    let node = attempt.node.as_deref().unwrap_or("(unknown)");
+    let route = match (attempt.via.as_str(), attempt.tunnel.as_deref().unwrap_or_default()) {
+        ("link", _) => format!("link to node {node}"),
+        ("shortcut", tunnel) => format!("shortcut {tunnel}, bypassing node {node}"),
         (_, tunnel) => format!("tunnel {tunnel} on node {node}"),
     };
-    let result = match attempt["error"].as_str() {
+    let result = match attempt.error.as_deref() {
         Some(error) => error,
-        None if request["response_ms"].is_null() => "no response",
+        None if request.response_ms.is_none() => "no response",
         None => "response",
     };
-    let (start, took) = (latency(&attempt["start_ms"]), latency(&attempt["duration_ms"]));
+    let (start, took) = (latency(attempt.start_ms), latency(attempt.duration_ms));
     format!("{route}, started at {start}: {result} after {took}")
 }
 

@@ -11,9 +11,11 @@ use crate::log::units::span;
 use crate::sys::clock::Clock;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use pico_core::internal::api::history::{Agent, Endpoint, Item, Offline, Page, Unattributed, Who};
+use pico_core::internal::api::{Envelope, Text};
 use pico_core::internal::history::Cause;
 use pico_core::routing::EndpointId;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use std::fmt::Write as _;
 use std::io;
 
@@ -123,38 +125,54 @@ impl Query {
 
     /// Runs the query once and returns the text to print.
     pub(super) fn fetch(&self, session: &mut Session, width: Option<usize>) -> io::Result<String> {
-        let mut get = |rows: usize, after: &str| {
-            let limit = (self.limit - rows).min(PAGE_MAX);
-            session.get(&format!("{}limit={limit}{after}", self.target)).map_err(|error| {
-                let is_old = error.kind() == io::ErrorKind::NotFound;
-                if is_old { io::Error::other(TOO_OLD) } else { error }
-            })
-        };
-        let first = get(0, "")?;
         if self.json {
-            return Ok(first);
+            return self.get(session, 0, "");
         }
-        let (mut page, mut items): (Value, Vec<Value>) = (read(&first)?, Vec::new());
-        loop {
-            items.extend(page["items"].as_array_mut().map(std::mem::take).unwrap_or_default());
-            let Some(next) = page["next"].as_str().filter(|_| items.len() < self.limit) else {
-                break;
+        match self.view {
+            View::Endpoint => {
+                self.show(session, width, |it: &mut Endpoint| &mut it.page, endpoint_table)
+            }
+            View::Unattributed => self.show(session, width, |it| it, unattributed_table),
+            View::Offline => self.show(session, width, |it| it, offline_table),
+            View::Agents => self.show(session, width, |it| it, agents_table),
+        }
+    }
+
+    /// Requests the page that follows the first `rows` rows.
+    fn get(&self, session: &mut Session, rows: usize, after: &str) -> io::Result<String> {
+        let limit = (self.limit - rows).min(PAGE_MAX);
+        session.get(&format!("{}limit={limit}{after}", self.target)).map_err(|error| {
+            let is_old = error.kind() == io::ErrorKind::NotFound;
+            if is_old { io::Error::other(TOO_OLD) } else { error }
+        })
+    }
+
+    /// Fetches all pages, and passes `describe` the last response with the items of all.
+    fn show<T: DeserializeOwned + Default, I>(
+        &self,
+        session: &mut Session,
+        width: Option<usize>,
+        page: fn(&mut T) -> &mut Page<I>,
+        describe: fn(&T) -> (Table, Vec<String>),
+    ) -> io::Result<String> {
+        let (mut items, mut after) = (Vec::new(), String::new());
+        let mut found = loop {
+            let mut found: Envelope<T> = read(&self.get(session, items.len(), &after)?)?;
+            let page = page(&mut found.fields);
+            items.append(&mut page.items);
+            let Some(next) = page.next.as_ref().filter(|_| items.len() < self.limit) else {
+                page.items = items;
+                break found;
             };
-            let after = format!("&after={}", utf8_percent_encode(next, NON_ALPHANUMERIC));
-            page = read(&get(items.len(), &after)?)?;
-        }
-        let now = number(&page["now_ms"]);
-        let (table, mut notes) = match self.view {
-            View::Endpoint => endpoint_table(&page, &items),
-            View::Unattributed => unattributed_table(&items),
-            View::Offline => offline_table(&items, now),
-            View::Agents => agents_table(&items, now),
+            after = format!("&after={}", utf8_percent_encode(next, NON_ALPHANUMERIC));
         };
-        if page["next"].is_string() {
-            let (shown, total) = (items.len(), number(&page["total"]));
-            notes.push(format!("showing {shown} of {total} rows; use --limit to show more"));
+        let (table, mut notes) = describe(&found.fields);
+        let Page { total, next, items, .. } = page(&mut found.fields);
+        if next.is_some() {
+            notes
+                .push(format!("showing {} of {total} rows; use --limit to show more", items.len()));
         }
-        notes.extend(missing::warning(&page));
+        notes.extend(missing::warning(&found.missing));
         let mut text = table.text(width) + if items.is_empty() { "none\n" } else { "" };
         for (index, note) in notes.iter().enumerate() {
             _ = writeln!(text, "{}{}", if index == 0 { "\n" } else { "" }, escape(note));
@@ -163,157 +181,161 @@ impl Query {
     }
 }
 
-fn endpoint_table(page: &Value, items: &[Value]) -> (Table, Vec<String>) {
+fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
     let heads = &["TIME", "EVENT", "NODE", "AGENT", "ADDRESS", "VERSION", "SUBJECT", "DETAILS"];
     let spare = &["VERSION", "SUBJECT", "AGENT", "ADDRESS", "NODE"];
     let mut table = Table::new(heads).with_optional_columns(spare).with_prose();
+    let Endpoint { endpoint, state, page: Page { items, .. }, .. } = found;
     for item in items.iter().rev() {
-        let fields = ["event", "node", "agent", "address", "version", "subject"];
-        let cells = fields.into_iter().map(|field| text(&item[field]));
-        table.row([time(&item["at_ms"])].into_iter().chain(cells).chain([details(item)]));
+        let first = [time(item.at_ms), item.event.to_string()];
+        table.row(first.into_iter().chain(cells(&item.who)).chain([details(item)]));
     }
-    let (endpoint, state) = (text(&page["endpoint"]), text(&page["state"]));
     if state == "unknown" {
-        return (
-            table,
-            vec![format!("{endpoint} has no history; check the name, and see pico status history")],
-        );
+        let note =
+            format!("{endpoint} has no history; check the name, and see pico status history");
+        return (table, vec![note]);
     }
-    let share = page["availability"].as_f64().map(|share| (share * 10_000.0).floor() / 100.0);
-    let start = time(&page["timeline"][0]["from_ms"]);
+    let share = found.availability.map(|share| (share * 10_000.0).floor() / 100.0);
+    let start = time(found.timeline.first().map_or(0, |segment| segment.from_ms));
     let share = share.map(|share| format!(", and was online {share}% of the time since {start}"));
     let mut notes = vec![format!("{endpoint} is {state}{}", share.unwrap_or_default())];
     // Anybody can cause an unverified item, so it must not replace the hint of a verified one.
     let verified = items.iter().find(|item| !is_unverified(item));
-    let latest = verified.filter(|item| item["hint"].is_string()).or_else(|| items.first());
-    notes.extend(hints(latest.into_iter().filter(|_| state == "offline")));
+    let latest = verified.filter(|item| item.hint.is_some()).or_else(|| items.first());
+    notes.extend(hints(latest.filter(|_| state == "offline").and_then(hint)));
     notes.extend(items.iter().any(is_unverified).then(|| UNVERIFIED.into()));
     (table, notes)
 }
 
-fn unattributed_table(items: &[Value]) -> (Table, Vec<String>) {
+fn unattributed_table(page: &Page<Unattributed>) -> (Table, Vec<String>) {
     let heads = &["TIME", "NODE", "ADDRESS", "SERVER NAME", "SUBJECT", "ENDPOINTS", "DETAILS"];
     let mut table =
         Table::new(heads).with_optional_columns(&["SUBJECT", "SERVER NAME", "NODE"]).with_prose();
-    for item in items.iter().rev() {
-        let cells = ["node", "address", "server_name", "subject"].map(|field| text(&item[field]));
-        let mut details = text(&item["message"]);
-        if item["event"] == "node_stopped" {
-            details = details.replacen("the node", &format!("node {}", text(&item["node"])), 1);
+    for row @ Unattributed { item, .. } in page.items.iter().rev() {
+        let ([node, _, address, _, subject], mut details) =
+            (cells(&item.who), item.message.clone());
+        if item.event == "node_stopped" {
+            details = details.replacen("the node", &format!("node {node}"), 1);
         }
-        if let Some(alert) = item["alert"].as_str() {
+        if let Some(alert) = &row.alert {
             _ = write!(details, ": {alert}");
         }
-        if let count @ 2.. = number(&item["count"]) {
-            _ = write!(details, " ({count} times since {})", time(&item["at_ms"]));
+        if item.count > 1 {
+            _ = write!(details, " ({} times since {})", item.count, time(item.at_ms));
         }
-        table.row(
-            [time(&item["last_ms"])].into_iter().chain(cells).chain([endpoints(item), details]),
-        );
+        let name = row.server_name.clone().unwrap_or_default();
+        let endpoints = endpoints(&row.endpoints, row.endpoints_total);
+        table.row([time(item.last_ms), node, address, name, subject, endpoints, details]);
     }
-    (table, hints(items.iter()))
+    (table, hints(page.items.iter().filter_map(|row| hint(&row.item))))
 }
 
-fn offline_table(items: &[Value], now: u64) -> (Table, Vec<String>) {
+fn offline_table(page: &Page<Option<Offline>>) -> (Table, Vec<String>) {
     let heads = &["ENDPOINT", "SINCE", "FOR>", "AGENT", "ADDRESS", "SUBJECT", "REASON"];
     let spare = &["AGENT", "SUBJECT", "ADDRESS", "SINCE"];
     let mut table = Table::new(heads).with_optional_columns(spare).with_prose();
-    for item in items {
-        let (mut reason, refusal) = (text(&item["message"]), &item["last_refusal"]);
-        if item["was_online"] == false {
-            reason.insert_str(0, "never online: ");
+    let rows = page.items.iter().flatten();
+    for row in rows.clone() {
+        let mut reason =
+            format!("{}{}", if row.was_online { "" } else { "never online: " }, row.message);
+        if let Some(refusal) = &row.last_refusal
+            && refusal.reason.as_ref() != Some(&row.reason)
+        {
+            _ = write!(reason, "; then {}", message(refusal));
         }
-        if refusal.is_object() && refusal["reason"] != item["reason"] {
-            let mark = if is_unverified(refusal) { "*" } else { "" };
-            _ = write!(reason, "; then {}{mark}", text(&refusal["message"]));
-        }
-        let lasted = span(now.saturating_sub(number(&item["since_ms"])) / 1_000);
-        let first = [text(&item["endpoint"]), time(&item["since_ms"]), lasted];
-        let cells = ["agent", "address", "subject"].map(|field| text(&item[field]));
-        table.row(first.into_iter().chain(cells).chain([reason]));
+        let lasted = span(page.now_ms.saturating_sub(row.since_ms) / 1_000);
+        let [_, agent, address, _, subject] = cells(&row.who);
+        table.row([
+            row.endpoint.clone(),
+            time(row.since_ms),
+            lasted,
+            agent,
+            address,
+            subject,
+            reason,
+        ]);
     }
-    let refusals = || items.iter().map(|item| &item["last_refusal"]);
-    let mut notes = hints(items.iter().chain(refusals()));
-    notes.extend(refusals().any(is_unverified).then(|| UNVERIFIED.into()));
+    let mut refusals = rows.clone().filter_map(|row| row.last_refusal.as_ref());
+    let own = rows.filter_map(|row| Some((&row.reason, row.hint.as_ref()?)));
+    let mut notes = hints(own.chain(refusals.clone().filter_map(hint)));
+    notes.extend(refusals.any(is_unverified).then(|| UNVERIFIED.into()));
     (table, notes)
 }
 
-fn agents_table(items: &[Value], now: u64) -> (Table, Vec<String>) {
+fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
     let heads =
         &["AGENT", "ENDPOINTS", "VERSION", "ADDRESS", "SUBJECT", "TOKEN EXPIRES", "NODES", "AGE>"];
     let spare = &["NODES", "AGE", "ADDRESS", "SUBJECT"];
     let mut table = Table::new(heads).with_optional_columns(spare);
-    for item in items {
-        let marked = |text: String, mark: &str, is_marked: bool| {
-            if is_marked { format!("{text} ({mark})") } else { text }
+    for agent in &page.items {
+        let marked = |text: &str, mark: &str, is_marked: bool| {
+            if is_marked { format!("{text} ({mark})") } else { text.into() }
         };
-        let expires = item["token_expires_ms"].as_u64().map(|at| match at.checked_sub(now) {
+        let expires = agent.token_expires_ms.map(|at| match at.checked_sub(page.now_ms) {
             Some(left) => {
-                marked(format!("in {}", span(left / 1_000)), "soon", item["token_expiring"] == true)
+                marked(&format!("in {}", span(left / 1_000)), "soon", agent.token_expiring)
             }
             None => "expired".into(),
         });
         table.row([
-            marked(text(&item["name"]), &text(&item["state"]), item["state"] != "available"),
-            endpoints(item),
-            marked(text(&item["version"]), "outdated", item["outdated"] == true),
-            text(&item["address"]),
-            text(&item["subject"]),
+            marked(&agent.name, &agent.state, agent.state != "available"),
+            endpoints(&agent.endpoints, agent.endpoints_total),
+            marked(&agent.version, "outdated", agent.outdated),
+            agent.address.map(|address| address.to_string()).unwrap_or_default(),
+            agent.subject.clone().unwrap_or_default(),
             expires.unwrap_or_default(),
-            texts(&item["nodes"]).join(", "),
-            span(now.saturating_sub(number(&item["connected_ms"])) / 1_000),
+            agent.nodes.join(", "),
+            span(page.now_ms.saturating_sub(agent.connected_ms) / 1_000),
         ]);
     }
     (table, Vec::new())
 }
 
-fn details(item: &Value) -> String {
-    let mut details = text(&item["message"]) + if is_unverified(item) { "*" } else { "" };
-    if let count @ 2.. = number(&item["count"])
-        && item["event"] != "reported"
-    {
-        _ = write!(details, " ({count} times until {})", time(&item["last_ms"]));
-    }
-    details
+/// Returns the node, agent, address, version and subject.
+fn cells(who: &Who) -> [String; 5] {
+    let Who { node, agent, address, version, subject } = who.clone();
+    [node, agent, address.map(|it| it.to_string()), version, subject].map(Option::unwrap_or_default)
 }
 
-/// Returns one line for each different reason that has a hint.
-fn hints<'a>(items: impl Iterator<Item = &'a Value>) -> Vec<String> {
-    let hint =
-        |item: &Value| Some(format!("{}: {}", item["reason"].as_str()?, item["hint"].as_str()?));
-    let mut hints: Vec<String> = items.filter_map(hint).collect();
+fn message(item: &Item) -> String {
+    item.message.clone() + if is_unverified(item) { "*" } else { "" }
+}
+
+fn details(item: &Item) -> String {
+    if item.count < 2 || item.event == "reported" {
+        return message(item);
+    }
+    format!("{} ({} times until {})", message(item), item.count, time(item.last_ms))
+}
+
+/// Returns an item's reason and its hint, if it has both.
+fn hint(item: &Item) -> Option<(&Text, &Text)> {
+    item.reason.as_ref().zip(item.hint.as_ref())
+}
+
+/// Returns one line for each different reason and hint.
+fn hints<'a>(all: impl IntoIterator<Item = (&'a Text, &'a Text)>) -> Vec<String> {
+    let mut hints: Vec<_> =
+        all.into_iter().map(|(reason, hint)| format!("{reason}: {hint}")).collect();
     hints.sort_unstable();
     hints.dedup();
     hints
 }
 
-fn endpoints(item: &Value) -> String {
-    let names = texts(&item["endpoints"]);
-    let shown = names.iter().take(ENDPOINTS_SHOWN).copied().collect::<Vec<_>>().join(", ");
-    match number(&item["endpoints_total"]).saturating_sub(ENDPOINTS_SHOWN as u64) {
+fn endpoints(names: &[String], total: usize) -> String {
+    let shown = names[..names.len().min(ENDPOINTS_SHOWN)].join(", ");
+    match total.saturating_sub(ENDPOINTS_SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
 }
 
-fn is_unverified(item: &Value) -> bool {
-    item["source"] == "unverified"
+fn is_unverified(item: &Item) -> bool {
+    item.source == "unverified"
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().into()
-}
-
-fn texts(value: &Value) -> Vec<&str> {
-    value.as_array().into_iter().flatten().filter_map(Value::as_str).collect()
-}
-
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or_default()
-}
-
-fn time(millis: &Value) -> String {
-    Clock::local(number(millis) / 1_000).unwrap_or_default()
+fn time(millis: u64) -> String {
+    Clock::local(millis / 1_000).unwrap_or_default()
 }
 
 /// The maximum number of endpoints in one cell.

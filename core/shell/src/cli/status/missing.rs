@@ -1,20 +1,44 @@
 //! The warning about nodes whose data is missing from a cluster-wide result.
 
 use crate::log;
-use serde_json::Value;
+use pico_core::internal::api::{Absence, MissingNode};
 
-/// Returns a line that names the nodes in the `missing` field of a response, if there are any.
-pub(crate) fn warning(response: &Value) -> Option<String> {
-    let describe = |entry: &Value| {
-        let reason = match entry["reason"].as_str().unwrap_or_default() {
-            "timeout" => "timed out",
-            "unsupported" => "version too old",
-            "partial" => "a worker did not reply",
-            other => other,
+/// Returns a line that names the `missing` nodes of a response, if there are any.
+pub(super) fn warning(missing: &[MissingNode]) -> Option<String> {
+    let describe = |MissingNode { node, reason }: &MissingNode| {
+        let reason = match reason {
+            Absence::Dead => "dead",
+            Absence::Unreachable => "unreachable",
+            Absence::Timeout => "timed out",
+            Absence::Unsupported => "version too old",
+            Absence::Overloaded => "overloaded",
+            Absence::Failed => "failed",
+            Absence::Partial => "a worker did not reply",
+            Absence::Other(reason) => reason,
         };
-        format!("{} ({reason})", entry["node"].as_str().unwrap_or_default())
+        format!("{node} ({reason})")
     };
-    let nodes: Vec<String> = response["missing"].as_array()?.iter().map(describe).collect();
+    let nodes: Vec<String> = missing.iter().map(describe).collect();
     let line = format!("incomplete result: data is missing from {}", nodes.join(", "));
     (!nodes.is_empty()).then(|| log::escape(&line).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::internal::api::{Envelope, history};
+
+    #[test]
+    fn a_response_of_another_version_is_readable() {
+        let json = r#"{
+            "missing": [{"node": "a", "reason": "timeout"}, {"node": "b", "reason": "asleep"}],
+            "timeline": [{"state": "dormant", "reason": "eclipse"}],
+            "items": [{"reason": "eclipse", "color": "red"}],
+            "tenant": "acme"
+        }"#;
+        let found: Envelope<history::Endpoint> = serde_json::from_str(json).unwrap();
+        assert!(warning(&found.missing).unwrap().ends_with("a (timed out), b (asleep)"));
+        assert_eq!(found.fields.page.items[0].reason.as_deref(), Some("eclipse"));
+        assert_eq!(found.fields.timeline[0].state, history::State::Unknown);
+    }
 }

@@ -3,7 +3,7 @@
 mod certificates;
 pub(super) mod explain;
 mod history;
-pub(crate) mod missing;
+mod missing;
 mod summary;
 mod traffic;
 mod units;

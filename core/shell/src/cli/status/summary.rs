@@ -1,6 +1,7 @@
 //! `pico status` without a subcommand: a summary for an operator or for a user.
 
 use super::{DEFAULT_ROWS, Query, traffic, view};
+use crate::admin::json::Endpoints;
 use crate::cli::admin::Session;
 use crate::cli::admin_target::Source;
 use crate::cli::login::describe_token;
@@ -34,8 +35,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             json: false,
         };
         let mut sections = vec![list("nodes").fetch(session, width())?];
-        let endpoints: serde_json::Value = view::read(&session.get("/status/endpoints?limit=1")?)?;
-        if endpoints["total"].as_u64().is_some_and(|total| total <= ENDPOINTS_LISTED_MAX) {
+        let endpoints: Endpoints = view::read(&session.get("/status/endpoints?limit=1")?)?;
+        if endpoints.total <= ENDPOINTS_LISTED_MAX {
             sections.push(list("endpoints").fetch(session, width())?);
         }
         sections.push(overview.fetch(session, width())?);
@@ -44,4 +45,4 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 }
 
 /// The number of endpoints up to which the summary lists them all.
-const ENDPOINTS_LISTED_MAX: u64 = 20;
+const ENDPOINTS_LISTED_MAX: usize = 20;

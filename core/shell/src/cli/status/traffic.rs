@@ -1,6 +1,6 @@
 //! `pico status`, `pico status top` and `pico status failures`: the traffic of the whole cluster.
 
-use super::units::{age, items, latency, percent, rate, size, text};
+use super::units::{age, latency, percent, rate, size};
 use super::{is_name_byte, missing, view};
 use crate::cli::admin::Session;
 use crate::cli::table::{Table, entries, wrapped};
@@ -8,10 +8,13 @@ use crate::config::{Refusal, count, positive};
 
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use pico_core::internal::api::Envelope;
+use pico_core::internal::api::traffic::{Detail, List, Request, Requests, Row, Summary, Traffic};
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
+use std::time::Duration;
 
 /// The terminal width in columns, or `None` if the output is not a terminal.
 type Width = Option<usize>;
@@ -106,20 +109,25 @@ impl Query {
         if self.json {
             return Ok(json);
         }
-        let found: Value = view::read(&json)?;
-        let mut sections = match self.view {
-            View::Overview => overview(&found, width),
-            View::Top => top_lists(&found, width),
-            View::List => list(&found, width),
-            View::Endpoint => vec![details(&found, width)],
-            View::Failures => failure_list(&found, width),
-        };
-        if found["approximate"] == true {
-            sections.push(APPROXIMATE.into());
+        match self.view {
+            View::Overview => render(&json, |found| overview(found, false, width)),
+            View::Top => render(&json, |found| overview(found, true, width)),
+            View::List => render(&json, |found| list(found, width)),
+            View::Endpoint => render(&json, |found| vec![details(found, width)]),
+            View::Failures => render(&json, |found| vec![failure_list(found, width)]),
         }
-        sections.extend(missing::warning(&found));
-        Ok(sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n"))
     }
+}
+
+/// Joins the sections that `describe` returns for a response, and the warning about missing nodes.
+fn render<T: DeserializeOwned + Default>(
+    json: &str,
+    describe: impl Fn(&T) -> Vec<String>,
+) -> io::Result<String> {
+    let found: Envelope<T> = view::read(json)?;
+    let mut sections = describe(&found.fields);
+    sections.extend(missing::warning(&found.missing));
+    Ok(sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n"))
 }
 
 /// Requests a traffic route, which an older node does not have.
@@ -140,10 +148,10 @@ pub(super) fn get(session: &mut Session, target: &str) -> io::Result<String> {
 pub(super) fn problems(session: &mut Session, search: &str) -> Problems {
     let target =
         format!("/status/traffic/endpoints?state=attention&sort=state&limit=1000&search={search}");
-    let found: Value = session.get(&target).and_then(|json| view::read(&json)).unwrap_or_default();
+    let found: List = session.get(&target).and_then(|json| view::read(&json)).unwrap_or_default();
     // The tables of endpoints already show unavailable agents.
-    let rows = items(&found["endpoints"]).iter().filter(|row| row["state"] != "unhealthy");
-    rows.map(|row| ((text(&row["endpoint"]), text(&row["protocol"])), state(row))).collect()
+    let rows = found.endpoints.iter().filter(|row| row.state != "unhealthy");
+    rows.map(|row| ((row.endpoint.clone(), row.protocol.to_string()), state(row))).collect()
 }
 
 /// Converts the value of `--since` to seconds.
@@ -155,100 +163,90 @@ fn window(since: &str) -> Result<String, Refusal> {
     Ok(seconds.to_string())
 }
 
-fn overview(found: &Value, width: Width) -> Vec<String> {
-    [entries(&totals(found), width)].into_iter().chain(attention(found, width)).collect()
-}
-
-fn top_lists(found: &Value, width: Width) -> Vec<String> {
-    let mut sections = overview(found, width);
-    for (title, list) in
-        [("Busiest", "busiest"), ("Slowest", "slowest"), ("Most errors", "failing")]
-    {
-        let rows = items(&found[list]);
-        sections.extend((!rows.is_empty()).then(|| format!("{title}:\n{}", table(rows, width))));
-    }
+fn overview(found: &Summary, with_lists: bool, width: Width) -> Vec<String> {
+    let mut sections = vec![entries(&totals(found), width)];
+    sections.extend(attention(found, width));
+    let lists =
+        [("Busiest", &found.busiest), ("Slowest", &found.slowest), ("Most errors", &found.failing)];
+    let lists = lists.into_iter().filter(|(_, rows)| with_lists && !rows.is_empty());
+    sections.extend(lists.map(|(title, rows)| format!("{title}:\n{}", table(rows, width))));
+    sections.extend(found.approximate.then(|| APPROXIMATE.into()));
     sections
 }
 
-fn list(found: &Value, width: Width) -> Vec<String> {
-    let rows = items(&found["endpoints"]);
+fn list(found: &List, width: Width) -> Vec<String> {
+    let (rows, total) = (&found.endpoints, found.total);
     let mut sections = vec![table(rows, width) + if rows.is_empty() { "none" } else { "" }];
-    if !found["next"].is_null() {
-        let (shown, total) = (rows.len(), text(&found["total"]));
-        sections.push(format!("showing {shown} of {total} rows; use --limit or --search"));
+    if found.next.is_some() {
+        sections.push(format!("showing {} of {total} rows; use --limit or --search", rows.len()));
     }
+    sections.extend(found.approximate.then(|| APPROXIMATE.into()));
     sections
 }
 
 /// Summarizes the endpoints and the traffic of the cluster.
-fn totals(found: &Value) -> Vec<(&'static str, String)> {
-    let states = ["offline", "failing", "unhealthy", "slow", "ok", "idle"].into_iter();
-    let states = states.map(|state| (state, number(&found["states"][state])));
-    let states = view::counts(states);
+fn totals(found: &Summary) -> Vec<(&'static str, String)> {
+    let states = ["offline", "failing", "unhealthy", "slow", "ok", "idle"];
+    let states = view::counts(states.map(|state| (state, *found.states.get(state).unwrap_or(&0))));
     let mut lines = vec![("endpoints", if states.is_empty() { "none".into() } else { states })];
-    lines.extend(traffic(found));
-    let unknown = number(&found["unknown_requests"]);
+    lines.extend(traffic(&found.traffic, found.window_seconds));
+    let unknown = found.unknown_requests;
     let line = format!("{unknown} for unknown endpoints; see pico status failures");
     lines.extend((unknown > 0).then_some(("unrouted", line)));
     lines
 }
 
-/// Describes the `traffic` object of a response.
-fn traffic(found: &Value) -> Vec<(&'static str, String)> {
-    let traffic = &found["traffic"];
+fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)> {
     // The window also includes the part of the current step that has passed.
-    let seconds = number(&found["window_seconds"]) / 10 * 10;
+    let seconds =
+        Duration::try_from_secs_f64(window_seconds).unwrap_or_default().as_secs() / 10 * 10;
     let window = if seconds.is_multiple_of(60) {
         format!("{}m", seconds / 60)
     } else {
         format!("{seconds}s")
     };
-    let [requests, open] = ["requests", "open"].map(|name| text(&traffic[name]));
-    let current = rate(&traffic["current_rate"]);
-    let mut lines = vec![(
-        "requests",
-        format!("{requests} in the last {window}; now {current}/s, {open} open"),
-    )];
-    if number(&traffic["requests"]) > 0 {
-        let errors = format!("{} ({})", text(&traffic["errors"]), percent(&traffic["error_ratio"]));
-        lines.push(("errors", errors));
+    let (totals, current, open) = (&traffic.totals, rate(traffic.current_rate), traffic.open);
+    let requests =
+        format!("{} in the last {window}; now {current}/s, {open} open", totals.requests);
+    let mut lines = vec![("requests", requests)];
+    if totals.requests > 0 {
+        lines.push(("errors", format!("{} ({})", totals.errors, percent(traffic.error_ratio))));
     }
-    let causes = traffic["causes"].as_object().into_iter().flatten();
-    let mut causes: Vec<_> = causes.map(|(code, count)| (code.as_str(), number(count))).collect();
+    let mut causes: Vec<_> = traffic.causes.iter().map(|(code, count)| (&**code, *count)).collect();
     causes.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     lines.extend((!causes.is_empty()).then(|| ("causes", view::counts(causes))));
-    if !traffic["max_ms"].is_null() {
-        let one = |name| format!("{name} {}", latency(&traffic[format!("{name}_ms")]));
-        lines.push(("latency", ["p50", "p95", "p99", "max"].map(one).join(", ")));
+    if traffic.max_ms.is_some() {
+        let [p50, p95, p99, max] =
+            [totals.p50_ms, totals.p95_ms, totals.p99_ms, traffic.max_ms].map(latency);
+        lines.push(("latency", format!("p50 {p50}, p95 {p95}, p99 {p99}, max {max}")));
     }
-    let (received, sent) = (size(&traffic["bytes_in"]), size(&traffic["bytes_out"]));
+    let (received, sent) = (size(totals.bytes_in), size(totals.bytes_out));
     lines.push(("bytes", format!("{received} from clients, {sent} to clients")));
     lines
 }
 
 /// Lists the endpoints that need attention, each with its diagnosis and remedy.
-fn attention(found: &Value, width: Width) -> Option<String> {
-    let rows = items(&found["attention"]);
-    rows.first()?;
+fn attention(found: &Summary, width: Width) -> Option<String> {
+    found.attention.first()?;
     let mut section = "Needs attention:\n".to_owned();
-    for row in rows {
-        let [state, diagnosis, remedy] =
-            ["state", "diagnosis", "remedy"].map(|key| text(&row[key]));
-        for line in [format!("  {} is {state}: {diagnosis}", name(row)), format!("    {remedy}")] {
+    for row in &found.attention {
+        let [diagnosis, remedy] =
+            [row.diagnosis.as_deref(), row.remedy.as_deref()].map(Option::unwrap_or_default);
+        let first = format!("  {} is {}: {diagnosis}", name(row), row.state);
+        for line in [first, format!("    {remedy}")] {
             let line = crate::log::escape(&line);
             section += &(wrapped(&line, 4, width.unwrap_or(usize::MAX)) + "\n");
         }
     }
     let states = ["offline", "failing", "unhealthy", "slow"];
-    let all: usize = states.map(|state| number(&found["states"][state])).into_iter().sum();
-    if all > rows.len() {
-        let more = all - rows.len();
+    let all: usize = states.iter().filter_map(|state| found.states.get(*state)).sum();
+    if let more @ 1.. = all.saturating_sub(found.attention.len()) {
         let _ = write!(section, "  and {more} more; see pico status top --sort state");
     }
     Some(section)
 }
 
-fn table(rows: &[Value], width: Width) -> String {
+fn table(rows: &[Row], width: Width) -> String {
     let heads = &[
         "ENDPOINT",
         "REQUESTS>",
@@ -265,70 +263,70 @@ fn table(rows: &[Value], width: Width) -> String {
     let mut table =
         Table::new(heads).with_optional_columns(&["P99", "IN", "P50", "OPEN", "OUT", "REQ/S"]);
     for row in rows {
-        let traffic = &row["traffic"];
+        let Traffic { totals, current_rate, error_ratio, open, .. } = &row.traffic;
         table.row([
             name(row),
-            text(&traffic["requests"]),
-            rate(&traffic["current_rate"]),
-            percent(&traffic["error_ratio"]),
-            latency(&traffic["p50_ms"]),
-            latency(&traffic["p95_ms"]),
-            latency(&traffic["p99_ms"]),
-            size(&traffic["bytes_in"]),
-            size(&traffic["bytes_out"]),
-            text(&traffic["open"]),
+            totals.requests.to_string(),
+            rate(*current_rate),
+            percent(*error_ratio),
+            latency(totals.p50_ms),
+            latency(totals.p95_ms),
+            latency(totals.p99_ms),
+            size(totals.bytes_in),
+            size(totals.bytes_out),
+            open.to_string(),
             state(row),
         ]);
     }
     table.text(width)
 }
 
-fn details(found: &Value, width: Width) -> String {
-    let mut lines = vec![("endpoint", name(found)), ("state", text(&found["state"]))];
-    for key in ["diagnosis", "remedy"] {
-        lines.extend(found[key].as_str().map(|value| (key, value.to_owned())));
-    }
-    let nodes: Vec<String> = items(&found["nodes"]).iter().map(text).collect();
-    let place = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
-    lines.push(("upstreams", text(&found["upstreams"]) + &place));
-    lines.extend(traffic(found));
+fn details(Detail { row, window_seconds, .. }: &Detail, width: Width) -> String {
+    let mut lines = vec![("endpoint", name(row)), ("state", row.state.to_string())];
+    lines.extend(row.diagnosis.clone().map(|text| ("diagnosis", text)));
+    lines.extend(row.remedy.as_deref().map(|text| ("remedy", text.into())));
+    let on = if row.nodes.is_empty() { "" } else { " on " };
+    lines.push(("upstreams", format!("{}{on}{}", row.upstreams, row.nodes.join(", "))));
+    lines.extend(traffic(&row.traffic, *window_seconds));
     entries(&lines, width)
 }
 
-fn failure_list(found: &Value, width: Width) -> Vec<String> {
+fn failure_list(found: &Requests, width: Width) -> String {
     let heads = &["AGE>", "REQUEST ID", "ENDPOINT", "STATUS>", "CAUSE", "TIME>", "NODE", "REQUEST"];
     let mut table = Table::new(heads).with_optional_columns(&["NODE", "REQUEST", "TIME", "STATUS"]);
-    for request in items(&found["requests"]) {
+    for request in &found.requests {
         table.row([
-            age(&request["age_ms"]),
-            text(&request["id"]),
-            name(request),
-            text(&request["status"]),
-            text(&request["cause"]),
-            latency(&request["total_ms"]),
-            text(&request["node"]),
-            format!("{} {}", text(&request["method"]), text(&request["path"])),
+            age(request.age_ms),
+            request.id.clone(),
+            endpoint_of(request),
+            request.status.to_string(),
+            request.cause.clone(),
+            latency(Some(request.total_ms)),
+            request.node.clone(),
+            request_line(request),
         ]);
     }
-    vec![table.text(width) + if table.len() == 0 { "none" } else { "" }]
+    table.text(width) + if table.len() == 0 { "none" } else { "" }
 }
 
-/// Returns the endpoint ID of a row or a request, with `(tcp)` for a TCP endpoint.
-pub(super) fn name(row: &Value) -> String {
-    view::with_protocol(text(&row["endpoint"]), row["protocol"].as_str())
+fn name(row: &Row) -> String {
+    view::with_protocol(row.endpoint.clone(), Some(&row.protocol))
+}
+
+pub(super) fn endpoint_of(request: &Request) -> String {
+    view::with_protocol(request.endpoint.clone().unwrap_or_default(), Some(&request.protocol))
+}
+
+pub(super) fn request_line(request: &Request) -> String {
+    format!("{} {}", request.method.as_deref().unwrap_or_default(), request.path)
 }
 
 /// Returns the state of a row, with the cause if the endpoint is failing.
-fn state(row: &Value) -> String {
-    match text(&row["state"]) {
-        state if state == "failing" => format!("{state}: {}", text(&row["cause"])),
-        state => state,
+fn state(row: &Row) -> String {
+    match &*row.state {
+        "failing" => format!("failing: {}", row.cause.as_deref().unwrap_or_default()),
+        state => state.into(),
     }
-}
-
-/// Returns the whole part of a number, or 0 for any other value.
-fn number(value: &Value) -> usize {
-    text(value).split('.').next().and_then(|whole| whole.parse().ok()).unwrap_or_default()
 }
 
 const APPROXIMATE: &str =

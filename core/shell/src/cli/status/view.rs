@@ -9,7 +9,7 @@ use crate::cli::table::{Table, entries};
 use crate::log::units::{latency, span};
 use crate::sys::clock::Clock;
 use serde::de::DeserializeOwned;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::io;
 
 /// A function that fetches one page of a list, given a row limit and the cursor to continue after.
@@ -42,11 +42,7 @@ pub(super) fn nodes(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Result<
                 node.version.unwrap_or_default(),
                 node.endpoints.to_string(),
                 node.rtt_ms.map(latency).unwrap_or_default(),
-                counts([
-                    ("up", up.into()),
-                    ("dialing", dialing.into()),
-                    ("avoided", avoided.into()),
-                ]),
+                counts([("up", up), ("dialing", dialing), ("avoided", avoided)]),
                 node.age_seconds.map(span).unwrap_or_default(),
             ]);
         }
@@ -189,8 +185,8 @@ pub(super) fn with_protocol(endpoint: String, protocol: Option<&str>) -> String 
 
 /// Formats the numbers of avoided upstreams as in ` (1 unavailable)`, or as nothing if both are 0.
 fn avoided(unavailable: Option<u64>, ejected: Option<u64>) -> String {
-    let number = |count: Option<u64>| count.and_then(|count| count.try_into().ok()).unwrap_or(0);
-    let text = counts([("unavailable", number(unavailable)), ("ejected", number(ejected))]);
+    let text =
+        counts([("unavailable", unavailable.unwrap_or(0)), ("ejected", ejected.unwrap_or(0))]);
     if text.is_empty() { text } else { format!(" ({text})") }
 }
 
@@ -260,8 +256,10 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
 }
 
 /// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
-pub(super) fn counts<'a>(all: impl IntoIterator<Item = (&'a str, usize)>) -> String {
-    let some = all.into_iter().filter(|(_, count)| *count > 0);
+pub(super) fn counts<'a, N: Display + Default + PartialOrd>(
+    all: impl IntoIterator<Item = (&'a str, N)>,
+) -> String {
+    let some = all.into_iter().filter(|(_, count)| *count > N::default());
     some.map(|(of, count)| format!("{count} {of}")).collect::<Vec<_>>().join(", ")
 }
 

@@ -1,0 +1,67 @@
+//! The JSON responses of the cluster-wide queries, which nodes write and the command line reads.
+//!
+//! `spec/openapi.json` describes the fields. The reader can be older or newer than the node, so
+//! missing fields have defaults, unknown fields are ignored, and enumerations accept new values.
+#![allow(missing_docs, reason = "the OpenAPI description documents the fields")]
+
+pub mod history;
+pub mod traffic;
+
+use alloc::borrow::Cow;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Text that is a constant in the node.
+pub type Text = Cow<'static, str>;
+
+/// The fields that all cluster-wide responses have, around those of one query.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Envelope<T> {
+    pub node: String,
+    pub time: u64,
+    pub complete: bool,
+    pub missing: Vec<MissingNode>,
+    #[serde(flatten)]
+    pub fields: T,
+}
+
+/// A node whose part is missing from a result.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MissingNode {
+    pub node: String,
+    pub reason: Absence,
+}
+
+/// Why a node's part is missing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Absence {
+    /// Gossip has declared the node dead.
+    Dead,
+    /// The connection to the node failed.
+    Unreachable,
+    /// The node did not respond in time.
+    Timeout,
+    /// The node's version lacks the query or one of its parameters.
+    Unsupported,
+    /// The node, or the node that asks it, has too many queries in progress.
+    Overloaded,
+    /// The node sent an error or an invalid response.
+    Failed,
+    /// One of the node's workers did not reply. The rest of the part is included.
+    Partial,
+    /// A reason that a newer node reports.
+    #[serde(untagged)]
+    Other(String),
+}
+
+/// An error response (`spec/errors.md`).
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Error {
+    pub error: String,
+    pub code: Text,
+    #[serde(default)]
+    pub request_id: String,
+}
