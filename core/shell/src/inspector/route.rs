@@ -4,6 +4,7 @@ use super::filter::Filter;
 use super::reply::Error;
 use percent_encoding::percent_decode;
 use pico_core::head::RequestHead;
+use pico_core::internal::admin::Parameters;
 
 /// What a request asks for.
 #[derive(Debug)]
@@ -43,7 +44,9 @@ pub(super) fn route(head: &RequestHead) -> Result<Route, Error> {
     }
     let id = |text: &str| text.parse::<u64>().map_err(|_| unknown_path());
     match (method, &*rest.split('/').collect::<Vec<_>>()) {
-        ("GET" | "HEAD", [""]) => Filter::parse(parameters(query)).map(Route::List),
+        ("GET" | "HEAD", [""]) => {
+            Filter::parse(Parameters::read_form(query).into_pairs()).map(Route::List)
+        }
         ("DELETE", [""]) => flags(query, []).map(|[]| Route::Delete(None)),
         ("GET" | "HEAD", ["", text]) => {
             let [reveal] = flags(query, [("reveal", false)])?;
@@ -79,15 +82,6 @@ fn check_source(head: &RequestHead) -> Result<(), Error> {
     Ok(())
 }
 
-/// Iterates over the decoded names and values of a query string.
-fn parameters(query: &str) -> impl Iterator<Item = (String, String)> {
-    let decode = |text: &str| String::from_utf8_lossy(&form_decode(text.as_bytes())).into_owned();
-    query.split('&').filter(|pair| !pair.is_empty()).map(move |pair| {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (decode(name), decode(value))
-    })
-}
-
 /// Decodes a name or value of a query string or URL-encoded form.
 pub(super) fn form_decode(text: &[u8]) -> Vec<u8> {
     let spaced: Vec<_> = text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
@@ -96,7 +90,7 @@ pub(super) fn form_decode(text: &[u8]) -> Vec<u8> {
 
 /// Parses a query that may have only the boolean parameters in `known`, each with its default.
 fn flags<const N: usize>(query: &str, mut known: [(&str, bool); N]) -> Result<[bool; N], Error> {
-    for (name, value) in parameters(query) {
+    for (name, value) in Parameters::read_form(query).into_pairs() {
         let found = known.iter_mut().find(|(other, _)| *other == name);
         found.ok_or_else(|| unknown_parameter(&name))?.1 = boolean(&name, &value)?;
     }
