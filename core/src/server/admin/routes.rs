@@ -149,10 +149,10 @@ fn status(
     parse: impl FnOnce(&mut Parameters) -> Result<Query, Reason>,
 ) -> Result<Route, Reason> {
     let mut parameters = Parameters::read(target.query)?;
-    let (node, query) = (parameters.take("node"), parse(&mut parameters));
+    let (node, query) = (parameters.node()?, parse(&mut parameters));
     parameters.finish()?;
     // No valid value needs encoding, and older nodes do not decode these queries.
-    if target.query.contains(['%', '+']) || !node.as_deref().is_none_or(is_node) {
+    if target.query.contains(['%', '+']) {
         return Err(Reason::InvalidQuery);
     }
     Ok(run(StatusQuery::new(query?), node))

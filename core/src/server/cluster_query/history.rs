@@ -9,7 +9,6 @@ use crate::history::{Cause, History};
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId};
 use crate::server::node::Node;
-use alloc::format;
 use core::net::IpAddr;
 use core::time::Duration;
 use ipnet::IpNet;
@@ -66,7 +65,7 @@ impl ClusterQuery for Offline {
     type Part = ();
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let reason = convert(parameters, "reason", Cause::from_name)?;
+        let reason = parameters.convert("reason", Cause::from_name)?;
         let filter = OfflineFilter { search: parameters.take("search"), reason };
         Ok(Self(filter, window(parameters)?))
     }
@@ -93,13 +92,13 @@ impl ClusterQuery for Agents {
             endpoint: parameters.parse("endpoint")?,
             subject: parameters.take("subject"),
             version: parameters.take("version"),
-            network: convert(parameters, "address", network)?,
+            network: parameters.convert("address", network)?,
             search: parameters.take("search"),
             outdated: parameters.parse("outdated")?,
             expiring: parameters.parse("expiring")?,
             expires_within: parameters.parse("expires_within")?.map(Duration::from_secs),
-            state: convert(parameters, "state", state)?,
-            after: convert(parameters, "after", AgentFilter::cursor)?,
+            state: parameters.convert("state", state)?,
+            after: parameters.convert("after", AgentFilter::cursor)?,
         };
         Ok(Self(filter, limit(parameters)?))
     }
@@ -127,14 +126,4 @@ fn limit(parameters: &mut Parameters) -> Result<usize, Refusal> {
         return Err(Refusal::new(Reason::InvalidQuery, "unknown parameter node"));
     }
     parameters.limit()
-}
-
-fn convert<T>(
-    parameters: &mut Parameters,
-    name: &str,
-    convert: impl Fn(&str) -> Option<T>,
-) -> Result<Option<T>, Refusal> {
-    let invalid =
-        || Refusal::new(Reason::InvalidQuery, format!("invalid value of parameter {name}"));
-    parameters.take(name).map(|value| convert(&value).ok_or_else(invalid)).transpose()
 }

@@ -2,7 +2,6 @@
 
 use super::response::{self, Json, Missing, NodePart};
 use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
-use crate::gossip::NodeId;
 use crate::reason::Reason;
 use crate::server::admin::Operation;
 use crate::server::node::Node;
@@ -89,10 +88,7 @@ impl ClusterJob {
         let mut parameters = Parameters::read(target.split_once('?').unwrap_or_default().1)?;
         let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
         let query = Box::new((Q::parse(&rest, &mut parameters)?, Q::Part::default()));
-        let only = parameters.take("node");
-        if only.as_ref().is_some_and(|name| NodeId::parse(name.as_bytes()).is_err()) {
-            return Err(Refusal::new(Reason::InvalidQuery, "invalid value of parameter node"));
-        }
+        let only = parameters.node()?;
         parameters.finish()?;
         let name = target.strip_prefix("/status/").unwrap_or_default();
         let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");

@@ -1,12 +1,15 @@
 //! The parser for query strings.
 
 use super::Refusal;
+use crate::gossip::NodeId;
 use crate::reason::Reason;
 use crate::server::status::Paging;
+use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 use core::str::FromStr;
 
 /// The percent-decoded parameters that a handler has not taken yet.
@@ -51,18 +54,42 @@ impl Parameters {
         &mut self,
         name: &str,
     ) -> Result<Option<T>, Refusal> {
-        let parse = |value: String| value.parse().map_err(|_| refusal("invalid value of", name));
-        self.take(name).map(parse).transpose()
+        self.convert(name, |value| value.parse().ok())
+    }
+
+    /// Removes a parameter and converts its value. `None` from `convert` rejects the value.
+    pub(in crate::server) fn convert<T>(
+        &mut self,
+        name: &str,
+        convert: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>, Refusal> {
+        let invalid = || refusal("invalid value of", name);
+        self.take(name).map(|value| convert(&value).ok_or_else(invalid)).transpose()
+    }
+
+    /// Removes a parameter whose value must be in `range`.
+    pub(in crate::server) fn number(
+        &mut self,
+        name: &str,
+        range: RangeInclusive<u64>,
+    ) -> Result<Option<u64>, Refusal> {
+        let value = self.parse(name)?;
+        if value.is_none_or(|value| range.contains(&value)) {
+            return Ok(value);
+        }
+        let (min, max) = range.into_inner();
+        let message = format!("parameter {name} must be between {min} and {max}");
+        Err(Refusal::new(Reason::InvalidQuery, message))
     }
 
     /// Removes the `limit` parameter and returns the page size.
     pub(in crate::server) fn limit(&mut self) -> Result<usize, Refusal> {
-        let limit = self.parse("limit")?.unwrap_or(Paging::USUAL);
-        if (1..=Paging::MOST).contains(&limit) {
-            return Ok(limit);
-        }
-        let message = format!("parameter limit must be between 1 and {}", Paging::MOST);
-        Err(Refusal::new(Reason::InvalidQuery, message))
+        Ok(self.number("limit", 1..=wide(Paging::MOST))?.map_or(Paging::USUAL, narrow))
+    }
+
+    /// Removes the `node` parameter.
+    pub(in crate::server) fn node(&mut self) -> Result<Option<String>, Refusal> {
+        self.convert("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))
     }
 
     /// Refuses the request if a parameter has not been taken.

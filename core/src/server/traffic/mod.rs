@@ -18,26 +18,11 @@ use crate::routing::EndpointId;
 use crate::traffic::{STEP_SECONDS, STEPS};
 use alloc::format;
 use core::cmp::Ordering;
-use core::ops::RangeInclusive;
 
 /// Takes the `window` parameter, and returns it as a number of steps.
 fn window(parameters: &mut Parameters) -> Result<u64, Refusal> {
-    let seconds = number(parameters, "window", STEP_SECONDS..=STEPS * STEP_SECONDS)?;
+    let seconds = parameters.number("window", STEP_SECONDS..=STEPS * STEP_SECONDS)?;
     Ok(seconds.unwrap_or(WINDOW_DEFAULT_SECONDS).div_ceil(STEP_SECONDS))
-}
-
-/// Takes a parameter whose value must be in `range`.
-fn number(
-    parameters: &mut Parameters,
-    name: &str,
-    range: RangeInclusive<u64>,
-) -> Result<Option<u64>, Refusal> {
-    let value = parameters.parse(name)?;
-    if value.is_none_or(|value| range.contains(&value)) {
-        return Ok(value);
-    }
-    let message = format!("parameter {name} must be between {} and {}", range.start(), range.end());
-    Err(Refusal::new(Reason::InvalidQuery, message))
 }
 
 /// Takes a parameter whose value must be one of the names in `choices`.

@@ -1,7 +1,7 @@
 //! `/status/failures` and `/status/requests/<id>`: recent failed, rejected and slow requests.
 
 use super::json::millis;
-use super::{name, number, page, protocol};
+use super::{name, page, protocol};
 use crate::api::traffic::{Hop, Request, Requests};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
@@ -31,7 +31,7 @@ impl ClusterQuery for Failures {
     type Part = Requests;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = narrow(number(parameters, "limit", 1..=100)?.unwrap_or(20));
+        let limit = narrow(parameters.number("limit", 1..=100)?.unwrap_or(20));
         Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
     }
 

@@ -2,7 +2,7 @@
 
 use super::json::{Writer, millis};
 use super::part::{Part, Ranked, Ranking, capacity};
-use super::{number, page, window};
+use super::{page, window};
 use crate::api::traffic as api;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
@@ -25,7 +25,7 @@ impl ClusterQuery for Summary {
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = narrow(number(parameters, "limit", 1..=50)?.unwrap_or(10));
+        let limit = narrow(parameters.number("limit", 1..=50)?.unwrap_or(10));
         Ok(Self { window: window(parameters)?, limit })
     }
 
