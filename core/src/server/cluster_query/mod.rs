@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 
 /// A status query that all nodes contribute to.
 pub(super) trait ClusterQuery: Clone + Debug + Send + Sync + 'static {
-    /// Whether the workers contribute to the result.
+    /// Whether to wait for the workers, which first report their traffic and then their part.
     const ASKS_WORKERS: bool = true;
 
     /// A partial result. Nodes exchange it as JSON of at most [`PART_MAX_BYTES`], so it must

@@ -76,6 +76,8 @@ pub struct Node {
     suspected: BTreeSet<Place>,
     health: Health,
     traffic: crate::traffic::Store,
+    /// The latency from which a request is slow.
+    pub(super) slow_request: core::time::Duration,
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
@@ -120,6 +122,7 @@ impl Node {
             suspected: BTreeSet::new(),
             health: Health::default(),
             traffic: crate::traffic::Store::default(),
+            slow_request: assembly.options.slow_request(),
             records: records::Machine::new(records),
             history: assembly.history.map(history),
             revocations: Revocations::new(workers, settings.tokens.clone()),

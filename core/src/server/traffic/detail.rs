@@ -8,7 +8,6 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::server::worker::Worker;
 use crate::traffic::STEPS;
 use alloc::format;
 use serde::Serialize;
@@ -41,12 +40,9 @@ impl ClusterQuery for Detail {
         Ok(Self { window: window(parameters)?, key, fallback })
     }
 
-    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Parts {
-        (Part::of_worker(worker), Part::of_worker(worker))
-    }
-
     fn gather_node(&self, node: &Node, cx: &Context<'_>, (first, second): &mut Parts) {
         for (key, part) in [&self.key].into_iter().chain(&self.fallback).zip([first, second]) {
+            part.slow = node.slow_request;
             part.include(node, cx, self.window, key);
             part.series = node.traffic().series(Some(key), cx.now);
         }

@@ -7,7 +7,6 @@ use crate::api::traffic as api;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::server::worker::Worker;
 use crate::traffic::{Rank, State};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -66,11 +65,8 @@ impl ClusterQuery for List {
         })
     }
 
-    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Part {
-        Part::of_worker(worker)
-    }
-
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+        part.slow = node.slow_request;
         let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
         let (rank, ascending) = match self.rank {
             Some(rank) if !wants_problems => (rank, self.ascending),

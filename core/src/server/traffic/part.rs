@@ -4,7 +4,6 @@ use super::{by_name, name, page};
 use crate::routing::{EndpointId, Routes, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::server::worker::Worker;
 use crate::traffic::{Activity, Rank, Sparse, State};
 use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
@@ -53,11 +52,6 @@ struct Values {
 }
 
 impl Part {
-    /// Returns a worker's part. Its traffic has already reached the control plane.
-    pub(super) fn of_worker(worker: &Worker) -> Self {
-        Self { slow: worker.slow_request(), ..Self::default() }
-    }
-
     /// Adds a node's traffic for one endpoint, if it has any.
     pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, id: &EndpointId) {
         if !self.endpoints.contains_key(id.as_str()) {

@@ -6,7 +6,6 @@ use super::{page, window};
 use crate::api::traffic as api;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::server::worker::Worker;
 use crate::traffic::{Rank, State};
 use crate::varint::narrow;
 use alloc::collections::BTreeMap;
@@ -29,12 +28,9 @@ impl ClusterQuery for Summary {
         Ok(Self { window: window(parameters)?, limit })
     }
 
-    fn gather_worker(&self, worker: &Worker, _cx: &Context<'_>) -> Part {
-        Part::of_worker(worker)
-    }
-
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
         let (store, window) = (node.traffic(), self.window);
+        part.slow = node.slow_request;
         part.total = store.activity(None, cx.now, window);
         part.series = store.series(None, cx.now);
         part.unknown_requests = store.unknown_requests(cx.now, window);

@@ -7,7 +7,6 @@ use crate::server::connection::Role;
 use crate::server::message::ToNode;
 use crate::time::Instant;
 use crate::traffic::Sample;
-use core::time::Duration;
 
 impl Worker {
     /// Counts the end of a client request.
@@ -36,7 +35,7 @@ impl Worker {
 
     /// Sends all traffic so far to the control plane, including the progress of open calls.
     pub(super) fn report_traffic(&mut self) {
-        let (now, slow) = (self.clock.now(), self.slow_request());
+        let (now, slow) = (self.clock.now(), self.options.slow_request());
         let has_calls = self.tally.requests.in_flight > 0;
         let mut send = |batch: Option<_>| {
             self.actions.extend(batch.map(|batch| ToNode::Traffic(batch).send()));
@@ -53,10 +52,5 @@ impl Worker {
         if has_calls {
             self.meter.schedule(now);
         }
-    }
-
-    /// Returns the latency from which a request is slow.
-    pub(in crate::server) fn slow_request(&self) -> Duration {
-        self.options.slow_request()
     }
 }
