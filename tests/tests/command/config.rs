@@ -370,7 +370,9 @@ fn invalid_yaml_is_reported_in_one_line_with_its_location(on: &'static Runtime) 
         assert_eq!(String::from_utf8_lossy(&output.stderr), format!("pico: {file}{told}\n"));
         assert_eq!(output.status.code(), Some(2));
     }
-    let long = file(on, "long.yaml", &format!("workers: [{}1]\n", "1, ".repeat(1_100_000)));
+    // An unoptimized parser takes long to reach the limit on the number of values.
+    let items = pico_sim::effort::of("[".repeat(100) + &"]".repeat(100), "1, ".repeat(1_100_000));
+    let long = file(on, "long.yaml", &format!("workers: [{items}]\n"));
     let output = pico(on, &["config", "check", &long]);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(told.ends_with(": the file is too large or too deeply nested\n"), "{told}");

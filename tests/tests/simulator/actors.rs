@@ -139,7 +139,7 @@ fn requests_end_as_planned_through_a_load_balancer() {
 
 #[test]
 fn requests_through_a_load_balancer_finish_without_corruption_under_faults() {
-    for number in 0..200 {
+    for number in 0..pico_sim::effort::of(40, 200) {
         let play = Scene { balanced: true, ..Scene::new(load(), Rough(10)) }.play(number);
         check_with_faults(number, &play);
     }

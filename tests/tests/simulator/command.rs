@@ -117,16 +117,17 @@ fn shrunk_case_violates_the_same_invariant() {
 
 #[test]
 fn swarm_results_do_not_depend_on_the_thread_count() {
+    let (range, count) = pico_sim::effort::of(("0..4", 4), ("0..12", 12));
     let swarm = |jobs| {
-        let seeds = ["swarm", "--seeds", "0..12", "--json", "--all", "--traces", "--jobs", jobs];
+        let seeds = ["swarm", "--seeds", range, "--json", "--all", "--traces", "--jobs", jobs];
         json(&sim(&seeds))
     };
     let (one, three) = (swarm("1"), swarm("3"));
     assert_eq!(one, three);
     let traced = one.iter().filter(|line| line["trace"].is_string()).count();
-    assert_eq!(traced, 12);
+    assert_eq!(traced, count);
     let last = one.last().expect("the last line is the summary");
-    assert_eq!(last["played"], 12);
+    assert_eq!(last["played"], count);
     assert!(last["coverage"]["connection-reused"].as_u64() > Some(0), "{last}");
 }
 

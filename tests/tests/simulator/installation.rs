@@ -18,7 +18,7 @@ fn all_hold(swarm: &Swarm, seeds: core::ops::Range<u64>) {
 
 #[test]
 fn all_invariants_hold_without_faults() {
-    all_hold(&Swarm::without_faults(), 0..200);
+    all_hold(&Swarm::without_faults(), 0..effort::of(80, 200));
 }
 
 #[test]

@@ -179,9 +179,7 @@ fn hundred_megabytes_transfer_intact_in_each_direction() {
                 to.received(drain(from));
                 while let Some(event) = to.poll().unwrap() {
                     let Event::Bytes(bytes) = event else { panic!("{event:?}") };
-                    let right =
-                        bytes.iter().zip(got..).all(|(byte, at)| usize::from(*byte) == at % 250);
-                    assert!(right, "at {got}");
+                    assert!(piece[got % 250..].starts_with(&bytes), "at {got}");
                     got += bytes.len();
                 }
             }
