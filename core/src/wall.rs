@@ -39,8 +39,8 @@ impl Wall {
     }
 }
 
-/// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). Implemented
-/// here because the crates that provide this format read the system clock.
+/// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). jiff
+/// cannot represent the last day of the year 9999 as a timestamp, so this is implemented here.
 impl fmt::Display for Wall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, second) = (self.0 / DAY, self.0 % DAY);
