@@ -488,10 +488,10 @@
   find: self.clock.now() + self.settings.grace_period
   replace: self.clock.now() + self.settings.drain_delay
   killed-by: { tests: [server::drain] }
-- name: a-drain-does-not-wait-for-every-worker
-  file: core/src/server/node/mod.rs
-  find: if drain.busy.is_empty() {
-  replace: if drain.busy.len() < 2 {
+- name: drain-does-not-wait-for-every-worker
+  file: core/src/server/node/lifecycle.rs
+  find: drain.busy.is_empty()
+  replace: drain.busy.len() < 2
   killed-by: { tests: [server::drain] }
 - name: a-drain-never-ends
   file: core/src/server/worker/drain.rs
@@ -500,8 +500,8 @@
   killed-by: { tests: [server::drain] }
 - name: drain-ignores-the-grace-period
   file: core/src/server/node/mod.rs
-  find: "&& drain.until <= now"
-  replace: "&& drain.until <= now && drain.busy.is_empty()"
+  find: self.clock.now() + self.settings.grace_period
+  replace: self.clock.now() + self.settings.grace_period * 100
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
   file: core/src/server/worker/drain.rs
@@ -700,7 +700,7 @@
   replace: endpoint.as_str().as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
 - name: each-unknown-endpoint-gets-a-share-of-the-verifier
-  file: core/src/server/worker/tokens.rs
+  file: core/src/server/worker/checks.rs
   find: owner.filter(|_| !unknown)
   replace: owner.filter(|_| !unknown || port == Port::Proxy)
   killed-by: { tests: [server::fairness] }
@@ -766,10 +766,10 @@
 - name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
   find: |-
-    if matches!(self.lifecycle, Lifecycle::Over) {
+    if self.lifecycle.is_over() {
                 return None;
   replace: |-
-    if matches!(self.lifecycle, Lifecycle::Over) && self.cluster.is_none() {
+    if self.lifecycle.is_over() && self.cluster.is_none() {
                 return None;
   killed-by: { tests: [simulator::found] }
 - name: suspicion-of-a-dead-member-is-not-corrected

@@ -27,8 +27,9 @@ impl Worker {
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.
-                let is_unknown = |owner: &Owner| matches!(owner, Owner::Endpoint(id) if self.routes.get(id).is_empty());
-                self.verify(conn, (port, token), Some((port, owner.filter(|it| !is_unknown(it)))));
+                let is_routed = |id| !self.routes.get(id).is_empty();
+                let unknown = matches!(&owner, Some(Owner::Endpoint(id)) if !is_routed(id));
+                self.verify(conn, (port, token), Some((port, owner.filter(|_| !unknown))));
             }
             Check::Password(serial, check) => {
                 match self.passwords.check(self.clock.now(), check, (conn, serial)) {
