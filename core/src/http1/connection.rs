@@ -8,7 +8,6 @@ use super::body::{Decoded, Decoder, Encoder, LengthMismatch};
 use super::framing::Body;
 use super::head::{HeadProgress, ParseError, Syntax};
 use crate::head::Fields;
-use crate::host::Event;
 use crate::limits::Limits;
 use crate::machine::next_action;
 use crate::outbox::{COPY_MAX, Outbox, cut_off};
@@ -105,7 +104,7 @@ pub(super) enum Timer {
 /// The kind of progress that an input made: data received, written to the socket, or submitted for
 /// sending. It decides which timers restart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Activity {
+pub(crate) enum Activity {
     /// The peer sent data or FIN.
     In,
     /// The socket accepted data.
@@ -138,10 +137,13 @@ pub(super) trait CommonAction: PartialEq {
     fn as_data(&mut self) -> Option<(&mut BytesMut, &mut bool)>;
 }
 
-macro_rules! common {
+/// Lets a host drive the HTTP/1 or HTTP/2 machine in the sibling module `$side`. `$truncated` is
+/// the input for `Event::Truncated`.
+macro_rules! impl_protocol {
     ($side:ident, $truncated:ident) => {
-        impl From<Event> for super::$side::Input {
-            fn from(event: Event) -> Self {
+        impl From<$crate::host::Event> for super::$side::Input {
+            fn from(event: $crate::host::Event) -> Self {
+                use $crate::host::Event;
                 match event {
                     Event::Received(bytes) => Self::Received(bytes),
                     Event::Eof => Self::Eof,
@@ -152,7 +154,7 @@ macro_rules! common {
             }
         }
 
-        impl crate::host::Protocol for super::$side::Machine {
+        impl $crate::host::Protocol for super::$side::Machine {
             fn finishes(action: &Self::Action) -> bool {
                 *action == Self::Action::Finish
             }
@@ -161,7 +163,7 @@ macro_rules! common {
                 matches!(action, Self::Action::Closed(_))
             }
 
-            fn outbox(&self) -> &Outbox {
+            fn outbox(&self) -> &$crate::Outbox {
                 self.outbox()
             }
 
@@ -173,6 +175,13 @@ macro_rules! common {
                 self.was_cut() || !self.outbox().is_empty()
             }
         }
+    };
+}
+pub(crate) use impl_protocol;
+
+macro_rules! common {
+    ($side:ident, $truncated:ident) => {
+        impl_protocol!($side, $truncated);
 
         impl CommonAction for super::$side::Action {
             const FINISH: Self = Self::Finish;

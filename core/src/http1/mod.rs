@@ -16,4 +16,5 @@ pub mod server;
 
 pub use defect::{Cause, Defect, WORD_BYTES};
 
+pub(crate) use connection::{Activity, impl_protocol};
 pub(crate) use head::{escape, put_response};

@@ -2,8 +2,8 @@
 
 use super::StreamId;
 use crate::head::Fields;
-use crate::host::Event;
-use crate::outbox::{COPY_MAX, Outbox};
+use crate::http1::impl_protocol;
+use crate::outbox::COPY_MAX;
 use crate::reason::Reason;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -30,39 +30,7 @@ pub(super) trait CommonAction: PartialEq {
 
 macro_rules! common {
     ($side:ident, $failed:expr) => {
-        impl From<Event> for super::$side::Input {
-            fn from(event: Event) -> Self {
-                match event {
-                    Event::Received(bytes) => Self::Received(bytes),
-                    Event::Eof => Self::Eof,
-                    Event::Truncated => Self::Truncated,
-                    Event::Sent(count) => Self::Sent(count),
-                    Event::Lost(_) => Self::Lost,
-                }
-            }
-        }
-
-        impl crate::host::Protocol for super::$side::Machine {
-            fn finishes(action: &Self::Action) -> bool {
-                *action == Self::Action::Finish
-            }
-
-            fn closes(action: &Self::Action) -> bool {
-                matches!(action, Self::Action::Closed(_))
-            }
-
-            fn outbox(&self) -> &Outbox {
-                self.outbox()
-            }
-
-            fn room(&self) -> usize {
-                self.room()
-            }
-
-            fn is_cut(&self) -> bool {
-                self.was_cut() || !self.outbox().is_empty()
-            }
-        }
+        impl_protocol!($side, Truncated);
 
         impl CommonAction for super::$side::Action {
             const FINISH: Self = Self::Finish;

@@ -11,7 +11,7 @@
 //! [`http1::client`]: crate::http1::client
 
 use super::StreamId;
-use super::connection::{Activity, Connection, Side};
+use super::connection::{Connection, Side};
 use super::ending::Lifecycle;
 use super::flow::Incoming;
 use super::frame::{Code, MAX_31};
@@ -22,6 +22,7 @@ use super::shared_window::claim;
 use super::silence::Silence;
 use super::stream::Timeout;
 use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::http1::Activity;
 use crate::http1::framing;
 use crate::http1::rules::{self, ConnectionOptions};
 use crate::limits::Limits;

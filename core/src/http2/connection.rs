@@ -20,7 +20,7 @@ use super::silence::{Silence, UNRESPONSIVE_TIMEOUT};
 use super::stream::{Progress, Stream, Upgrade};
 use super::violation::Violation;
 use crate::head::Fields;
-use crate::http1::rules;
+use crate::http1::{Activity, rules};
 use crate::limits::Limits;
 use crate::machine::next_action;
 use crate::reason::Reason;
@@ -94,17 +94,6 @@ pub(super) struct Connection<A> {
 pub(super) enum Side {
     Client,
     Server,
-}
-
-/// The kind of progress that an input made: data received, written to the socket, or submitted for
-/// sending. It decides which timers restart.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Activity {
-    In,
-    Out,
-    /// The owner of this state machine submitted part of an outgoing message.
-    Submitted,
-    Neither,
 }
 
 impl<A: CommonAction> Connection<A> {

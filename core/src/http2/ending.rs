@@ -10,10 +10,11 @@
 
 use super::StreamId;
 use super::actions::CommonAction;
-use super::connection::{Activity, Connection, Side};
+use super::connection::{Connection, Side};
 use super::frame::{self, Code, Kind, MAX_31};
 use super::receiving::Reading;
 use super::stream::{Progress, Stream, Timeout};
+use crate::http1::Activity;
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::timers::Agenda;

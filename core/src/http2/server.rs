@@ -23,7 +23,7 @@
 //! [`http1::server`]: crate::http1::server
 
 use super::StreamId;
-use super::connection::{Activity, Connection, Side};
+use super::connection::{Connection, Side};
 use super::flow::{Buffered, Incoming};
 use super::frame::Code;
 use super::receiving::Event;
@@ -33,7 +33,7 @@ use super::stream::{Timeout, Upgrade};
 use super::violation::Violation;
 use crate::head::{Fields, ResponseHead};
 use crate::http1::rules::{self, ConnectionOptions};
-use crate::http1::{framing, server::Request};
+use crate::http1::{Activity, framing, server::Request};
 use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
