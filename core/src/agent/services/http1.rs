@@ -456,4 +456,4 @@ impl Conn {
     }
 }
 
-impl_connection!(Conn, client::Machine);
+impl_connection!(Conn, http: client::Machine, handle);

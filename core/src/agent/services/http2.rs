@@ -456,4 +456,4 @@ impl Conn {
     }
 }
 
-impl_connection!(Conn, Machine);
+impl_connection!(Conn, http: Machine, handle);

@@ -1,38 +1,39 @@
 //! Connections to the local services, and the forwarding of requests to them.
 
-/// Implements `Connection` for a struct with the fields `due` and `http`, an optional `$machine`.
+/// Implements `Connection` for a struct with the fields `due` and `$field`. The latter is an
+/// optional `$machine`, whose method `$feed` takes the socket's events.
 macro_rules! impl_connection {
-    ($conn:ty, $machine:ty) => {
+    ($conn:ty, $field:ident: $machine:ty, $feed:ident) => {
         impl Connection for $conn {
             fn feed(&mut self, now: Instant, event: crate::host::Event) {
-                if let Some(http) = &mut self.http {
-                    http.handle(now, event.into());
+                if let Some(machine) = &mut self.$field {
+                    machine.$feed(now, event.into());
                 }
             }
 
             fn tick(&mut self, now: Instant) -> bool {
-                self.http.iter_mut().for_each(|http| http.tick(now));
+                self.$field.iter_mut().for_each(|machine| machine.tick(now));
                 self.due.is_some_and(|due| due <= now)
             }
 
             fn deadline(&self) -> Option<Instant> {
-                earliest(self.due, self.http.as_ref().and_then(<$machine>::deadline))
+                earliest(self.due, self.$field.as_ref().and_then(<$machine>::deadline))
             }
 
             fn outbox(&self) -> Option<&crate::Outbox> {
-                self.http.as_ref().map(<$machine>::outbox)
+                self.$field.as_ref().map(<$machine>::outbox)
             }
 
             fn room(&self) -> usize {
-                self.http.as_ref().map_or(0, <$machine>::room)
+                self.$field.as_ref().map_or(0, <$machine>::room)
             }
 
             fn is_dialing(&self) -> bool {
-                self.http.is_none()
+                self.$field.is_none()
             }
 
             fn was_cut(&self) -> bool {
-                self.http.as_ref().is_some_and(<$machine>::was_cut)
+                self.$field.as_ref().is_some_and(<$machine>::was_cut)
             }
         }
     };

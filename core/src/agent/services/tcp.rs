@@ -195,35 +195,4 @@ fn send(stream: &mut Stream, now: Instant, word: Word) {
     }
 }
 
-impl Connection for Conn {
-    fn feed(&mut self, now: Instant, event: Event) {
-        if let Some(stream) = &mut self.stream {
-            stream.event(now, event);
-        }
-    }
-
-    fn tick(&mut self, now: Instant) -> bool {
-        self.stream.iter_mut().for_each(|stream| stream.tick(now));
-        self.due.is_some_and(|due| due <= now)
-    }
-
-    fn deadline(&self) -> Option<Instant> {
-        earliest(self.due, self.stream.as_ref().and_then(Stream::deadline))
-    }
-
-    fn outbox(&self) -> Option<&Outbox> {
-        self.stream.as_ref().map(Stream::outbox)
-    }
-
-    fn room(&self) -> usize {
-        self.stream.as_ref().map_or(0, Stream::room)
-    }
-
-    fn is_dialing(&self) -> bool {
-        self.stream.is_none()
-    }
-
-    fn was_cut(&self) -> bool {
-        self.stream.as_ref().is_some_and(Stream::was_cut)
-    }
-}
+impl_connection!(Conn, stream: Stream, event);
