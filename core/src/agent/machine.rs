@@ -230,7 +230,7 @@ impl Agent {
         let io = &mut self.io;
         io.timers.forget(Timer::Grace(Some(key)));
         io.timers.forget(Timer::Held(key));
-        self.calls.held.remove(key);
+        self.calls.held.remove(&key);
         self.tunnels.remove(io, key);
         self.services.remove(io, key);
         let service = self.listeners.remove(key).service;

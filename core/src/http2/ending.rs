@@ -59,7 +59,7 @@ impl<A: CommonAction> Connection<A> {
     /// Sends `RST_STREAM`, and ignores frames that the peer sends on the stream before it receives
     /// the reset.
     pub(super) fn reset(&mut self, id: StreamId, code: Code) {
-        self.sender.reset(id, code);
+        frame::put_reset(&mut self.sender.outbox, id, code);
         self.ignore(id);
         self.stop_lingering(id);
         if self.side == Side::Client && !self.pending_resets.spend(self.clock.now()) {

@@ -3,7 +3,7 @@
 
 use super::StreamId;
 use super::flow::Outgoing;
-use super::frame::{self, Code, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
+use super::frame::{self, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
 use crate::outbox::Outbox;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -108,10 +108,6 @@ impl Sender {
         self.window -= i64::try_from(len).unwrap_or(i64::MAX);
         self.mark(stream, len, last);
         Some((len, last))
-    }
-
-    pub(super) fn reset(&mut self, stream: StreamId, code: Code) {
-        frame::put_reset(&mut self.outbox, stream, code);
     }
 
     /// Marks a stream as ready to send.

@@ -1,11 +1,10 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
-use super::held::RETRY_INTERVAL;
 use super::{Call, CallId, Calls, DeferredEnd, Request, access, capture_start, heads};
 use crate::agent::capture::Direction;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
-use crate::agent::listeners::{Listener, ListenerKey, Listeners};
+use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
@@ -26,6 +25,7 @@ use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
 use bytes::BytesMut;
+use core::time::Duration;
 use http::{Method, StatusCode};
 
 /// The interface through which service connections answer calls. It hides the tunnels.
@@ -35,7 +35,7 @@ pub(crate) struct Callers<'a> {
     pub(crate) io: &'a mut Io,
     pub(crate) calls: &'a mut Calls,
     uplinks: &'a mut Uplinks,
-    pub(super) listeners: &'a mut Listeners,
+    pub(in crate::agent) listeners: &'a mut Listeners,
 }
 
 impl<'a> Callers<'a> {
@@ -187,10 +187,6 @@ impl<'a> Callers<'a> {
         self.reset(id, Reason::Forbidden, false);
     }
 
-    pub(in crate::agent) fn listener(&self, key: ListenerKey) -> &Listener {
-        self.listeners.get(key)
-    }
-
     /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
     /// call.
     pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
@@ -329,11 +325,6 @@ impl<'a> Callers<'a> {
         }
     }
 
-    /// Records that a connection to a listener's service was established.
-    pub(crate) fn set_reachable(&mut self, listener: ListenerKey) {
-        self.listeners.set_reachable(listener);
-    }
-
     /// Handles a call for which no connection to its service could be established: holds the call
     /// if it has time left to retry, and fails it otherwise.
     pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
@@ -352,7 +343,7 @@ impl<'a> Callers<'a> {
     pub(crate) fn retry_held(&mut self, listener: ListenerKey) -> Vec<CallId> {
         let is_back = !self.listeners.get(listener).unreachable;
         let mut released = Vec::new();
-        for id in self.calls.held.remove(listener) {
+        for id in self.calls.held.remove(&listener).unwrap_or_default() {
             if is_back && self.calls.get_mut(id).is_some() {
                 released.push(id);
             } else if self.may_retry(id) {
@@ -373,7 +364,7 @@ impl<'a> Callers<'a> {
     }
 
     fn hold(&mut self, listener: ListenerKey, id: CallId) {
-        self.calls.held.push(listener, id);
+        self.calls.held.entry(listener).or_default().push_back(id);
         self.io.timers.want(Timer::Held(listener), Some(self.io.now() + RETRY_INTERVAL));
     }
 
@@ -475,3 +466,6 @@ impl<'a> Callers<'a> {
 /// The reset that asks the server to stop sending the request body, because the response is
 /// complete.
 const STOP_SENDING: Word = Word::Reset(Reset { reason: Reason::Closed, started: true });
+
+/// The interval between attempts to connect, however many calls are held.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);

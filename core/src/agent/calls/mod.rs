@@ -7,7 +7,6 @@ mod access;
 mod callers;
 mod deferred_end;
 mod heads;
-mod held;
 mod host_rewrite;
 pub(super) mod replay;
 mod request;
@@ -30,11 +29,10 @@ use crate::reason::Reason;
 use crate::time::Instant;
 use crate::varint::wide;
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use deferred_end::DeferredEnd;
-use held::Held;
 use host_rewrite::HostRewrite;
 
 /// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
@@ -55,7 +53,12 @@ pub(super) struct Calls {
     busy: VecDeque<ConnId>,
     /// The calls that wait for a password hash.
     pub(super) passwords: Passwords<CallId>,
-    pub(super) held: Held,
+    /// The calls that wait for their service to accept connections again (`service.retry-for`),
+    /// oldest first. A call that the server resets stays in its queue until the next attempt.
+    ///
+    /// A held call gets no flow-control credit, so it buffers at most its initial window, and the
+    /// stream limit of the tunnels bounds the number of such calls.
+    pub(super) held: BTreeMap<ListenerKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls that the inspector has started, oldest first.
@@ -104,7 +107,7 @@ impl Calls {
             untagged: Vec::new(),
             busy: VecDeque::new(),
             passwords: Passwords::new(),
-            held: Held::default(),
+            held: BTreeMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
             outcomes: Outcomes::default(),
@@ -121,7 +124,7 @@ impl Calls {
     /// Adds the calls in flight and the outcomes of finished calls to `status`.
     pub(super) fn count(&self, status: &mut Status) {
         status.in_flight += self.len();
-        status.held += self.held.len();
+        status.held += self.held.values().map(VecDeque::len).sum::<usize>();
         status.outcomes.add(&self.outcomes);
     }
 

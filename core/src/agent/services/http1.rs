@@ -183,7 +183,7 @@ impl Http1 {
         let Some(local) = self.conns.get_mut(conn) else { return };
         local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
         local.due = None;
-        cx.set_reachable(local.listener);
+        cx.listeners.set_reachable(local.listener);
         match local.call.and_then(|id| cx.calls.get_mut(id)) {
             Some(call) => local.start(cx.io, conn, call),
             None => debug_assert!(false, "a dial ends with its call"),

@@ -295,7 +295,7 @@ impl Http2 {
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.due = None;
         let listener = shared.listener;
-        cx.set_reachable(listener);
+        cx.listeners.set_reachable(listener);
         let sharing = self.sharing.at_mut(listener);
         sharing.conns.entry(shared.peer).or_default().push(conn);
         // Any call can use the new connection, so the call that dialed it now waits for a stream
@@ -351,7 +351,7 @@ impl Http2 {
             match http.poll() {
                 Some(client::Action::Response { stream, head, end }) => {
                     // A service that was frozen can recover on its old connection.
-                    cx.set_reachable(listener);
+                    cx.listeners.set_reachable(listener);
                     call(stream).map(|id| cx.response(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {

@@ -160,8 +160,8 @@ impl Conn {
         else {
             return debug_assert!(false, "a dial ends with its call");
         };
-        cx.set_reachable(route.listener);
-        let version = cx.listener(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
+        cx.listeners.set_reachable(route.listener);
+        let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.route.path = Path::Open { conn, stream: 0 };
         let mut outbox = Outbox::new();
