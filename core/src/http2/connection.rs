@@ -113,7 +113,7 @@ impl<A: CommonAction> Connection<A> {
             silence: Silence::None,
             unresponsive_timeout: UNRESPONSIVE_TIMEOUT,
             block: None,
-            decoder: Decoder::new(),
+            decoder: Decoder::default(),
             size_hint: (0, 0),
             unacknowledged: 0,
             pending_resets: PendingResets::new(now),

@@ -9,9 +9,10 @@ use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
 /// The lifecycle state of a body.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) enum End {
     /// The message head has not been received or sent yet.
+    #[default]
     Before,
     /// The body has not ended yet.
     Open,
@@ -23,7 +24,7 @@ pub(super) enum End {
 }
 
 /// A body that is received from the peer.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Incoming {
     /// Received data that is buffered until the body's consumer grants flow-control credit.
     held: BytesMut,
@@ -63,20 +64,12 @@ impl Incoming {
     /// length. If `end` is set, the message has no body.
     pub(super) fn new(window: usize, remaining: Option<u64>, end: bool) -> Self {
         let end = if end { End::Forwarded } else { End::Open };
-        Self {
-            held: BytesMut::new(),
-            credit: 0,
-            window,
-            remaining,
-            end,
-            paused: false,
-            dropped: false,
-        }
+        Self { window, remaining, end, ..Self::default() }
     }
 
     /// Creates the body of a response whose head has not arrived yet.
     pub(super) fn expected(window: usize) -> Self {
-        Self { end: End::Before, ..Self::new(window, None, false) }
+        Self { window, end: End::Before, ..Self::default() }
     }
 
     /// Starts the body when its head arrives, with an optional declared length. If `end` is set,
@@ -240,7 +233,7 @@ impl Incoming {
 }
 
 /// A body that is sent to the peer.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Outgoing {
     queue: VecDeque<BytesMut>,
     /// The number of bytes in the queue.
@@ -262,14 +255,7 @@ pub(super) struct LengthMismatch;
 impl Outgoing {
     /// Creates an outgoing body with a send window of `window` bytes.
     pub(super) fn new(window: i64) -> Self {
-        Self {
-            queue: VecDeque::new(),
-            queued: 0,
-            window,
-            remaining: None,
-            end: End::Before,
-            bodiless: false,
-        }
+        Self { window, ..Self::default() }
     }
 
     /// Starts the body when its head is sent, with an optional declared length. If `end` is set,

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use bytes::Buf as _;
 
 /// The sending half of an HTTP/2 connection.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Sender {
     pub(super) outbox: Outbox,
     /// The total number of bytes that the socket has accepted.
@@ -47,18 +47,7 @@ pub(super) struct Mark {
 
 impl Sender {
     pub(super) fn new() -> Self {
-        Self {
-            outbox: Outbox::new(),
-            bytes_sent: 0,
-            marks: VecDeque::new(),
-            encoder: Encoder::new(),
-            block: Vec::new(),
-            window: WINDOW,
-            window_max: WINDOW,
-            stream_window: WINDOW,
-            ready: BTreeSet::new(),
-            turn: 0,
-        }
+        Self { window: WINDOW, window_max: WINDOW, stream_window: WINDOW, ..Self::default() }
     }
 
     /// Starts a header block for a head or trailer section.

@@ -6,7 +6,7 @@ use crate::time::Instant;
 use core::time::Duration;
 
 /// The state of a stream, on either the client or the server side.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Stream {
     pub(super) incoming: Incoming,
@@ -47,16 +47,18 @@ pub(super) struct Stream {
 }
 
 /// How much of a stream's outgoing message has been written to the socket.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(super) enum Progress {
+    #[default]
     Unsent,
     Begun,
     Sent,
 }
 
 /// Whether a stream carries another protocol through extended CONNECT (RFC 8441).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Upgrade {
+    #[default]
     No,
     Offered,
     /// The upgrade was accepted. Each direction now closes independently.
@@ -69,21 +71,10 @@ impl Stream {
             incoming,
             outgoing,
             opened: now,
-            head_bytes: 0,
-            is_head: false,
-            is_grpc: false,
-            refused: false,
-            answered: false,
-            duplex: false,
-            interim: 0,
-            claim: None,
-            upgrade: Upgrade::No,
-            progress: Progress::Unsent,
             read_timeout: Duration::MAX,
-            continue_timeout: Duration::ZERO,
-            lingers: None,
             read_wait_start: now,
             write_wait_start: now,
+            ..Self::default()
         }
     }
 

@@ -8,7 +8,7 @@ use crate::time::Instant;
 use core::time::Duration;
 
 /// The heartbeat state of a tunnel.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Heartbeat {
     /// The deadline at which the peer is considered lost unless it sends something.
     pub(super) expires_at: Instant,

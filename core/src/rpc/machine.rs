@@ -115,13 +115,9 @@ impl<T: Copy> Machine<T> {
             remote: Calls { next: remote, open: 0 },
             heartbeat: Heartbeat {
                 expires_at: now + limits.heartbeat.saturating_mul(2),
-                extended: false,
                 next_ping: now,
-                pings: 0,
-                rtt: None,
-                min_rtt: None,
-                ping_sent_at: None,
                 idle: 1,
+                ..Heartbeat::default()
             },
             our_drain: Drain::No,
             peer_drains: false,

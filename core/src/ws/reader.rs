@@ -20,7 +20,7 @@ pub(super) enum Event {
 
 /// An incremental parser for incoming frames. It buffers at most one frame header or control
 /// payload.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Reader {
     /// Whether incoming frames must be masked. If `false`, they must be unmasked.
     masked: bool,
@@ -36,8 +36,9 @@ pub(super) struct Reader {
 }
 
 /// The part of a frame that the parser expects next.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Default, Debug)]
 enum Reading {
+    #[default]
     Header,
     Data {
         kind: Kind,
@@ -58,14 +59,7 @@ enum Reading {
 impl Reader {
     /// Creates a parser for a new connection. `masked` is `true` on the server side.
     pub(super) fn new(masked: bool) -> Self {
-        Self {
-            masked,
-            accepts_text: true,
-            reading: Reading::Header,
-            message: None,
-            text: Utf8::default(),
-            partial: BytesMut::new(),
-        }
+        Self { masked, accepts_text: true, ..Self::default() }
     }
 
     /// Consumes the next event from the front of `bytes`, or returns `None` if more bytes are

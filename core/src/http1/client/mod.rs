@@ -124,7 +124,7 @@ pub struct Machine {
 }
 
 /// The state of the current exchange.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Exchange {
     method: Method,
@@ -292,22 +292,5 @@ impl Machine {
         let moved = self.conn.sent(count);
         self.exchange.sent |= moved == Activity::Out;
         moved
-    }
-}
-
-impl Default for Exchange {
-    fn default() -> Self {
-        Self {
-            method: Method::GET,
-            sent: false,
-            answered: false,
-            interim: 0,
-            offered: Vec::new(),
-            persist: true,
-            awaits_continue: false,
-            has_body: false,
-            refused: false,
-            accepted: false,
-        }
     }
 }

@@ -18,6 +18,7 @@ impl Machine {
         self.exchange = Exchange {
             method: head.method.clone(),
             awaits_continue: !end && head.fields.has_token("expect", "100-continue"),
+            persist: true,
             ..Exchange::default()
         };
         if upgrade {

@@ -165,7 +165,7 @@ enum Lifecycle {
 }
 
 /// The properties of the current request.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct Exchange {
     version: Version,
@@ -370,18 +370,5 @@ impl crate::Machine for Machine {
 
     fn deadline(&self) -> Option<Instant> {
         self.conn.timers.deadline()
-    }
-}
-
-impl Default for Exchange {
-    fn default() -> Self {
-        Self {
-            version: Version::HTTP_11,
-            method: Method::GET,
-            persist: false,
-            expects: false,
-            offers: false,
-            duplex: false,
-        }
     }
 }

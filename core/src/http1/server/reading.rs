@@ -97,9 +97,7 @@ impl Machine {
             version,
             method: head.method.clone(),
             persist: framing::is_persistent(&head.fields, version),
-            expects: false,
-            offers: false,
-            duplex: false,
+            ..Exchange::default()
         };
         let connects = self.accepts_connect && head.method == Method::CONNECT;
         let framing = if connects { framing::connect } else { framing::request };

@@ -5,7 +5,7 @@ use super::{Malformed, TABLE_BYTES, huffman};
 use alloc::vec::Vec;
 
 /// The HPACK decoder of one connection.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(in crate::http2) struct Decoder {
     table: Table,
     /// Scratch buffer for the literal field that is being decoded.
@@ -13,10 +13,6 @@ pub(in crate::http2) struct Decoder {
 }
 
 impl Decoder {
-    pub(in crate::http2) fn new() -> Self {
-        Self { table: Table::new(TABLE_BYTES), text: Vec::new() }
-    }
-
     /// Decodes a complete header block and calls the closure with each name and value.
     ///
     /// Decoding cannot stop early, because the next block depends on the table updates in this one.

@@ -5,7 +5,7 @@ use super::{TABLE_BYTES, huffman};
 use alloc::vec::Vec;
 
 /// The HPACK encoder of one connection.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(in crate::http2) struct Encoder {
     table: Table,
     /// The smallest dynamic table size since the previous header block, or `None` if the size has
@@ -14,10 +14,6 @@ pub(in crate::http2) struct Encoder {
 }
 
 impl Encoder {
-    pub(in crate::http2) fn new() -> Self {
-        Self { table: Table::new(TABLE_BYTES), smallest: None }
-    }
-
     /// Applies the peer's limit on the size of the dynamic table.
     pub(in crate::http2) fn resize(&mut self, size_max: usize) {
         let size_max = size_max.min(TABLE_BYTES);

@@ -1,5 +1,6 @@
 //! The HPACK static and dynamic tables (RFC 7541, section 2.3).
 
+use super::TABLE_BYTES;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -26,11 +27,13 @@ struct Entry {
 /// The overhead in bytes that each entry adds to the table's size (RFC 7541, section 4.1).
 pub(super) const ENTRY_BYTES: usize = 32;
 
-impl Table {
-    pub(super) fn new(size_max: usize) -> Self {
-        Self { text: Vec::new(), entries: VecDeque::new(), size: 0, size_max }
+impl Default for Table {
+    fn default() -> Self {
+        Self { text: Vec::new(), entries: VecDeque::new(), size: 0, size_max: TABLE_BYTES }
     }
+}
 
+impl Table {
     pub(super) fn size_max(&self) -> usize {
         self.size_max
     }

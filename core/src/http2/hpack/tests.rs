@@ -33,7 +33,7 @@ fn encode(encoder: &mut Encoder, list: &[(&str, &str)]) -> Vec<u8> {
 /// Decodes the blocks in order with one decoder, and compares each with its expected `name: value`
 /// lines.
 fn follows(blocks: &[(&str, &str)]) {
-    let mut decoder = Decoder::new();
+    let mut decoder = Decoder::default();
     for (block, lines) in blocks {
         let list = decode(&mut decoder, &bytes(block)).expect("header block is valid");
         let lines: Vec<&str> = lines.lines().map(str::trim).filter(|l| !l.is_empty()).collect();
@@ -100,7 +100,7 @@ fn encoded_headers_round_trip_and_are_indexed_when_repeated() {
         ("set-cookie", "a=b"),
         ("content-length", "17"),
     ];
-    let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
+    let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
     let mut lengths = Vec::new();
     for _ in 0..2 {
         let block = encode(&mut encoder, &list);
@@ -116,14 +116,14 @@ fn encoded_headers_round_trip_and_are_indexed_when_repeated() {
 #[test]
 fn sensitive_headers_are_never_indexed() {
     for name in ["authorization", "cookie", "proxy-authorization", "set-cookie"] {
-        let block = encode(&mut Encoder::new(), &[(name, "a")]);
+        let block = encode(&mut Encoder::default(), &[(name, "a")]);
         assert_eq!(block[0] & 0xf0, 0x10, "{name}");
     }
 }
 
 #[test]
 fn table_size_updates_are_sent_smallest_first() {
-    let (mut encoder, mut decoder) = (Encoder::new(), Decoder::new());
+    let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
     let list = [("a", "b")];
     decode(&mut decoder, &encode(&mut encoder, &list)).expect("encoder output is decodable");
     encoder.resize(0);
@@ -150,7 +150,7 @@ fn malformed_header_blocks_are_rejected() {
         ("padding that is not all ones", "0081 1800"),
         ("the EOS symbol", "0084 ffff fffc 00"),
     ] {
-        assert_eq!(decode(&mut Decoder::new(), &bytes(block)), Err(Malformed), "{what}");
+        assert_eq!(decode(&mut Decoder::default(), &bytes(block)), Err(Malformed), "{what}");
     }
 }
 
@@ -176,7 +176,7 @@ fn huffman_coding_round_trips_every_byte() {
 
 #[test]
 fn table_finds_static_entries_and_bounds_dynamic_entries() {
-    let mut table = Table::new(TABLE_BYTES);
+    let mut table = Table::default();
     for index in 15..=61 {
         let (name, _) = table.get(index).expect("index is in the static table");
         assert_eq!(table.find(name, b"?"), Found::Name(index));

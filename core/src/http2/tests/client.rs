@@ -27,7 +27,7 @@ impl Rig {
     fn new() -> Self {
         let now = Instant::ZERO + Duration::from_secs(1);
         let machine = Machine::new(now, Arc::new(Limits::default()));
-        let (encoder, decoder) = (Encoder::new(), Decoder::new());
+        let (encoder, decoder) = (Encoder::default(), Decoder::default());
         let mut rig = Self { machine, now, encoder, decoder, begun: false };
         rig.frames();
         rig.send(Kind::Settings, 0, 0, &[]);

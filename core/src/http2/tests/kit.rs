@@ -58,7 +58,7 @@ impl Rig {
     pub(super) fn fresh(limits: Limits) -> Self {
         let now = Instant::ZERO + Duration::from_secs(1);
         let machine = Machine::new(now, Arc::new(limits), Seed::from_u64(1));
-        Self { machine, now, encoder: Encoder::new(), decoder: Decoder::new() }
+        Self { machine, now, encoder: Encoder::default(), decoder: Decoder::default() }
     }
 
     pub(super) fn feed(&mut self, bytes: &[u8]) {
