@@ -171,6 +171,7 @@ pub(super) enum Change<'a> {
 }
 
 /// The decoded records. Those of other CAs are ignored, except for certificates.
+#[derive(Default)]
 pub(super) struct Store {
     /// Identifies the CA in keys, so that nodes with different CAs do not replace each other's
     /// certificates during a rolling change.
@@ -190,17 +191,8 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new(directory: &str, node: &str) -> Self {
-        Self {
-            ca: format!("{:016x}", fnv1a(directory.as_bytes())),
-            node: node.into(),
-            accounts: BTreeMap::new(),
-            budget: Budget::default(),
-            certificates: BTreeMap::new(),
-            attempts: BTreeMap::new(),
-            renewals: BTreeMap::new(),
-            claims: BTreeMap::new(),
-            acknowledgments: BTreeMap::new(),
-        }
+        let ca = format!("{:016x}", fnv1a(directory.as_bytes()));
+        Self { ca, node: node.into(), ..Self::default() }
     }
 
     /// Applies a record, and returns whether it changed a certificate. A malformed value counts as

@@ -10,7 +10,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Spread {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
@@ -41,16 +41,7 @@ pub(super) struct Announcement {
 
 impl Spread {
     pub(super) fn new(now: Instant) -> Self {
-        Self {
-            unpushed: BTreeMap::new(),
-            heads: BTreeMap::new(),
-            order: BTreeMap::new(),
-            serial: 0,
-            pushed: now,
-            committed: now,
-            last_round: now,
-            round: None,
-        }
+        Self { pushed: now, committed: now, last_round: now, ..Self::default() }
     }
 
     pub(super) fn forget(&mut self, boot: Boot) {

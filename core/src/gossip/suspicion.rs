@@ -13,8 +13,6 @@ pub(super) struct Suspicion {
     since: Instant,
     /// The suspicion timeout once enough other nodes have confirmed the suspicion.
     min: Duration,
-    /// The suspicion timeout while no other node has confirmed the suspicion.
-    max: Duration,
     /// The number of other nodes that must confirm the suspicion to reduce the timeout to its
     /// minimum. The node that raised the suspicion does not count.
     confirmations_needed: usize,
@@ -30,13 +28,7 @@ impl Suspicion {
         // Two nodes cannot confirm the suspicion: the suspect, and the node that raised it.
         let confirmations_needed = CONFIRMATIONS.min(members.saturating_sub(2));
         let accusers = alloc::vec![by];
-        Self {
-            since: now,
-            min,
-            max: min.saturating_mul(MAX_MULTIPLIER),
-            confirmations_needed,
-            accusers,
-        }
+        Self { since: now, min, confirmations_needed, accusers }
     }
 
     /// Records that the node `by` confirms the suspicion. Returns `true` if the confirmation is new
@@ -57,11 +49,13 @@ impl Suspicion {
 
     /// Returns the time at which the suspicion expires.
     pub(super) fn until(&self) -> Instant {
-        let span = self.max.saturating_sub(self.min);
+        // The timeout while no other node has confirmed the suspicion.
+        let max = self.min.saturating_mul(MAX_MULTIPLIER);
+        let span = max.saturating_sub(self.min);
         let full = log10_milli(self.confirmations_needed + 1);
         let part = log10_milli(self.accusers.len()).min(full);
         let saved = span.saturating_mul(part).checked_div(full).unwrap_or(span);
-        self.since + self.max.saturating_sub(saved)
+        self.since + max.saturating_sub(saved)
     }
 }
 

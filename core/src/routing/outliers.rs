@@ -91,7 +91,7 @@ impl EjectionCause {
 }
 
 /// The recent results of one target, and its ejection.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct History {
     /// One bit for each of the last 32 results, with the latest in the lowest bit. 1 is a failure.
     results: u32,
@@ -247,18 +247,8 @@ impl Outliers {
 }
 
 impl History {
-    const fn new(now: Instant) -> Self {
-        Self {
-            results: 0,
-            unreachable: false,
-            updated: now,
-            ejected: false,
-            reported: false,
-            backoff: Duration::ZERO,
-            until: now,
-            bypassed: 0,
-            failed_probes: 0,
-        }
+    fn new(now: Instant) -> Self {
+        Self { updated: now, until: now, ..Self::default() }
     }
 
     /// Adds a result. Returns `true` if it ends the ejection or starts another back-off period.

@@ -80,7 +80,7 @@ impl Services {
         // The server enforces the response timeout, by resetting the call.
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
         let http2 = Http2::new(Arc::clone(&limits), unresponsive_timeout);
-        Self { http1: Http1::new(limits), http2, tcp: Tcp::new() }
+        Self { http1: Http1::new(limits), http2, tcp: Tcp::default() }
     }
 
     pub(super) fn add(&mut self, listener: ListenerKey) {

@@ -16,7 +16,7 @@ use alloc::sync::Arc;
 use bytes::BytesMut;
 
 /// The connections to all TCP services.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Tcp {
     conns: ConnMap<Box<Conn>>,
 }
@@ -32,10 +32,6 @@ struct Conn {
 }
 
 impl Tcp {
-    pub(super) const fn new() -> Self {
-        Self { conns: ConnMap::new() }
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.conns.is_empty()
     }

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 /// A listener's slot for one tunnel. It holds the connection and backoff state, which persists
 /// across reconnections.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Registration {
     /// The number of nodes available to connect to, as reported by the connected node.
     pub(super) nodes: usize,
@@ -43,10 +43,11 @@ pub(super) struct Registration {
     pub(super) dialed: Option<SocketAddr>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Stage {
     /// No tunnel is needed: the listener's other tunnels are online or connecting, and no further
     /// node is available.
+    #[default]
     Inactive,
     /// Backing off until the next attempt.
     Waiting(Instant),
@@ -76,19 +77,8 @@ impl Registration {
     /// Creates a registration that dials at `now`, or that is inactive if `now` is `None`. `first`
     /// is the index of the first server address to try.
     pub(super) fn new(first: usize, now: Option<Instant>) -> Self {
-        Self {
-            nodes: 1,
-            stage: now.map_or(Stage::Inactive, Stage::Waiting),
-            extra: false,
-            no_extra_before: Instant::ZERO,
-            races: false,
-            old: Vec::new(),
-            failures: 0,
-            refused: None,
-            first,
-            node: String::new(),
-            dialed: None,
-        }
+        let stage = now.map_or(Stage::Inactive, Stage::Waiting);
+        Self { nodes: 1, stage, first, ..Self::default() }
     }
 
     /// Sets the stage, and returns the previous one.
