@@ -53,6 +53,11 @@ impl Sub<Instant> for Instant {
 pub struct Monotonic(Instant);
 
 impl Monotonic {
+    /// Creates a clock that starts at `now`.
+    pub(crate) const fn starting_at(now: Instant) -> Self {
+        Self(now)
+    }
+
     /// Advances the clock to `now`, unless it is already later, and returns the resulting time.
     pub fn advance(&mut self, now: Instant) -> Instant {
         self.0 = self.0.max(now);

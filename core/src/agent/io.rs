@@ -130,10 +130,8 @@ pub(super) fn earliest(due: Option<Instant>, machine: Option<Instant>) -> Option
 
 impl Io {
     pub(super) fn new(now: Instant, mut dice: Dice, limits: Arc<Limits>) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
-            clock,
+            clock: Monotonic::starting_at(now),
             names: Names::new(dice.long(), limits.dial_timeout),
             limits,
             dice,

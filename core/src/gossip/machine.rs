@@ -268,8 +268,6 @@ impl Machine {
         let addr = settings.addr;
         let real = addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast();
         assert!(real, "the advertised address {addr} must have a unicast IP and a nonzero port");
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         let me = Member {
             boot: settings.boot,
             generation: settings.generation,
@@ -286,7 +284,7 @@ impl Machine {
             unopened: Throttle::default(),
             me,
             rng: seed.fork("gossip").roll(),
-            clock,
+            clock: Monotonic::starting_at(now),
             timers: Agenda::new(),
             actions: VecDeque::new(),
             counts: Counts::default(),

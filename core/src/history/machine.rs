@@ -137,8 +137,6 @@ impl History {
         options: Options,
         seed: &Seed,
     ) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         let has_webhook = options.webhook_delay.is_some();
         let own = Instance { name: name.into(), started: 0, seen: 0, stopped: None, has_webhook };
         Self {
@@ -154,7 +152,7 @@ impl History {
             full: Throttle::default(),
             retention: options.retention,
             epoch: unix_ms.saturating_sub(millis(now.since(Instant::ZERO))),
-            clock,
+            clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
         }
     }

@@ -216,11 +216,9 @@ common!(server, Truncated);
 
 impl<A: CommonAction> Connection<A> {
     pub(super) fn new(now: Instant, limits: Arc<Limits>, reading: Reading) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
             limits,
-            clock,
+            clock: Monotonic::starting_at(now),
             timers: Timers::new(),
             input: BytesMut::new(),
             outbox: Outbox::new(),

@@ -99,11 +99,9 @@ pub(super) enum Side {
 impl<A: CommonAction> Connection<A> {
     pub(super) fn new(now: Instant, limits: Arc<Limits>, side: Side) -> Self {
         let reading = if side == Side::Server { Reading::Preface } else { Reading::Settings };
-        let mut clock = Monotonic::default();
-        let now = clock.advance(now);
         let mut conn = Self {
             limits,
-            clock,
+            clock: Monotonic::starting_at(now),
             side,
             timers: Timers::new(),
             stream_timers: Agenda::new(),

@@ -94,8 +94,6 @@ impl<T: Copy> Machine<T> {
             "window_bytes_max must not exceed 2^31"
         );
         assert!(!limits.heartbeat.is_zero(), "the heartbeat interval must not be zero");
-        let mut clock = Monotonic::default();
-        let now = clock.advance(now);
         let mut sender = Sender::new(Arc::clone(&limits));
         sender.frame(Kind::Hello, StreamId(0), &hello::encode(me, &limits));
         let (local, remote) = match role {
@@ -103,7 +101,7 @@ impl<T: Copy> Machine<T> {
             Role::Acceptor => (2, 1),
         };
         Self {
-            clock,
+            clock: Monotonic::starting_at(now),
             state: ConnectionState::Hello { until: now + limits.handshake_timeout },
             reader: Reader::new(ours.block),
             sender,

@@ -79,10 +79,8 @@ impl Client {
         admission: Admission,
         settings: Arc<Settings>,
     ) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
-            clock,
+            clock: Monotonic::starting_at(now),
             me,
             peer,
             local: None,

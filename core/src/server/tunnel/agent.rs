@@ -79,15 +79,13 @@ impl AgentConnection {
         admission: Admission,
         settings: Arc<Settings>,
     ) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, Arc::clone(&settings.limits))),
             waiting: None,
             registration: None,
             streams: Streams::default(),
             actions: VecDeque::new(),
-            clock,
+            clock: Monotonic::starting_at(now),
             number,
             peer,
             kind: ShortcutKind::Direct,

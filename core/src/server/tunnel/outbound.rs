@@ -64,8 +64,6 @@ impl OutboundLink {
         seed: Seed,
         settings: Arc<Settings>,
     ) -> Self {
-        let mut clock = Monotonic::default();
-        let now = clock.advance(now);
         Self {
             boot,
             host: format!("{addr}"),
@@ -75,7 +73,7 @@ impl OutboundLink {
             capacity: settings.limits.streams,
             extra: false,
             actions: VecDeque::new(),
-            clock,
+            clock: Monotonic::starting_at(now),
             seed,
             intentional: false,
             why: None,
