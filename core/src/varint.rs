@@ -19,6 +19,13 @@ pub(crate) fn put(out: &mut impl BufMut, value: u64) {
     }
 }
 
+/// Appends a length-prefixed byte string.
+#[inline]
+pub(crate) fn put_text(out: &mut impl BufMut, text: &[u8]) {
+    put(out, wide(text.len()));
+    out.put_slice(text);
+}
+
 /// Returns the encoded size of `value`, in bytes.
 pub(crate) const fn size(value: u64) -> usize {
     match value {
@@ -63,6 +70,13 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
     if value < least { Err(Reason::BadFrame) } else { Ok(Some((value, size))) }
 }
 
+/// Decodes a payload that consists of one integer.
+pub(crate) fn read_whole(bytes: &[u8]) -> Result<u64, Reason> {
+    let mut cursor = Cursor::new(bytes);
+    let number = cursor.number()?;
+    cursor.finish().map(|()| number)
+}
+
 /// A reader for a complete frame payload. Reading past the end fails with `Reason::BadFrame`.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'a>(&'a [u8]);
@@ -84,6 +98,18 @@ impl<'a> Cursor<'a> {
         let (first, rest) = self.0.split_first().ok_or(Reason::BadFrame)?;
         self.0 = rest;
         Ok(*first)
+    }
+
+    /// Reads a byte that must be 0 or 1.
+    pub(crate) fn flag(&mut self) -> Result<bool, Reason> {
+        let byte = self.byte()?;
+        if byte <= 1 { Ok(byte == 1) } else { Err(Reason::BadFrame) }
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Reason> {
+        let (array, rest) = self.0.split_first_chunk().ok_or(Reason::BadFrame)?;
+        self.0 = rest;
+        Ok(*array)
     }
 
     pub(crate) fn number(&mut self) -> Result<u64, Reason> {

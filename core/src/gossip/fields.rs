@@ -30,7 +30,7 @@ pub(super) trait Put: BufMut + Sized {
     }
 
     fn text(&mut self, text: &str) -> &mut Self {
-        self.number(varint::wide(text.len())).put_slice(text.as_bytes());
+        varint::put_text(self, text.as_bytes());
         self
     }
 
@@ -58,7 +58,7 @@ pub(super) trait Put: BufMut + Sized {
 impl Put for BytesMut {}
 
 pub(super) fn long(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
-    octets(from).map(u64::from_be_bytes)
+    Ok(u64::from_be_bytes(from.array()?))
 }
 
 pub(super) fn boot_or_any(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
@@ -81,33 +81,17 @@ pub(super) fn state(from: &mut Cursor<'_>) -> Result<State, Malformed> {
     State::ALL.into_iter().find(|state| state.byte() == byte).ok_or(Malformed)
 }
 
-pub(super) fn flag(from: &mut Cursor<'_>) -> Result<bool, Malformed> {
-    match from.byte()? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(Malformed),
-    }
-}
-
 pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
     let ip = match from.byte()? {
-        4 => IpAddr::V4(Ipv4Addr::from(octets::<4>(from)?)),
-        6 => IpAddr::V6(Ipv6Addr::from(octets::<16>(from)?)),
+        4 => IpAddr::V4(Ipv4Addr::from(from.array::<4>()?)),
+        6 => IpAddr::V6(Ipv6Addr::from(from.array::<16>()?)),
         _ => return Err(Malformed),
     };
-    let port = u16::from_be_bytes(octets::<2>(from)?);
+    let port = u16::from_be_bytes(from.array::<2>()?);
     if ip.is_unspecified() || ip.is_multicast() || port == 0 {
         return Err(Malformed);
     }
     Ok(SocketAddr::new(ip, port))
-}
-
-fn octets<const N: usize>(from: &mut Cursor<'_>) -> Result<[u8; N], Malformed> {
-    let mut all = [0; N];
-    for octet in &mut all {
-        *octet = from.byte()?;
-    }
-    Ok(all)
 }
 
 pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {

@@ -2,7 +2,7 @@
 
 use super::directory::Op;
 use super::fields::{
-    Put as _, address, boot, boot_or_any, counter, endpoint, flag, long, member, ops, state,
+    Put as _, address, boot, boot_or_any, counter, endpoint, long, member, ops, state,
 };
 use super::member::{Member, State};
 use super::page;
@@ -259,8 +259,7 @@ impl Message {
                 let payload = out.split_off(start + HEAD);
                 out.truncate(start);
                 out.put_u8(kind);
-                varint::put(out, varint::wide(size));
-                out.extend_from_slice(&payload);
+                varint::put_text(out, &payload);
             }
         }
     }
@@ -346,7 +345,7 @@ impl Message {
             14 => Self::Page {
                 boot: boot(from)?,
                 head: counter(from)?,
-                last: flag(from)?,
+                last: from.flag()?,
                 entries: page::read(from)?,
             },
             15 => Self::Joining,

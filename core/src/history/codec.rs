@@ -42,19 +42,14 @@ impl Writer {
         self.0.extend(id.to_be_bytes());
     }
 
-    fn bytes(&mut self, bytes: &[u8]) {
-        self.count(bytes.len());
-        self.0.extend(bytes);
-    }
-
     pub(super) fn text(&mut self, text: &str) {
-        self.bytes(text.as_bytes());
+        varint::put_text(&mut self.0, text.as_bytes());
     }
 
     pub(super) fn address(&mut self, address: IpAddr) {
         match address {
-            IpAddr::V4(address) => self.bytes(&address.octets()),
-            IpAddr::V6(address) => self.bytes(&address.octets()),
+            IpAddr::V4(address) => varint::put_text(&mut self.0, &address.octets()),
+            IpAddr::V6(address) => varint::put_text(&mut self.0, &address.octets()),
         }
     }
 
@@ -81,7 +76,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn id(&mut self) -> Option<u64> {
-        (0..8).try_fold(0, |id, _| Some(id << 8 | u64::from(self.byte()?)))
+        self.0.array().ok().map(u64::from_be_bytes)
     }
 
     pub(super) fn text(&mut self) -> Option<String> {

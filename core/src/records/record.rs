@@ -57,14 +57,12 @@ impl Record {
     /// Appends the record's encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.kind.0);
-        varint::put(out, varint::wide(self.key.len()));
-        out.extend_from_slice(&self.key);
+        varint::put_text(out, &self.key);
         varint::put(out, self.version);
         varint::put(out, self.expires.as_unix());
         out.push(u8::from(self.value.is_some()));
         if let Some(value) = &self.value {
-            varint::put(out, varint::wide(value.len()));
-            out.extend_from_slice(value);
+            varint::put_text(out, value);
         }
     }
 
@@ -84,11 +82,7 @@ impl Record {
     fn decode(from: &mut Cursor<'_>) -> Result<Self, Malformed> {
         let kind = Kind::new(from.byte()?).ok_or(Malformed)?;
         let (key, version, expires) = (from.text()?.into(), from.number()?, from.number()?);
-        let value = match from.byte()? {
-            0 => None,
-            1 => Some(from.text()?.into()),
-            _ => return Err(Malformed),
-        };
+        let value = if from.flag()? { Some(from.text()?.into()) } else { None };
         let record = Self { kind, key, version, expires: Wall::from_unix(expires), value };
         let valid = record.has_valid_size() && version < VERSION_END && expires <= NEVER.as_unix();
         if valid { Ok(record) } else { Err(Malformed) }

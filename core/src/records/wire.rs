@@ -97,11 +97,7 @@ impl Page {
     /// Decodes the body of a sync response.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (from, through, mut rest) = decode_header(body)?;
-        let last = match rest.byte()? {
-            0 => false,
-            1 => true,
-            _ => return Err(Malformed),
-        };
+        let last = rest.flag()?;
         Ok(Self { from, through, last, records: Record::decode_rest(rest)? })
     }
 }
@@ -114,10 +110,8 @@ fn encode_header(instance: Boot, sequence: u64) -> Vec<u8> {
 }
 
 fn decode_header(body: &[u8]) -> Result<(Boot, u64, Cursor<'_>), Malformed> {
-    let body = body.strip_prefix(&[TAG]).ok_or(Malformed)?;
-    let (instance, rest) = body.split_first_chunk().ok_or(Malformed)?;
-    let mut rest = Cursor::new(rest);
-    Ok((Boot(u64::from_be_bytes(*instance)), rest.number()?, rest))
+    let mut rest = Cursor::new(body.strip_prefix(&[TAG]).ok_or(Malformed)?);
+    Ok((Boot(u64::from_be_bytes(rest.array()?)), rest.number()?, rest))
 }
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.

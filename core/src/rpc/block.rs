@@ -3,7 +3,7 @@
 
 use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use crate::reason::Reason;
-use crate::varint::{self, Cursor};
+use crate::varint::{self, Cursor, put_text};
 use alloc::vec::Vec;
 use http::{Method, StatusCode};
 
@@ -88,11 +88,6 @@ pub(super) fn response(block: &[u8], fields_max: usize) -> Result<ResponseHead, 
 /// Decodes a block of at most `fields_max` trailers.
 pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason> {
     fields_of(block, Cursor::new(block), fields_max)
-}
-
-fn put_text(out: &mut Vec<u8>, text: &[u8]) {
-    varint::put(out, varint::wide(text.len()));
-    out.extend_from_slice(text);
 }
 
 /// Decodes the headers in the rest of a block. Copies the block, so that the result does not keep a

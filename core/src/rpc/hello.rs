@@ -160,8 +160,7 @@ fn put(out: &mut BytesMut, key: u64, numbers: &[u64]) {
 
 fn put_value(out: &mut BytesMut, key: u64, value: &[u8]) {
     varint::put(out, key);
-    varint::put(out, varint::wide(value.len()));
-    out.extend_from_slice(value);
+    varint::put_text(out, value);
 }
 
 /// Appends a display name, truncated to the length limit and stripped of control characters.
@@ -179,10 +178,7 @@ fn range(value: &[u8]) -> Result<(u64, u64), Reason> {
 }
 
 fn number(value: &[u8]) -> Result<usize, Reason> {
-    let mut cursor = Cursor::new(value);
-    let number = cursor.number()?;
-    cursor.finish()?;
-    Ok(varint::narrow(number))
+    varint::read_whole(value).map(varint::narrow)
 }
 
 fn name(value: &[u8]) -> Result<String, Reason> {

@@ -306,8 +306,7 @@ impl<T: Copy> Machine<T> {
         let mut payload = BytesMut::new();
         for url in urls {
             if payload.len() + varint::SIZE_MAX + url.len() <= URLS_MAX {
-                varint::put(&mut payload, varint::wide(url.len()));
-                payload.extend_from_slice(url.as_bytes());
+                varint::put_text(&mut payload, url.as_bytes());
             }
         }
         self.sender.frame(Kind::Urls, StreamId(0), &payload);

@@ -212,7 +212,7 @@ impl<T: Copy> Machine<T> {
     fn reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
         let Some(stream) = self.find(id)? else { return Ok(()) };
         let mut cursor = Cursor::new(payload);
-        let started = parse_bool(&[cursor.byte()?])?;
+        let started = cursor.flag()?;
         let reset = Reset { reason: Reason::from_rpc(cursor.number()?), started };
         cursor.finish()?;
         if reset == STOP_SENDING && stream.is_undelivered() {
@@ -226,9 +226,7 @@ impl<T: Copy> Machine<T> {
 
     fn credit(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
         let Some(stream) = self.find(id)? else { return Ok(()) };
-        let mut cursor = Cursor::new(payload);
-        let count = cursor.number()?;
-        cursor.finish()?;
+        let count = varint::read_whole(payload)?;
         if count == 0 {
             return Err(Reason::BadFrame);
         }
@@ -272,9 +270,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn nodes(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let mut cursor = Cursor::new(payload);
-        let count = varint::narrow(cursor.number()?);
-        cursor.finish()?;
+        let count = varint::narrow(varint::read_whole(payload)?);
         self.actions.push_back(Action::Nodes(count));
         Ok(())
     }

@@ -38,8 +38,7 @@ impl Series {
             self.bytes.reserve_exact(needed + self.bytes.len() / 8);
         }
         varint::put(&mut self.bytes, step);
-        varint::put(&mut self.bytes, wide(encoded.len()));
-        self.bytes.extend_from_slice(&encoded);
+        varint::put_text(&mut self.bytes, &encoded);
     }
 
     /// Removes the steps that are too old at the step `now`.
