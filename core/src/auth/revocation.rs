@@ -5,6 +5,7 @@
 
 use super::Grant;
 use crate::routing::EndpointId;
+use crate::seed::fnv1a;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -183,9 +184,7 @@ impl RevokedName {
             }
         }
         if name.len() > BYTES_MAX {
-            let hash = text
-                .bytes()
-                .fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+            let hash = fnv1a(text.as_bytes());
             name.truncate(BYTES_MAX - 18);
             write!(name, "~~{hash:016x}").expect("writing to a String cannot fail");
         }
@@ -251,10 +250,6 @@ const STAND_IN: u32 = u32::MAX - 1;
 /// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
 /// entry must fit in an ID's 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
-/// The offset basis of the 64-bit FNV-1a hash.
-const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-/// The prime of the 64-bit FNV-1a hash.
-const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 #[cfg(test)]
 mod tests {

@@ -193,6 +193,13 @@ impl Fields {
         self.all(name).next()
     }
 
+    /// Returns the value of the field called `name`, or `None` if it is missing or repeated.
+    #[inline(always)]
+    pub(crate) fn only(&self, name: &str) -> Option<&[u8]> {
+        let mut values = self.all(name);
+        values.next().filter(|_| values.next().is_none())
+    }
+
     /// Iterates over the values of all fields called `name`.
     #[inline(always)]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {

@@ -7,8 +7,7 @@ use alloc::string::String;
 
 /// Reads the instance ID from the `x-pico-node` header, which must occur exactly once.
 pub(crate) fn read_boot(fields: &Fields) -> Option<Boot> {
-    let mut values = fields.all(NODE);
-    parse_boot(values.next().filter(|_| values.next().is_none())?)
+    parse_boot(fields.only(NODE)?)
 }
 
 /// Parses a nonzero instance ID from exactly 16 lowercase hexadecimal digits.

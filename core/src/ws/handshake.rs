@@ -64,16 +64,16 @@ pub(crate) fn check_with(key: &str, head: &ResponseHead, subprotocol: &str) -> R
         return Err(refusal(head.status));
     }
     let fields = &head.fields;
-    let upgraded =
-        single_value(fields, "upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
-    let accepted = single_value(fields, "sec-websocket-accept")
+    let upgraded = fields.only("upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
+    let accepted = fields
+        .only("sec-websocket-accept")
         .is_some_and(|accept| accept == codec::accept_key(key.as_bytes()).as_bytes());
     // The client offers no extensions, so the server must not select any (section 4.1, step 5).
     let extended = fields.get("sec-websocket-extensions").is_some();
     if !upgraded || !accepted || extended {
         return Err(Reason::BadResponse);
     }
-    match single_value(fields, "sec-websocket-protocol") {
+    match fields.only("sec-websocket-protocol") {
         Some(chosen) if chosen == subprotocol.as_bytes() => Ok(()),
         _ => Err(Reason::VersionMismatch),
     }
@@ -96,21 +96,15 @@ pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<Resp
         .flat_map(elements)
         .any(|protocol| protocol == subprotocol.as_bytes());
     let asked = fields.has_token("upgrade", "websocket")
-        && single_value(fields, "sec-websocket-version") == Some(VERSION)
+        && fields.only("sec-websocket-version") == Some(VERSION)
         && offered;
-    let key = single_value(fields, "sec-websocket-key").filter(|key| is_key(key));
+    let key = fields.only("sec-websocket-key").filter(|key| is_key(key));
     let key = key.filter(|_| asked).ok_or(Reason::UpgradeRequired)?;
     let mut answer = Fields::with_capacity(3, 128);
     answer.push(b"Upgrade", b"websocket");
     answer.push(b"Sec-WebSocket-Accept", codec::accept_key(key).as_bytes());
     answer.push(b"Sec-WebSocket-Protocol", subprotocol.as_bytes());
     Ok(ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"Switching Protocols", answer))
-}
-
-/// Returns the value of the header `name` if it occurs exactly once.
-fn single_value<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
-    let mut values = fields.all(name);
-    values.next().filter(|_| values.next().is_none())
 }
 
 /// Returns `true` if `key` is the base64 encoding of a 16-byte nonce (section 4.2.1).

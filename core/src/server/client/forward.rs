@@ -22,7 +22,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
     // client address.
     let real = client.flatten().filter(|client| {
-        let claimed = only(fields, "x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
+        let claimed = fields.only("x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
         claimed
             .and_then(|text| text.parse::<IpAddr>().ok())
             .is_some_and(|claimed| claimed.to_canonical() == *client)
@@ -127,12 +127,6 @@ const OTHERS: &[u8] = b"x-forwarded-";
 
 /// Pico's identifier in the `CDN-Loop` header (RFC 8586).
 pub(super) const CDN_LOOP_ID: &[u8] = b"pico";
-
-/// Returns the value of header `name` if it occurs exactly once.
-fn only<'a>(fields: &'a Fields, name: &str) -> Option<&'a [u8]> {
-    let mut all = fields.all(name);
-    all.next().filter(|_| all.next().is_none())
-}
 
 /// Returns whether `scheme` is a syntactically valid URI scheme (RFC 3986, section 3.1).
 fn valid_scheme(scheme: &[u8]) -> bool {
