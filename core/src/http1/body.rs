@@ -377,14 +377,7 @@ impl Encoder {
 
     /// Returns the number of body bytes that the encoder is withholding.
     pub(crate) fn held(&self) -> usize {
-        match self {
-            Self::Length { held: Some(_), .. } => 1,
-            Self::Length { held: None, .. }
-            | Self::Nothing
-            | Self::Empty
-            | Self::Chunked { .. }
-            | Self::UntilClose => 0,
-        }
+        usize::from(matches!(self, Self::Length { held: Some(_), .. }))
     }
 }
 

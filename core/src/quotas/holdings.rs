@@ -92,10 +92,8 @@ impl Holdings {
     }
 
     fn add(&mut self, claim: &Claim) {
-        if let Some(per_token_claim) =
-            self.increased_counter(claim).filter(|increased_counter| increased_counter != claim)
-        {
-            self.add(&per_token_claim);
+        if let Some(per_token) = self.increased_counter(claim).filter(|other| other != claim) {
+            self.add(&per_token);
         }
         *self.counts.entry(claim.clone()).or_default() += 1;
     }

@@ -118,8 +118,7 @@ pub(super) fn echo(request: &[u8]) -> Reply {
 pub(super) fn bytes(bytes: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"application/octet-stream");
-    fields.push(b"content-length", format!("{}", bytes.len()).as_bytes());
-    (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::from(bytes))
+    sized(StatusCode::OK, fields, bytes)
 }
 
 fn respond(status: u16, fields: Fields, body: &str) -> Reply {

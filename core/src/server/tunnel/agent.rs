@@ -367,13 +367,7 @@ impl Connection for AgentConnection {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
         let report = self.registration.as_ref().and_then(|one| one.reported.deadline());
-        self.stage
-            .deadline()
-            .into_iter()
-            .chain(lease)
-            .chain(report)
-            .chain(self.streams.deadline())
-            .min()
+        [self.stage.deadline(), lease, report, self.streams.deadline()].into_iter().flatten().min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {
