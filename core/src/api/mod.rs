@@ -40,7 +40,7 @@ pub struct MissingNode {
 pub enum Absence {
     /// Gossip has declared the node dead.
     Dead,
-    /// The connection to the node failed.
+    /// The connection to the node failed, or another node responded at its address.
     Unreachable,
     /// The node did not respond in time.
     Timeout,

@@ -4,7 +4,7 @@
 use super::{Operation, Request, RequestId, Response};
 use crate::api::Absence;
 use crate::gossip::State;
-use crate::id::WorkerId;
+use crate::id::{Boot, WorkerId};
 use crate::machine::Machine;
 use crate::reason::Reason;
 use crate::server::cluster_query::response::Missing;
@@ -13,7 +13,7 @@ use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
 use crate::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,8 +33,8 @@ pub(in crate::server) struct Queries {
     actions: VecDeque<Action>,
 }
 
-/// The name, gossip address and state of another node.
-pub(in crate::server) type Member = (String, SocketAddr, State);
+/// The name, instance ID, gossip address and state of another node.
+pub(in crate::server) type Member = (String, Boot, SocketAddr, State);
 
 /// An input to [`Queries`]. A number identifies the query.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ struct Query {
     /// The nodes that have not been asked yet.
     queued: VecDeque<Member>,
     /// The nodes that have been asked and have not responded.
-    asked: BTreeSet<String>,
+    asked: BTreeMap<String, Boot>,
     missing: Missing,
     due: Instant,
 }
@@ -106,7 +106,7 @@ impl Queries {
         };
         let is_wanted = |name: &String| only.as_ref().is_none_or(|only| only == name);
         let asks_peers = job.is_cluster_wide() && !request.is_from_peer();
-        members.retain(|(name, _, state)| asks_peers && is_wanted(name) && *state != State::Left);
+        members.retain(|(name, .., state)| asks_peers && is_wanted(name) && *state != State::Left);
         let is_local = is_wanted(&self.settings.node_id);
         // Each kind of caller has its own limit, so that operators cannot crowd out other nodes.
         let is_rival = |other: &&Query| {
@@ -129,7 +129,7 @@ impl Queries {
             local: if is_local { local } else { Local::Done },
             missing: dead.map(|(name, ..)| (name, Absence::Dead)).collect(),
             queued: members.into(),
-            asked: BTreeSet::new(),
+            asked: BTreeMap::new(),
             due: now + limits.status_remote_timeout,
             request,
         };
@@ -156,12 +156,12 @@ impl Queries {
         }
         while self.requests < REQUESTS_MAX
             && query.asked.len() < REQUESTS_PER_QUERY
-            && let Some((node, addr, state)) = query.queued.pop_front()
+            && let Some((node, boot, addr, state)) = query.queued.pop_front()
         {
             // A node that has probably failed must not delay every query by the full timeout.
             let soon = now + self.settings.limits.status_timeout;
             let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
-            query.asked.insert(node.clone());
+            query.asked.insert(node.clone(), boot);
             self.requests += 1;
             let target = query.job.peer_target();
             self.actions.push_back(Action::AskPeer { query: id, node, addr, target, due });
@@ -170,7 +170,7 @@ impl Queries {
     }
 
     fn finish(&mut self, Query { request, job, queued, asked, mut missing, .. }: Query) {
-        missing.extend(asked.into_iter().map(|node| (node, Absence::Timeout)));
+        missing.extend(asked.into_keys().map(|node| (node, Absence::Timeout)));
         missing.extend(queued.into_iter().map(|(node, ..)| (node, Absence::Overloaded)));
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
@@ -187,18 +187,17 @@ impl Queries {
 impl Query {
     /// Merges another node's part, or records why it is missing.
     fn add_peer_part(&mut self, node: String, result: Result<(u16, Bytes), Reason>) {
+        let Some(boot) = self.asked.remove(&node) else {
+            return debug_assert!(false, "{node} was not asked");
+        };
         let absence = match (result, &mut self.job) {
-            (Ok((200, json)), Job::Cluster(job)) => match job.merge_json(&json) {
-                Some(complete) => (!complete).then_some(Absence::Partial),
-                None => Some(Absence::Failed),
-            },
+            (Ok((200, json)), Job::Cluster(job)) => job.merge_json(boot, &json).err(),
             (Ok((400 | 404, _)), _) => Some(Absence::Unsupported),
             (Ok((503, _)), _) => Some(Absence::Overloaded),
             (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(Absence::Timeout),
             (Ok(_), _) => Some(Absence::Failed),
             (Err(_), _) => Some(Absence::Unreachable),
         };
-        self.asked.remove(&node);
         self.missing.extend(absence.map(|absence| (node, absence)));
     }
 

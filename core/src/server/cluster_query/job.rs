@@ -2,6 +2,8 @@
 
 use super::response::{self, Json, Missing, NodePart};
 use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
+use crate::api::Absence;
+use crate::id::Boot;
 use crate::reason::Reason;
 use crate::server::admin::Operation;
 use crate::server::node::Node;
@@ -95,10 +97,9 @@ impl ClusterJob {
         Ok(Operation::Query(Job::Cluster(Self { peer_target, query }), only))
     }
 
-    /// Adds the part in another node's response. Returns whether that part is complete, or `None`
-    /// if the response is invalid.
-    pub(in crate::server) fn merge_json(&mut self, json: &[u8]) -> Option<bool> {
-        self.query.merge_json(json)
+    /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
+    pub(in crate::server) fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence> {
+        self.query.merge_json(from, json)
     }
 
     /// Returns the whole result for an operator, or this node's part for another node.
@@ -120,7 +121,7 @@ trait AnyQuery: Any + Debug + Send + Sync {
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
     fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
-    fn merge_json(&mut self, json: &[u8]) -> Option<bool>;
+    fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence>;
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
 }
 
@@ -148,16 +149,21 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         }
     }
 
-    fn merge_json(&mut self, json: &[u8]) -> Option<bool> {
-        let other: NodePart<Q::Part> = serde_json::from_slice(json).ok()?;
+    fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence> {
+        let other: NodePart<Q::Part> = serde_json::from_slice(json).or(Err(Absence::Failed))?;
+        // Another node can take over the address of a member that has not been declared dead yet.
+        if other.boot.is_some_and(|boot| boot != from.0) {
+            return Err(Absence::Unreachable);
+        }
         self.0.merge(&mut self.1, other.part);
-        Some(other.complete)
+        if other.complete { Ok(()) } else { Err(Absence::Partial) }
     }
 
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json {
         let (query, part) = *self;
         if cx.request.is_from_peer() {
-            return response::to_peer(&part, missing.is_empty());
+            let boot = node.gossip().map(|gossip| gossip.me().boot.0);
+            return response::to_peer(&NodePart { boot, complete: missing.is_empty(), part });
         }
         response::to_operator(cx, missing, query.finish(node, cx, part))
     }

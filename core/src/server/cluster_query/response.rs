@@ -24,6 +24,8 @@ pub(in crate::server) struct Refusal {
 /// One node's response to the node that merges the parts.
 #[derive(Serialize, Deserialize)]
 pub(super) struct NodePart<T> {
+    /// The responding node's instance ID. Nodes before version 0.1.3 do not send it.
+    pub(super) boot: Option<u64>,
     /// Whether all workers have contributed.
     pub(super) complete: bool,
     pub(super) part: T,
@@ -77,8 +79,8 @@ pub(super) fn to_operator(
 }
 
 /// Builds the response to another node.
-pub(super) fn to_peer(part: &impl Serialize, complete: bool) -> Json {
-    match serde_json::to_vec(&NodePart { complete, part }) {
+pub(super) fn to_peer(part: &NodePart<impl Serialize>) -> Json {
+    match serde_json::to_vec(part) {
         Ok(json) if json.len() <= PART_MAX_BYTES => (200, json.into()),
         Ok(_) | Err(_) => Refusal::from(Reason::Internal).response(),
     }

@@ -28,7 +28,7 @@ impl Node {
                 let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
                 let members = views.map(|view| view.member);
                 let members =
-                    members.map(|it| (it.id.as_str().into(), it.addr, it.state)).collect();
+                    members.map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state)).collect();
                 self.send_to_queries(Input::Start(request, members));
             }
             Operation::Revocations(edit) => {
