@@ -77,7 +77,8 @@ fn check_missing(
 fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> {
     let (body, nodes, agents) = (&query.body, gossipers::running(run), connected_agents(run));
     let names: BTreeSet<_> = nodes.iter().map(|node| node.name.as_str()).collect();
-    let online: BTreeSet<_> = agents.iter().map(|agent| run.endpoint_of(agent.member)).collect();
+    let online: BTreeSet<_> =
+        agents.iter().map(|(agent, _)| run.endpoint_of(agent.member)).collect();
     let column = |items: &str, field: &str| -> BTreeSet<&str> {
         list(&body[items]).map(|item| text(&item[field])).collect()
     };
@@ -104,7 +105,7 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
             expect("endpoints", &body["endpoints"], &json!(online.len()))
         }
         "/status/agents" => {
-            let names = agents.iter().map(|agent| agent.name.as_str()).collect();
+            let names = agents.iter().map(|(agent, _)| agent.name.as_str()).collect();
             expect("total", &body["total"], &json!(agents.len()))?;
             expect("agents", &column("items", "name"), &names)
         }

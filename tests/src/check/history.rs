@@ -28,25 +28,30 @@ impl InvariantChecker for Checker {
             return Ok(());
         }
         let agents = connected_agents(run);
-        let online = agents.iter().map(|agent| run.endpoint_of(agent.member)).collect();
-        check_histories(run, agents.len(), &online)
+        let online = agents.iter().map(|(agent, _)| run.endpoint_of(agent.member)).collect();
+        check_histories(run, &agents, &online)
             .and_then(|()| check_webhook(run, &online))
             .map_err(|why| self.violation(run, why))
     }
 }
 
-/// Returns the agents that have a tunnel, according to their own log events.
-pub(super) fn connected_agents(run: &Run) -> Vec<&Instance> {
-    let is_connected = |agent: &&Instance| {
+/// Returns the agents that have tunnels, and those tunnels, according to the agents' log events.
+pub(super) fn connected_agents(run: &Run) -> Vec<(&Instance, Tunnels)> {
+    let agents = run.instances.of(Role::Agent).filter(|agent| agent.is_alive());
+    let agents = agents.map(|agent| {
         let mut tunnels = Tunnels::default();
         let notes = run.world.notes().iter().filter(|(_, by, _)| *by == agent.machines[0]);
         notes.for_each(|(.., note)| _ = tunnels.apply(note));
-        tunnels.is_online()
-    };
-    run.instances.of(Role::Agent).filter(|agent| agent.is_alive()).filter(is_connected).collect()
+        (agent, tunnels)
+    });
+    agents.filter(|(_, tunnels)| tunnels.is_online()).collect()
 }
 
-fn check_histories(run: &Run, agents: usize, online: &BTreeSet<&str>) -> Result<(), String> {
+fn check_histories(
+    run: &Run,
+    agents: &[(&Instance, Tunnels)],
+    online: &BTreeSet<&str>,
+) -> Result<(), String> {
     let mut first: Option<Vec<Value>> = None;
     for instance in gossipers::running(run) {
         let Some(history) = run.node(instance).and_then(|node| node.history()) else { continue };
@@ -54,11 +59,21 @@ fn check_histories(run: &Run, agents: usize, online: &BTreeSet<&str>) -> Result<
         let fleet = json!(history.agents(now, &AgentFilter::default(), usize::MAX));
         let offline = json!(history.offline(now, &OfflineFilter::default(), all));
         let mut listed = offline["items"].as_array().into_iter().flatten();
-        if fleet["total"] != agents
+        let is_listed = |(agent, tunnels): &(&Instance, Tunnels)| {
+            let mut rows = fleet["items"].as_array().into_iter().flatten();
+            let nodes =
+                rows.find(|row| row["name"] == agent.name).and_then(|row| row["nodes"].as_array());
+            let is_held = |node: &Value| node.as_str().is_some_and(|node| tunnels.is_at(node));
+            nodes.is_some_and(|nodes| nodes.len() == tunnels.count() && nodes.iter().all(is_held))
+        };
+        if fleet["total"] != agents.len()
+            || !agents.iter().all(is_listed)
             || listed.any(|it| online.iter().any(|id| it["endpoint"] == *id))
         {
+            let agents: Vec<_> =
+                agents.iter().map(|(agent, tunnels)| (&agent.name, tunnels)).collect();
             return Err(format!(
-                "{agents} agents are connected, but {} lists {fleet} and {offline}",
+                "the agents are {agents:?}, but {} lists {fleet} and {offline}",
                 instance.name
             ));
         }
