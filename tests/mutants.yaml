@@ -1078,3 +1078,64 @@
   find: self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
   replace: self.others.iter().any(|node| !self.store.has_acknowledged(node, claim))
   killed-by: { tests: [simulator::acme] }
+
+# History
+- name: history-keeps-the-older-revision
+  file: core/src/history/log.rs
+  find: other.revision > entry.revision
+  replace: other.revision < entry.revision
+  killed-by: { seeds: { count: 100, calm: false } }
+- name: tunnels-of-a-dead-node-stay-open
+  file: core/src/history/nodes.rs
+  find: node == self.me || self.live.contains_key(&node)
+  replace: node == self.me || self.others.contains_key(&node)
+  killed-by: { tests: [simulator::history] }
+- name: overwritten-history-entry-is-not-restored
+  file: core/src/history/store.rs
+  find: Missing::Own => Some(Duration::ZERO)
+  replace: Missing::Own => None
+  killed-by: { seeds: { count: 100, calm: false } }
+- name: webhook-omits-the-end-of-an-outage
+  file: core/src/history/webhook.rs
+  find: cx.online.contains(endpoint) == open.is_none()
+  replace: cx.online.contains(endpoint) || open.is_some()
+  killed-by: { tests: [simulator::history] }
+
+# Records
+- name: change-counts-as-stored-during-its-write
+  file: core/src/records/storage.rs
+  find: sequence <= self.durable
+  replace: sequence <= self.sent
+  killed-by: { tests: [simulator::scenarios] }
+- name: failed-write-is-retried-as-an-append
+  file: core/src/records/storage.rs
+  find: self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK
+  replace: self.cost > 2 * set.total_cost() + COMPACTION_SLACK
+  killed-by: { tests: [simulator::scenarios] }
+- name: pull-cursor-skips-a-change
+  file: core/src/records/pulls.rs
+  find: (page.through, !page.last)
+  replace: (page.through + 1, !page.last)
+  killed-by: { tests: [simulator::history] }
+- name: last-batch-of-records-is-not-stored
+  file: core/src/records/machine.rs
+  find: self.storage.as_mut()?.flush(&self.set)
+  replace: self.storage.as_mut()?.flush(&self.set).filter(|_| false)
+  killed-by: { tests: [simulator::scenarios] }
+
+# Traffic
+- name: later-reading-replaces-the-counts-of-its-step
+  file: core/src/traffic/series.rs
+  find: sum.add_encoded(bytes)
+  replace: sum.add_encoded(&[])
+  killed-by: { tests: [simulator::scenarios] }
+- name: meter-counts-only-the-first-sample
+  file: core/src/traffic/meter.rs
+  find: reading.counts.count(&sample)
+  replace: if found.is_none() { reading.counts.count(&sample) }
+  killed-by: { seeds: { count: 100, calm: false } }
+- name: traffic-total-covers-one-endpoint
+  file: core/src/traffic/store.rs
+  find: total.counts.add(&reading.counts)
+  replace: total.counts.clone_from(&reading.counts)
+  killed-by: { seeds: { count: 100, calm: false } }
