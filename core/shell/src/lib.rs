@@ -103,7 +103,10 @@ pub mod internal {
 
     /// Parsers for the first bytes of accepted connections.
     pub mod preface {
-        pub use crate::transport::wire::preface::{Facts, Preface, Rejection, Verdict};
+        pub use crate::run::prefaces::install;
+        pub use crate::transport::wire::preface::{
+            Facts, Passthrough, Preface, ProxyProtocol, Rejection, Verdict,
+        };
     }
 }
 

@@ -40,7 +40,7 @@ pub(crate) use profile::{
 #[cfg(feature = "cli")]
 pub(crate) use reference::reference;
 pub use server::Server;
-pub(crate) use server::{Acme, FixedPort};
+pub(crate) use server::Acme;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
 pub(crate) use {

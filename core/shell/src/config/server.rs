@@ -23,6 +23,7 @@ use crate::log::{Level, Logs, Part};
 use crate::parse::cluster_keys::ring;
 use crate::state::RevocationsFile;
 use crate::transport::tls::TlsPort;
+use crate::transport::wire::preface::ProxyProtocol;
 use cluster_keys::ClusterKeys;
 use error_page::ErrorPageFile;
 use pico_core::Limits;
@@ -109,14 +110,6 @@ pub struct Server {
     /// The maximum number of endpoints with metrics of their own.
     pub(crate) endpoint_metrics: usize,
     limits: Limits,
-}
-
-/// The ports on which connections start with a PROXY protocol header.
-#[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct ProxyProtocol {
-    /// The proxy port and the redirect port.
-    pub(crate) proxy: bool,
-    pub(crate) upstream: bool,
 }
 
 impl Server {

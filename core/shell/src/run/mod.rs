@@ -9,7 +9,7 @@ pub(crate) mod exposed;
 mod folders;
 mod merged_notes;
 mod node_files;
-mod prefaces;
+pub(crate) mod prefaces;
 pub mod server;
 mod token_file;
 mod users_file;

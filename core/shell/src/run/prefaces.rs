@@ -1,31 +1,41 @@
 //! Selects the prefaces that read the first bytes of a node's connections.
 
-use crate::config::{FixedPort, Server};
 use crate::transport::wire::Wires;
-use crate::transport::wire::preface::{FixedEndpoint, Passthrough, Preface, ProxyHeader};
+use crate::transport::wire::preface::{
+    FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
+};
 use pico_core::host::Port;
+use pico_core::routing::EndpointId;
+use pico_core::server::Settings;
 use std::sync::Arc;
 
-/// Adds the prefaces that the configuration requires to a worker's transports. The fixed ports must
-/// be the worker's first listeners, in the order of the configuration.
-pub(super) fn install(mut wires: Wires, server: &Server, passthrough: Arc<Passthrough>) -> Wires {
-    let connections = server.node.limits.connections;
+/// Adds the prefaces that the configuration requires to a worker's transports.
+///
+/// `fixed_ports` has the endpoint of each fixed port, and whether the port requires the PROXY
+/// protocol. The fixed ports must be the worker's first listeners, in the same order.
+pub fn install(
+    mut wires: Wires,
+    node: &Settings,
+    proxy_protocol: ProxyProtocol,
+    fixed_ports: Vec<(EndpointId, bool)>,
+    passthrough: Arc<Passthrough>,
+) -> Wires {
+    let connections = node.limits.connections;
     let header = |name| -> Arc<dyn Preface> {
-        Arc::new(ProxyHeader::new(name, server.node.trusted_proxies.clone()))
+        Arc::new(ProxyHeader::new(name, node.trusted_proxies.clone()))
     };
     for (port, name, enabled) in [
-        (Port::Proxy, "proxy", server.proxy_protocol.proxy),
-        (Port::Redirect, "redirect", server.proxy_protocol.proxy),
-        (Port::Upstream, "upstream", server.proxy_protocol.upstream),
+        (Port::Proxy, "proxy", proxy_protocol.proxy),
+        (Port::Redirect, "redirect", proxy_protocol.proxy),
+        (Port::Upstream, "upstream", proxy_protocol.upstream),
     ] {
         if enabled {
             wires = wires.with_preface(port, header(name), connections);
         }
     }
-    for (index, FixedPort { endpoint, proxy_protocol, .. }) in server.fixed_ports.iter().enumerate()
-    {
-        let mut prefaces = Vec::from_iter(proxy_protocol.then(|| header("tcp")));
-        prefaces.push(Arc::new(FixedEndpoint(endpoint.clone())));
+    for (index, (endpoint, has_header)) in fixed_ports.into_iter().enumerate() {
+        let mut prefaces = Vec::from_iter(has_header.then(|| header("tcp")));
+        prefaces.push(Arc::new(FixedEndpoint(endpoint)));
         wires = wires.with_listener(index, prefaces);
     }
     wires.with_preface(Port::Proxy, passthrough, connections)

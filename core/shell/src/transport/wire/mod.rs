@@ -267,7 +267,8 @@ impl Wires {
     }
 
     /// Creates the channel for a connection accepted by the driver's listener at `index`.
-    pub(crate) fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
+    #[doc(hidden)]
+    pub fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
         let Some(prefaces) = self.listeners.get(&index) else { return self.accept(port, peer) };
         Channel::with_prefaces(Origin::Accepted(port, peer), Wire::Plain, prefaces.clone())
     }

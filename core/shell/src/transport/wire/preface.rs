@@ -12,8 +12,9 @@ mod passthrough;
 mod proxy_header;
 
 pub(crate) use fixed_port::FixedEndpoint;
-pub(crate) use passthrough::Passthrough;
+pub use passthrough::Passthrough;
 pub(crate) use proxy_header::ProxyHeader;
+pub use proxy_header::ProxyProtocol;
 
 use super::inbox::Inbox;
 use super::{Socket, Stop, Wire};

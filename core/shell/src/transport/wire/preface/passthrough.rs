@@ -12,7 +12,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// Peeks at the `ClientHello`, and bypasses the port's TLS if the server name selects an endpoint
 /// whose rule has `passthrough: true`. All workers share one instance.
 #[derive(Debug)]
-pub(crate) struct Passthrough {
+pub struct Passthrough {
     rules: RwLock<Arc<EndpointRules>>,
     /// Whether any rule enables passthrough, so that other nodes never take the lock.
     is_used: AtomicBool,
@@ -20,7 +20,8 @@ pub(crate) struct Passthrough {
 }
 
 impl Passthrough {
-    pub(crate) fn new(settings: &Settings) -> Self {
+    /// Creates the preface with the initial rules of a node.
+    pub fn new(settings: &Settings) -> Self {
         Self {
             rules: RwLock::new(Arc::clone(&settings.endpoints)),
             is_used: passthrough::is_used(&settings.endpoints).into(),
@@ -29,7 +30,7 @@ impl Passthrough {
     }
 
     /// Replaces the rules for new connections.
-    pub(crate) fn set_rules(&self, rules: &Arc<EndpointRules>) {
+    pub fn set_rules(&self, rules: &Arc<EndpointRules>) {
         let is_used = passthrough::is_used(rules);
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(rules);
         self.is_used.store(is_used, Ordering::Release);

@@ -4,6 +4,15 @@ use super::{Facts, Preface, Rejection, Verdict};
 use ipnet::IpNet;
 use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, Parsed, parse};
 
+/// The ports on which connections start with a PROXY protocol header.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct ProxyProtocol {
+    /// The proxy port and the redirect port.
+    pub proxy: bool,
+    /// The upstream port.
+    pub upstream: bool,
+}
+
 /// Requires every connection to come from a trusted proxy and to start with a PROXY protocol
 /// header, whose source address then replaces the peer's.
 #[derive(Debug)]
