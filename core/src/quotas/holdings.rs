@@ -76,6 +76,12 @@ impl Holdings {
         }
     }
 
+    /// Returns the number of units of a quota that are in use, summed over all owners.
+    pub(crate) fn total(&self, quota: Quota) -> u32 {
+        let is_owner = |claim: &Claim| claim.quota == quota && per_token_claim(claim).is_none();
+        self.counts.iter().filter(|(claim, _)| is_owner(claim)).map(|(_, count)| count).sum()
+    }
+
     fn count(&self, claim: &Claim) -> u32 {
         self.counts.get(claim).copied().unwrap_or(0)
     }

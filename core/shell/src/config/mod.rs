@@ -39,8 +39,8 @@ pub(crate) use profile::{
 };
 #[cfg(feature = "cli")]
 pub(crate) use reference::reference;
-pub use server::Server;
 pub(crate) use server::Acme;
+pub use server::Server;
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
 pub(crate) use {

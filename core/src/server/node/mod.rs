@@ -33,7 +33,7 @@ use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
 use crate::note::Note;
 use crate::outbox::Outbox;
-use crate::quotas::{Ruling, Usage};
+use crate::quotas::{Quota, Ruling, Usage};
 use crate::records;
 use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
@@ -168,6 +168,11 @@ impl Node {
     /// Returns the node's current routing table.
     pub fn routes(&self) -> &Routes {
         &self.routes
+    }
+
+    /// Returns the number of units of a quota that the node's connections have reserved.
+    pub fn reserved(&self, quota: Quota) -> u32 {
+        self.quotas.reserved(quota)
     }
 
     fn receive(&mut self, now: Instant, message: ToNode) {

@@ -3,7 +3,7 @@
 
 use crate::host::Action;
 use crate::id::{ConnId, WorkerId};
-use crate::quotas::{Claim, Exceeded, Holdings, Rates, Ruling};
+use crate::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
 use crate::routing::{EndpointId, Place, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
@@ -113,6 +113,11 @@ impl Quotas {
 
     pub(super) fn can_defer(&self) -> bool {
         self.pending.len() < PENDING_MAX
+    }
+
+    /// Returns the number of units of a quota that are reserved.
+    pub(super) fn reserved(&self, quota: Quota) -> u32 {
+        self.holdings.total(quota)
     }
 
     /// Returns the earliest deadline of a deferred decision.
