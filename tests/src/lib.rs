@@ -26,6 +26,7 @@ pub mod model;
 pub mod mutants;
 pub mod record;
 pub mod report;
+pub mod rules;
 pub mod run;
 pub mod scenario;
 pub mod scrape;

@@ -134,6 +134,14 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         self.try_candidate(self.with(|case| case.shape.history = false));
         self.try_candidate(self.with(|case| case.shape.operator = false));
         self.try_candidate(self.with(|case| case.shape.clock_skew = Span::default()));
+        self.try_candidate(self.with(|case| case.shape.acme = false));
+        self.try_candidate(self.with(|case| case.shape.health_checks = false));
+        self.try_candidate(self.with(|case| case.shape.proxy_protocol = false));
+        self.try_candidate(self.with(|case| case.shape.rules_every = Span::default()));
+        let quotas = self.case.shape.quotas.clone().into_iter().collect();
+        self.remove_chunks(quotas, |case, fewer| {
+            case.shape.quotas = fewer.iter().cloned().collect();
+        });
         let usual = Shape::default();
         self.try_candidate(self.with(|case| case.shape.window_bytes = usual.window_bytes));
         self.try_candidate(self.with(|case| case.shape.outbox_bytes = usual.outbox_bytes));

@@ -11,7 +11,7 @@ use pico_core::internal::acme::{Challenge, Request, Response};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-pub(super) const ORIGIN: &str = "https://ca.example";
+pub(crate) const ORIGIN: &str = "https://ca.example";
 /// The MAC key for external account binding.
 pub(super) const MAC_KEY: &[u8] = b"external";
 /// How long an order and a successful validation last.
@@ -102,12 +102,13 @@ enum State {
 type Refusal = Response;
 
 impl Ca {
-    /// Handles a request. `validate` returns whether the CA finds the answer to a challenge.
+    /// Handles a request. `validate` returns whether the CA finds the answer to a challenge, or
+    /// `None` while it is still looking.
     pub(super) fn respond(
         &mut self,
         now: u64,
         request: &Request,
-        validate: &mut dyn FnMut(&Challenge) -> bool,
+        validate: &mut dyn FnMut(&Challenge) -> Option<bool>,
     ) -> Response {
         self.requests += 1;
         let mut response = self.route(now, request, validate).unwrap_or_else(|refusal| refusal);
@@ -132,7 +133,7 @@ impl Ca {
         &mut self,
         now: u64,
         request: &Request,
-        validate: &mut dyn FnMut(&Challenge) -> bool,
+        validate: &mut dyn FnMut(&Challenge) -> Option<bool>,
     ) -> Result<Response, Refusal> {
         if now < self.overloaded_until {
             return Err(retry_after(problem(503, "serverInternal"), self.overloaded_until - now));
@@ -158,6 +159,8 @@ impl Ca {
         match (resource, order.state) {
             ("http-01" | "dns-01", State::Pending) => {
                 order.state = State::Validating(resource == "dns-01");
+                // The validation starts now, but only a later poll reports its result.
+                validate(&expected_answer(id, &order.name, resource == "dns-01", &key));
                 return Ok(success(200, &json!({})));
             }
             ("http-01" | "dns-01", _) => return Err(malformed()),
@@ -166,12 +169,14 @@ impl Ca {
             ("certificate", State::Valid(serial)) => return Ok(self.certificate(serial)),
             (_, State::Processing(serial)) => order.state = State::Valid(serial),
             (_, State::Validating(is_dns)) => {
-                if validate(&expected_answer(id, &order.name, is_dns, &key)) {
-                    order.state = State::Ready;
-                } else {
-                    order.state = State::Invalid;
-                    self.failed_validations += 1;
-                    self.limits.spend(Limit::FailedValidations, &order.name, now);
+                match validate(&expected_answer(id, &order.name, is_dns, &key)) {
+                    None => {}
+                    Some(true) => order.state = State::Ready,
+                    Some(false) => {
+                        order.state = State::Invalid;
+                        self.failed_validations += 1;
+                        self.limits.spend(Limit::FailedValidations, &order.name, now);
+                    }
                 }
             }
             _ => {}

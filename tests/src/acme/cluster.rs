@@ -263,11 +263,11 @@ impl Cluster {
             |challenge: &Challenge| asked.is_some_and(|it| it.challenges.contains(challenge));
         self.ca.respond(wall, request, &mut |challenge| match challenge {
             Challenge::Http { host, .. } => {
-                is_answered(challenge) && !self.misdirected.contains(host)
+                Some(is_answered(challenge) && !self.misdirected.contains(host))
             }
-            Challenge::Dns { name, value } => {
-                is_answered(challenge) || self.txt_records.contains(&(name.clone(), value.clone()))
-            }
+            Challenge::Dns { name, value } => Some(
+                is_answered(challenge) || self.txt_records.contains(&(name.clone(), value.clone())),
+            ),
         })
     }
 

@@ -1,6 +1,7 @@
-//! Simulates the ACME managers of a cluster and a CA for months (`spec/acme.md#invariants`).
+//! A simulated CA, and two ways to run ACME clients against it (`spec/acme.md#invariants`).
 //!
-//! The main simulator would spend days on the gossip of those months, so this one models
+//! [`CaServer`] and [`AcmeDriver`] are actors of the main simulator, which covers the first orders
+//! of real nodes. That simulator would spend days on the gossip of months, so [`Cluster`] models
 //! membership and record replication, and runs only the managers.
 
 mod ca;
@@ -8,12 +9,17 @@ mod cluster;
 mod crypto;
 mod faults;
 mod limits;
+mod node;
 mod replica;
+mod server;
 
+pub(crate) use ca::ORIGIN;
 pub use ca::{Ca, Issuance, Policy};
 pub use cluster::Cluster;
 pub use crypto::FakeCrypto;
 pub use faults::run_with_faults;
+pub use node::AcmeDriver;
+pub use server::{CaServer, DNS_PORT, HTTP_PORT};
 
 /// One minute, in seconds.
 pub const MINUTE: u64 = 60;

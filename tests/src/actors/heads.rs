@@ -3,8 +3,10 @@
 use super::plan::{AfterResponse, Plan};
 use super::record::ServiceId;
 use crate::case::Kind;
+use crate::rules::host_name;
 use crate::run::Credentials;
 use core::fmt::{Arguments, Write as _};
+use data_encoding::BASE64;
 
 /// The protocol name that actors use in the `Upgrade` header.
 pub(super) const PROTOCOL: &str = "pico-sim-talk";
@@ -20,7 +22,10 @@ impl Plan {
         if self.by_header {
             put(&mut head, format_args!("Host: any.test\r\nx-pico-endpoint: {endpoint}\r\n"));
         } else {
-            put(&mut head, format_args!("Host: {endpoint}.pico.test\r\n"));
+            put(
+                &mut head,
+                format_args!("Host: {}\r\n", host_name(endpoint, self.visitor.uses_domain)),
+            );
         }
         if self.request.chunked {
             head += "Transfer-Encoding: chunked\r\n";
@@ -40,12 +45,19 @@ impl Plan {
         } else {
             "Connection: keep-alive, x-hop\r\n"
         };
-        if let Some(token) = self.token(credentials) {
+        if let Some(value) = self.authorization(credentials) {
             let field = if self.own_id { "X-Pico-Authorization" } else { "Authorization" };
-            put(&mut head, format_args!("{field}: Bearer {token}\r\n"));
+            put(&mut head, format_args!("{field}: {value}\r\n"));
         }
         put(&mut head, format_args!("X-Check: {id}\r\n{HOP}\r\n"));
         head
+    }
+
+    /// Returns the value of the header with the client's password or token, if it presents either.
+    pub fn authorization(&self, credentials: &Credentials) -> Option<String> {
+        let login =
+            self.visitor.login.map(|login| format!("Basic {}", BASE64.encode(login.as_bytes())));
+        login.or_else(|| Some(format!("Bearer {}", self.token(credentials)?)))
     }
 
     /// Returns the bearer token that the client presents, if any.

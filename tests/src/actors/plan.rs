@@ -4,6 +4,7 @@ use super::pace::Pace;
 use crate::case::{Kind, Load};
 use crate::choices::keyed;
 use crate::draw::Draw as _;
+use crate::rules::Visitor;
 use core::time::Duration;
 use pico_core::{Dice, Seed};
 use std::collections::BTreeSet;
@@ -24,6 +25,8 @@ pub struct Plan {
     pub endpoint: usize,
     /// Whether the `x-pico-endpoint` header selects the endpoint instead of `Host`.
     pub by_header: bool,
+    /// What the request presents to the endpoint rules.
+    pub visitor: Visitor,
     /// Whether the client sends its own `X-Request-Id`.
     pub own_id: bool,
     /// The special behaviors of this request. Empty for a plain request.
@@ -180,6 +183,7 @@ impl Plan {
             id,
             endpoint: seed.fork("endpoint").roll().index(endpoints),
             by_header: dice.chance(1, 3),
+            visitor: Visitor::default(),
             own_id: dice.chance(1, 4),
             kinds: BTreeSet::new(),
             method,

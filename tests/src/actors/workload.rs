@@ -2,6 +2,7 @@
 
 use super::plan::Plan;
 use crate::case::Load;
+use crate::rules::Visitor;
 use crate::run::Credentials;
 use core::cell::RefCell;
 use core::net::SocketAddr;
@@ -20,6 +21,8 @@ pub struct Workload {
     pub endpoints: Arc<[String]>,
     /// The number and rate of requests, and the special behaviors that they may have.
     pub load: Arc<Load>,
+    /// Whether the nodes have endpoint rules, so that some requests use custom domains and passwords.
+    pub has_rules: bool,
     /// Cache of plans. Client, service and most invariant checkers need each plan, and generating
     /// one is expensive.
     plans: Rc<RefCell<BTreeMap<u64, Rc<Plan>>>>,
@@ -28,13 +31,29 @@ pub struct Workload {
 impl Workload {
     /// Creates a workload of `load` for `endpoints`, which must not be empty.
     pub fn new(seed: Seed, endpoints: Vec<String>, load: Load) -> Self {
-        Self { seed, endpoints: endpoints.into(), load: Arc::new(load), plans: Rc::default() }
+        Self {
+            seed,
+            endpoints: endpoints.into(),
+            load: Arc::new(load),
+            has_rules: false,
+            plans: Rc::default(),
+        }
     }
 
     /// Returns the plan for request `id`.
     pub fn plan(&self, id: u64) -> Rc<Plan> {
-        let draw = || Rc::new(Plan::of(&self.seed, id, &self.load, self.endpoints.len()));
+        let draw = || {
+            let plan = Plan::of(&self.seed, id, &self.load, self.endpoints.len());
+            let visitor = self.visitor(id);
+            let uses_domain = visitor.uses_domain && !plan.by_header;
+            Rc::new(Plan { visitor: Visitor { uses_domain, ..visitor }, ..plan })
+        };
         Rc::clone(self.plans.borrow_mut().entry(id).or_insert_with(draw))
+    }
+
+    /// Returns what request or connection `id` presents to the endpoint rules.
+    pub fn visitor(&self, id: u64) -> Visitor {
+        if self.has_rules { Visitor::of(&self.seed, id) } else { Visitor::default() }
     }
 
     /// Returns the name of the endpoint that `plan` targets.

@@ -134,8 +134,11 @@ impl Case {
         if let Some((name, span)) = spans.iter().chain(&more).find(|(_, span)| *span > SPAN_MAX) {
             return Err(format!("{name} must be at most {SPAN_MAX}, not {span}"));
         }
-        if shape.tcp && !shape.token_lifetime.0.is_zero() {
-            return Err("shape.tcp cannot be combined with shape.token-lifetime".into());
+        if shape.quota_limits().count() < shape.quotas.len() {
+            return Err("shape.quotas has an unknown key; spec/access.md lists the keys".into());
+        }
+        if shape.acme && shape.nodes > 1 && !shape.keys {
+            return Err("shape.acme requires shape.keys in a cluster".into());
         }
         if self.heal < self.warm_up {
             return Err("heal must not be earlier than warm-up".into());

@@ -4,6 +4,7 @@
 //! a seed, case files store one as YAML, and `shrink` finds a smaller case that violates the same
 //! invariant.
 
+mod access;
 mod fault;
 mod file;
 mod link;
@@ -12,6 +13,7 @@ mod shape;
 mod span;
 mod swarm;
 
+pub use access::TcpWay;
 pub use fault::{Answer, DiskFault, Fault, Intrusion, Traffic, Way};
 pub use file::CaseError;
 pub use link::{Chance, Link};

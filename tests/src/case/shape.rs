@@ -1,8 +1,9 @@
 //! The topology of a simulation: its hosts, their names and their configuration.
 
-use super::Span;
+use super::{Span, TcpWay};
 use core::net::{IpAddr, Ipv4Addr};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The hosts of a simulation and their configuration. Hosts are named by role and index: `node-0`,
 /// `agent-2`, `service-2`, `client-1`, `balancer`.
@@ -51,6 +52,18 @@ pub struct Shape {
     pub clock_skew: Span,
     /// Whether the endpoints carry TCP. Each request of the load is then a connection.
     pub tcp: bool,
+    /// The ways in that TCP clients choose from. Without any, they use CONNECT.
+    pub tcp_ways: BTreeSet<TcpWay>,
+    /// Whether TCP clients act as trusted proxies, and send a PROXY protocol header to the fixed
+    /// ports. Without TLS, ACME and a load balancer, they also send it to the proxy port.
+    pub proxy_protocol: bool,
+    /// The interval at which the nodes get a new version of their generated endpoint rules, from the
+    /// end of the warm-up until `heal`. With 0, there are no rules.
+    pub rules_every: Span,
+    /// The quotas and rate limits of each node, by their configuration keys.
+    pub quotas: BTreeMap<String, u32>,
+    /// Whether the nodes order certificates from the host `ca`. A cluster then needs `keys`.
+    pub acme: bool,
     /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
     /// receive new tokens before the old ones expire.
     pub token_lifetime: Span,
@@ -125,6 +138,11 @@ impl Default for Shape {
             disk: false,
             clock_skew: Span::default(),
             tcp: false,
+            tcp_ways: BTreeSet::new(),
+            proxy_protocol: false,
+            rules_every: Span::default(),
+            quotas: BTreeMap::new(),
+            acme: false,
             token_lifetime: Span::default(),
             balancer: false,
             operator: false,
@@ -160,12 +178,21 @@ pub enum Role {
     Balancer,
     /// An operator that queries the nodes' admin ports.
     Operator,
+    /// The CA that issues automatic certificates.
+    Ca,
 }
 
 impl Role {
     /// All host roles.
-    pub const ALL: [Self; 6] =
-        [Self::Node, Self::Agent, Self::Service, Self::Client, Self::Balancer, Self::Operator];
+    pub const ALL: [Self; 7] = [
+        Self::Node,
+        Self::Agent,
+        Self::Service,
+        Self::Client,
+        Self::Balancer,
+        Self::Operator,
+        Self::Ca,
+    ];
 
     /// Returns the name of the role, which is the prefix of its host names.
     pub const fn name(self) -> &'static str {
@@ -176,6 +203,7 @@ impl Role {
             Self::Client => "client",
             Self::Balancer => "balancer",
             Self::Operator => "operator",
+            Self::Ca => "ca",
         }
     }
 
@@ -188,6 +216,7 @@ impl Role {
             Self::Client => 4,
             Self::Balancer => 5,
             Self::Operator => 6,
+            Self::Ca => 7,
         }
     }
 }
@@ -203,7 +232,12 @@ impl Shape {
     pub fn count(&self, role: Role) -> usize {
         match role {
             Role::Node => self.nodes,
-            Role::Agent | Role::Service | Role::Client | Role::Balancer | Role::Operator
+            Role::Agent
+            | Role::Service
+            | Role::Client
+            | Role::Balancer
+            | Role::Operator
+            | Role::Ca
                 if self.gossip_only =>
             {
                 0
@@ -212,6 +246,7 @@ impl Shape {
             Role::Client => self.clients,
             Role::Balancer => usize::from(self.balancer),
             Role::Operator => usize::from(self.operator),
+            Role::Ca => usize::from(self.acme),
         }
     }
 
@@ -258,7 +293,7 @@ impl Member {
     /// Returns the host name, such as `node-0` or `balancer`.
     pub fn name(self) -> String {
         match self.role {
-            Role::Balancer | Role::Operator => self.role.name().to_owned(),
+            Role::Balancer | Role::Operator | Role::Ca => self.role.name().to_owned(),
             Role::Node | Role::Agent | Role::Service | Role::Client => {
                 format!("{}-{}", self.role.name(), self.at)
             }

@@ -76,13 +76,15 @@ impl Checker {
             || record.tried.iter().any(|conn| run.world.net().was_hit(machine, *conn));
         let late = record.id >= run.case.load.requests;
         let excused = self.excused.contains(&record.id);
-        let disrupted =
-            (!run.is_fault_free() || run.has_short_warm_up()) && (!late || !reachable(run, &plan));
+        let disrupted = (!run.is_fault_free() || run.has_short_warm_up())
+            && (!late || !reachable(run, plan.endpoint));
         let may_fail = disrupted || excused;
         let permitted = match &record.outcome {
             Outcome::Complete { .. } => true,
             Outcome::Error { status: 503, code } if code == crate::actors::SICK => disrupted,
-            Outcome::Error { status, code } => is_defined_error(*status, code) && may_fail,
+            Outcome::Error { status, code } => {
+                is_defined_error(*status, code) && (may_fail || run.may_refuse(&run.visit(record)))
+            }
             // The response may have started at the node even if the client received no headers.
             Outcome::Broken { begun, .. } => {
                 disrupted
@@ -91,7 +93,9 @@ impl Checker {
                             || super::reached_service(run, record.id)
                             || record.behind.is_some()))
             }
-            Outcome::Unreachable => !run.is_fault_free() && (!late || !reachable(run, &plan)),
+            Outcome::Unreachable => {
+                !run.is_fault_free() && (!late || !reachable(run, plan.endpoint))
+            }
             // A client can time out without any response: the load balancer has no timeouts of its
             // own, and a machine without power sends nothing.
             Outcome::Silence => {
@@ -118,16 +122,16 @@ fn fails(plan: &Plan) -> bool {
     plan.is_failed() || plan.is_half_closed() || plan.is(Kind::Unauthorized)
 }
 
-/// Returns whether a node, an agent and a service for the request are running and the network has
+/// Returns whether a node, an agent and a service for the endpoint are running and the network has
 /// no packet loss.
-fn reachable(run: &Run, plan: &Plan) -> bool {
+pub(super) fn reachable(run: &Run, endpoint: usize) -> bool {
     let any = |role| run.instances.alive().any(|instance| instance.member.role == role);
     let front = !run.case.shape.balancer || any(Role::Balancer);
     let endpoints = run.case.shape.endpoints;
     let serves = |instance: &Instance| {
         let service = crate::case::Member { role: Role::Service, at: instance.member.at };
         instance.member.role == Role::Agent
-            && instance.member.at % endpoints == plan.endpoint
+            && instance.member.at % endpoints == endpoint
             && run.instances.current(service).is_some()
     };
     let surely = run.case.link.loss == Chance::NEVER;

@@ -35,6 +35,10 @@ impl InvariantChecker for Checker {
         if run.case.shape.token_lifetime.0.is_zero() {
             return Ok(());
         }
+        // With endpoint rules, invariant 25 decides which requests need a token.
+        if run.case.shape.has_rules() {
+            return self.check_revocations(run);
+        }
         for (machine, service) in super::services(run) {
             for arrival in self.arrivals.of(machine, service.arrivals()) {
                 if run.work.plan(arrival.id).is(Kind::Unauthorized) {

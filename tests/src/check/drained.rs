@@ -63,7 +63,9 @@ fn lost(run: &Run, record: &Record) -> bool {
         // An idle connection may be closed at any time. A client that reuses it at that moment is
         // expected to retry on another connection.
         Outcome::Broken { begun: false, reused } => served && !reused,
-        Outcome::Error { .. } | Outcome::Unreachable => served,
+        Outcome::Error { .. } | Outcome::Unreachable => {
+            served && !run.may_refuse(&run.visit(record))
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod answered;
 mod authorized;
 mod bounded;
 mod bytes;
+mod certified;
 mod cluster_queries;
 mod conserved;
 mod counted;
@@ -15,6 +16,7 @@ pub mod gossipers;
 mod handshakes;
 mod history;
 mod isolated;
+mod limited;
 mod once;
 mod placed;
 pub mod prefix;
@@ -24,6 +26,7 @@ mod rest;
 mod retried;
 mod returned;
 mod revoked;
+mod ruled;
 mod streams;
 mod told;
 pub(crate) mod truth;
@@ -155,6 +158,9 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<told::Checker>::default(),
         Box::<handshakes::Checker>::default(),
         Box::<authorized::Checker>::default(),
+        Box::<ruled::Checker>::default(),
+        Box::<limited::Checker>::default(),
+        Box::<certified::Checker>::default(),
         Box::<retried::Checker>::default(),
         Box::<revoked::Checker>::default(),
         Box::<replicated::Checker>::default(),

@@ -82,9 +82,11 @@ fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
             let (calls, holds) =
                 (run.world.host::<Agent>(machine).calls(), run.world.connections(machine));
             let what = format!("{calls} calls and {holds} connections are open");
-            (calls > 0 || holds > run.case.shape.tunnels).then_some((machine, what))
+            // Allow one connection for a health check that is in progress.
+            let most = run.case.shape.tunnels + usize::from(run.case.shape.health_checks);
+            (calls > 0 || holds > most).then_some((machine, what))
         }
-        Role::Service | Role::Client | Role::Balancer | Role::Operator => None,
+        Role::Service | Role::Client | Role::Balancer | Role::Operator | Role::Ca => None,
     }
 }
 

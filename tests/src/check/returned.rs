@@ -48,6 +48,10 @@ impl InvariantChecker for Checker {
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         self.record_exits(run);
         self.process_events(run);
+        // A quota can keep agents out.
+        if run.case.shape.limits_tunnels() {
+            return Ok(());
+        }
         self.check_tunnel_counts(run)?;
         if !only_node_exits(run) {
             return Ok(());

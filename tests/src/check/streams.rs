@@ -1,5 +1,6 @@
 //! Invariant 20: a TCP connection delivers its bytes complete and in order, or is reset.
 
+use super::answered::reachable;
 use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::tcp::{TcpOutcome, TcpRecord};
 use crate::case::Role;
@@ -26,27 +27,26 @@ impl InvariantChecker for Checker {
         }
         let (plans, mut arrived) = (run.tcp_plans(), BTreeSet::new());
         for (member, peer) in run.tcp_peers(Role::Client).chain(run.tcp_peers(Role::Service)) {
-            for TcpRecord { id, outcome } in peer.records() {
+            for record @ TcpRecord { id, outcome, .. } in peer.records() {
                 let plan = plans.of(*id);
                 let is_service = member.role == Role::Service;
-                let may_fail = !run.is_fault_free()
-                    || run.has_short_warm_up()
+                let has_healed = *id >= run.case.load.requests && reachable(run, plan.endpoint);
+                let may_fail = (!run.is_fault_free() || run.has_short_warm_up()) && !has_healed
                     || plan.client.resets
-                    || plan.service.resets;
+                    || plan.service.resets
+                    || *outcome == TcpOutcome::Refused && run.may_refuse(&run.tcp_visit(record));
                 let what = match outcome {
                     TcpOutcome::Wrong(what) => what,
                     _ if is_service && member.at % run.case.shape.endpoints != plan.endpoint => {
                         "reached a service of another endpoint"
                     }
                     _ if is_service && !arrived.insert(*id) => "reached two services",
-                    TcpOutcome::Refused if !may_fail => {
-                        "was refused although no fault was injected"
-                    }
-                    TcpOutcome::Broken if !may_fail => "was reset although no fault was injected",
+                    TcpOutcome::Refused if !may_fail => "was refused although no fault was active",
+                    TcpOutcome::Broken if !may_fail => "was reset although no fault was active",
                     TcpOutcome::Complete | TcpOutcome::Refused | TcpOutcome::Broken => continue,
                 };
                 let detail = format!("TCP connection {id} at {}: {what}", member.name());
-                return Err(self.violation(run, detail).seen(format_args!("{plan:?}")));
+                return Err(self.violation(run, detail).seen(format_args!("{record:?}, {plan:?}")));
             }
         }
         Ok(())

@@ -30,6 +30,8 @@ pub fn plan(plan: &Plan, endpoint: &str) -> Vec<String> {
         (plan.reads != Pace::STEADY, "reads with pauses"),
         (plan.follow > 0, "pipelines more requests after it"),
         (plan.is(Kind::Unauthorized), "has no valid token"),
+        (plan.visitor.uses_domain, "uses a custom domain"),
+        (plan.visitor.login.is_some(), "presents a password"),
         (plan.is_half_closed(), "sends FIN and waits for the response"),
         (
             plan.after_response == AfterResponse::Announce,

@@ -188,7 +188,7 @@ impl RequestPath {
                 self.tunnels.extend([(far, "the other node's link"), (on, "its link")]);
                 self.links.insert(far);
             }
-            Role::Service | Role::Client | Role::Balancer | Role::Operator => return,
+            Role::Service | Role::Client | Role::Balancer | Role::Operator | Role::Ca => return,
         }
         self.machines.extend([by, on.0, far.0]);
         let by = name(run, by);

@@ -193,7 +193,8 @@ fn concerned(run: &Run, violation: &Violation) -> Option<u64> {
             | crate::case::Role::Agent
             | crate::case::Role::Service
             | crate::case::Role::Balancer
-            | crate::case::Role::Operator => &[],
+            | crate::case::Role::Operator
+            | crate::case::Role::Ca => &[],
         };
         strays.iter().find(|stray| stray.at == violation.at).and_then(|stray| stray.behind)
     })

@@ -201,7 +201,7 @@ impl RequestPath {
                     self.machines.insert(node);
                 }
             }
-            Role::Agent | Role::Service | Role::Client | Role::Operator => {}
+            Role::Agent | Role::Service | Role::Client | Role::Operator | Role::Ca => {}
         }
     }
 

@@ -151,9 +151,10 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         if self.sockets.backlog.is_empty() || !self.sockets.rng.chance(chance, of) {
             return None;
         }
-        while let Some(Incoming { socket, peer, port, cause }) = self.sockets.incoming() {
+        while let Some(Incoming { socket, peer, port, index, cause }) = self.sockets.incoming() {
             let conn = self.sockets.ids.issue();
-            let mut held = Conn::new(self.sockets.wires.accept(port, peer), Line::Open(socket));
+            let channel = self.sockets.wires.accept_at(index.unwrap_or(usize::MAX), port, peer);
+            let mut held = Conn::new(channel, Line::Open(socket));
             let known = held.channel.is_known();
             held.readiness.read_blocked = true;
             self.sockets.handshakes.track(self.now, conn, &held.channel);

@@ -211,6 +211,20 @@ impl World {
     /// Opens a listener at `addr`. Each connection is accepted by one of the state machines in
     /// `machines`, which must all belong to the same process.
     pub fn listen(&mut self, addr: SocketAddr, port: Port, machines: Vec<MachineId>) {
+        self.open_listener(addr, (port, None), machines);
+    }
+
+    /// Opens the fixed port with this index, which selects its prefaces.
+    pub fn listen_at(&mut self, index: usize, addr: SocketAddr, machines: Vec<MachineId>) {
+        self.open_listener(addr, (Port::Proxy, Some(index)), machines);
+    }
+
+    fn open_listener(
+        &mut self,
+        addr: SocketAddr,
+        port: (Port, Option<usize>),
+        machines: Vec<MachineId>,
+    ) {
         let process = machines
             .first()
             .map(|id| self.machines[id.0].process)
@@ -230,6 +244,11 @@ impl World {
         self.machines[machine.0]
             .driver
             .update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
+    }
+
+    /// Changes the transport configuration of a state machine's driver.
+    pub fn update_wires(&mut self, machine: MachineId, mut change: impl FnMut(Wires) -> Wires) {
+        self.machines[machine.0].driver.update_wires(&mut change);
     }
 
     /// Enables TLS in a state machine's driver. The function `change` must add TLS to the driver's

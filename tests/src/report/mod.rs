@@ -28,8 +28,15 @@ struct Lanes {
 
 impl Lanes {
     fn of(run: &Run) -> Self {
-        let order =
-            [Role::Operator, Role::Client, Role::Balancer, Role::Node, Role::Agent, Role::Service];
+        let order = [
+            Role::Ca,
+            Role::Operator,
+            Role::Client,
+            Role::Balancer,
+            Role::Node,
+            Role::Agent,
+            Role::Service,
+        ];
         let mut lanes = Self { names: Vec::new(), of: BTreeMap::new() };
         let hosts = run.case.shape.hosts();
         // Place each service next to its agent.

@@ -54,7 +54,9 @@ impl Run {
             self.world.process(*member);
         }
         // Start nodes first, and services before their agents.
-        for role in [Role::Node, Role::Balancer, Role::Service, Role::Agent, Role::Operator] {
+        for role in
+            [Role::Ca, Role::Node, Role::Balancer, Role::Service, Role::Agent, Role::Operator]
+        {
             for member in hosts.iter().filter(|host| host.role == role) {
                 self.boot(*member, StartAs::Own);
             }
@@ -80,6 +82,7 @@ impl Run {
             Role::Service => vec![self.add_service(member, process, &name, number)],
             Role::Balancer => vec![self.add_balancer(member, process, &name)],
             Role::Operator => vec![self.add_operator(member, process, &name)],
+            Role::Ca => vec![self.add_ca(process, &name)],
             Role::Client => return,
         };
         let name = if member.role == Role::Node { self.node_name(&name) } else { name };

@@ -49,7 +49,12 @@ impl Instance {
     pub fn workers(&self) -> &[MachineId] {
         match self.member.role {
             Role::Node => self.machines.get(1..).unwrap_or_default(),
-            Role::Agent | Role::Service | Role::Client | Role::Balancer | Role::Operator => &[],
+            Role::Agent
+            | Role::Service
+            | Role::Client
+            | Role::Balancer
+            | Role::Operator
+            | Role::Ca => &[],
         }
     }
 }

@@ -10,6 +10,8 @@
 //!
 //! The invariant checkers run throughout, and the first violation ends the run.
 
+mod access;
+mod acme;
 mod boot;
 mod churn;
 mod disks;
@@ -70,6 +72,10 @@ pub struct Run {
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
     /// The state machines of TCP clients and services, which run beside the HTTP ones.
     tcp_machines: Vec<(Member, MachineId)>,
+    /// The versions of the endpoint rules that each node has had.
+    rule_periods: Vec<access::RulePeriod>,
+    /// The driver of the ACME client of each control plane.
+    acme_drivers: BTreeMap<MachineId, MachineId>,
     /// When the agents' tokens are next renewed.
     tokens_due: Instant,
     /// The issue time (`iat`) of each agent's latest token.
@@ -119,7 +125,8 @@ impl Run {
         if case.shape.tcp {
             (http.requests, http.late) = (0, 0);
         }
-        let work = Workload::new(seed.fork("work"), endpoints, http);
+        let mut work = Workload::new(seed.fork("work"), endpoints, http);
+        work.has_rules = case.shape.has_rules();
         let mut run = Self {
             world: World::new(&case, trace),
             instances: Instances::default(),
@@ -129,6 +136,8 @@ impl Run {
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),
+            rule_periods: Vec::new(),
+            acme_drivers: BTreeMap::new(),
             tokens_due: Instant::ZERO,
             issued: BTreeMap::new(),
             revocations: Vec::new(),
@@ -211,6 +220,7 @@ impl Run {
         } else {
             self.advance(REST);
         }
+        self.await_certificates();
         // A process detects undeliverable data only when TCP retransmission times out, so wait for
         // it.
         let latest = self.world.now() + RETRANSMIT_MAX;

@@ -43,7 +43,8 @@ impl Run {
             drain_delay: shape.drain_delay.0,
             grace_period: shape.grace_period.0,
             write: Some(pico_shell::admin::write),
-            ..Settings::default()
+            redirect: shape.acme.then_some(PORTS[0].1),
+            ..self.access_settings(member)
         });
         let workers = shape.workers;
         let place = Place { process, address: Address::Node };
@@ -58,7 +59,7 @@ impl Run {
             options: Arc::default(),
             membership: among,
             storage,
-            acme: false,
+            acme: shape.acme && !foreign,
             certificate_files: Arc::default(),
             history: shape.history.then(super::history::options),
             endpoint_metrics: usize::MAX,
@@ -90,6 +91,12 @@ impl Run {
             for machine in &machines {
                 self.world.set_cluster_keys(*machine, &self.keys(foreign), cluster(foreign));
             }
+        }
+        if !foreign {
+            self.start_access((member, process), name, &settings, &machines);
+        }
+        if assembly.acme {
+            self.start_acme((member, process), name, &machines);
         }
         self.install_certificates(member, &machines[1..]);
         if assembly.history.is_some() {

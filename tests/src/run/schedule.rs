@@ -69,8 +69,8 @@ enum ProcessAction {
 }
 
 impl Schedule {
-    /// Builds the schedule from the faults of `case`. Clients and operators are not part of the
-    /// deployment, so faults on a group of hosts skip them.
+    /// Builds the schedule from the faults of `case`. Clients, operators and the CA are not part of
+    /// the deployment, so faults on a group of hosts skip them.
     pub(super) fn of(case: &Case) -> Self {
         let mut schedule = Self::default();
         let hosts = case.shape.hosts();
@@ -146,7 +146,7 @@ impl Schedule {
                 | Fault::Blackhole { .. }
                 | Fault::Names { .. } => continue,
             };
-            let outside = [Role::Client, Role::Operator];
+            let outside = [Role::Client, Role::Operator, Role::Ca];
             let meant = hosts.iter().copied().filter(|host| !outside.contains(&host.role));
             for (nth, member) in meant.filter(|host| case.shape.selects(who, *host)).enumerate() {
                 let from = at(fault.last_at(nth + 1).unwrap_or_default());
@@ -182,6 +182,7 @@ impl Run {
             self.churn();
             self.renew_tokens();
             self.replace_revoked_tokens();
+            self.reload_rules();
             self.intrude();
             self.reap();
             self.receive_webhooks();
@@ -357,7 +358,7 @@ impl Run {
             }
             Role::Node => self.world.send(machine, Message::Node(ToNode::Drain)),
             Role::Agent => self.world.send(machine, agent::Message::Drain),
-            Role::Service | Role::Balancer | Role::Client | Role::Operator => {
+            Role::Service | Role::Balancer | Role::Client | Role::Operator | Role::Ca => {
                 return self.execute(member, ProcessAction::Crash { back, renamed: false });
             }
         }

@@ -2,13 +2,18 @@
 
 use super::Run;
 use super::boot::PORTS;
-use crate::actors::tcp::{Plans, TcpPeer};
-use crate::case::{Member, Role};
-use crate::kernel::{Place, ProcessId};
-use core::net::SocketAddr;
+use crate::actors::ActorClock;
+use crate::actors::tcp::{Opening, Plans, TcpOutcome, TcpPeer, TcpRecord, opening};
+use crate::case::{Kind, Member, Role, TcpWay};
+use crate::draw::Draw as _;
+use crate::kernel::{MachineId, Place, ProcessId};
+use crate::rules::{Visit, Visitor, host_name, proxied_address};
+use core::net::{IpAddr, SocketAddr};
 use pico_core::Seed;
-use pico_core::host::{Address, Port};
+use pico_core::host::{Address, Port, Wire};
 use pico_core::id::WorkerId;
+use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
+use pico_core::routing::EndpointId;
 
 impl Run {
     /// Returns the plans of the TCP connections.
@@ -23,30 +28,133 @@ impl Run {
         machines.map(|(member, machine)| (*member, self.world.host::<TcpPeer>(*machine)))
     }
 
+    /// Describes a client's finished connection as a visit.
+    pub fn tcp_visit(&self, record: &TcpRecord) -> Visit {
+        let (id, way) = (record.id, self.tcp_way(record.id));
+        let has_token = !way.is_direct() && !self.work.plan(id).is(Kind::Unauthorized);
+        let visitor = self.tcp_visitor(id);
+        let address = if self.sends_proxy_header(way) {
+            proxied_address(id)
+        } else if self.tcp_front(way) == Role::Balancer {
+            Member { role: Role::Balancer, at: 0 }.ip()
+        } else {
+            self.client_of(id).ip()
+        };
+        Visit {
+            id,
+            endpoint: self.tcp_plans().of(id).endpoint,
+            address,
+            front: record.to,
+            way: Some(way),
+            method: "CONNECT",
+            visitor,
+            passes_port: has_token && visitor.login.is_none() || !self.requires_tokens(),
+            began: record.began,
+            decided: record.decided,
+            refusal: record.status.filter(|_| record.outcome == TcpOutcome::Refused),
+        }
+    }
+
     pub(super) fn add_tcp_service(&mut self, member: Member, process: ProcessId) {
-        let service = TcpPeer::service(self.tcp_plans());
-        let machine = self.world.add_machine(place(process), &name(member), |_, _| service);
+        let (plans, started) = (self.tcp_plans(), self.world.now());
+        let make = |_: &Seed, now| TcpPeer::service(plans, ActorClock::new(now, started));
+        let machine = self.world.add_machine(place(process), &name(member), make);
         self.world.listen(SocketAddr::new(member.ip(), TCP_SERVICE), Port::Proxy, vec![machine]);
         self.tcp_machines.push((member, machine));
     }
 
     pub(super) fn add_tcp_client(&mut self, member: Member, process: ProcessId, late: bool) {
-        let (shape, load) = (&self.case.shape, &self.case.load);
-        let front = if shape.balancer { Role::Balancer } else { Role::Node };
-        // A late client must succeed at its only attempt, so it avoids hosts that are gone.
-        let is_usable = |host: &Member| !late || self.instances.current(*host).is_some();
-        let hosts: Vec<_> = shape.hosts().into_iter().filter(|host| host.role == front).collect();
-        let usable = hosts.iter().copied().filter(is_usable).collect::<Vec<_>>();
-        let hosts = if usable.is_empty() { hosts } else { usable };
-        let addresses = hosts.iter().map(|host| SocketAddr::new(host.ip(), PORTS[0].1)).collect();
-        let (plans, proxy) = (self.tcp_plans(), (addresses, self.wire()));
-        let ids = load.share(member.at, shape.clients, late);
+        let (load, started) = (&self.case.load, self.world.now());
+        let ids = load.share(member.at, self.case.shape.clients, late);
+        let openings = ids.map(|id| self.tcp_opening(id, late)).collect();
+        let plans = self.tcp_plans();
         let machine = self.world.add_machine(place(process), &name(member), |_, now| {
-            TcpPeer::client(plans, proxy, ids, (now, load.every.0))
+            TcpPeer::client(plans, ActorClock::new(now, started), openings, load.every.0)
         });
         self.enable_tls_client(machine);
         self.tcp_machines.push((member, machine));
     }
+
+    /// Opens a node's fixed port for each endpoint, if clients use them. Returns the endpoint of
+    /// each port, and whether the port requires the PROXY protocol.
+    pub(super) fn open_fixed_ports(
+        &mut self,
+        node: Member,
+        workers: &[MachineId],
+    ) -> Vec<(EndpointId, bool)> {
+        let (shape, mut ports) = (&self.case.shape, Vec::new());
+        for name in
+            self.work.endpoints.iter().filter(|_| shape.tcp_ways.contains(&TcpWay::FixedPort))
+        {
+            self.world.listen_at(ports.len(), fixed_port(node.ip(), ports.len()), workers.to_vec());
+            ports.push((name.parse().expect("the generated name is valid"), shape.proxy_protocol));
+        }
+        ports
+    }
+
+    /// Decides where a client connects to, and what it sends first.
+    fn tcp_opening(&self, id: u64, late: bool) -> Opening {
+        let (way, index) = (self.tcp_way(id), self.tcp_plans().of(id).endpoint);
+        // A late client must succeed at its only attempt, so it avoids hosts that are gone.
+        let is_usable = |host: &Member| !late || self.instances.current(*host).is_some();
+        let mut hosts = self.case.shape.hosts();
+        hosts.retain(|host| host.role == self.tcp_front(way));
+        if hosts.iter().any(is_usable) {
+            hosts.retain(is_usable);
+        }
+        let ip = hosts[usize::try_from(id).expect("the ID is small") % hosts.len()].ip();
+        let to =
+            if way == TcpWay::FixedPort { fixed_port(ip, index) } else { (ip, PORTS[0].1).into() };
+
+        let mut bytes = Vec::new();
+        if self.sends_proxy_header(way) {
+            let encode = if id.is_multiple_of(2) { encode_v1 } else { encode_v2 };
+            bytes = encode(SocketAddr::new(proxied_address(id), 50_000), to);
+        }
+        let endpoint = &self.work.endpoints[index];
+        let host = host_name(endpoint, self.tcp_visitor(id).uses_domain);
+        let credentials =
+            self.work.plan(id).authorization(&self.credentials(&self.client_of(id).name()));
+        bytes.extend(opening(way, endpoint, &host, credentials.as_deref()));
+        Opening {
+            id,
+            way,
+            to,
+            wire: if way.is_direct() { Wire::Plain } else { self.wire() },
+            bytes,
+        }
+    }
+
+    fn tcp_way(&self, id: u64) -> TcpWay {
+        let ways = &self.case.shape.tcp_ways;
+        let nth = Seed::from_u64(self.case.seed).fork_at("tcp-way", id).roll().index(ways.len());
+        ways.iter().nth(nth).copied().unwrap_or(TcpWay::Connect)
+    }
+
+    /// Returns what a connection presents to the rules, as far as its way in can carry it.
+    fn tcp_visitor(&self, id: u64) -> Visitor {
+        let (Visitor { uses_domain, login }, way) = (self.work.visitor(id), self.tcp_way(id));
+        let uses_domain = uses_domain && matches!(way, TcpWay::Connect | TcpWay::Passthrough);
+        Visitor { uses_domain, login: login.filter(|_| !way.is_direct()) }
+    }
+
+    /// Returns the role of the hosts that clients connect to. The load balancer has no fixed ports.
+    fn tcp_front(&self, way: TcpWay) -> Role {
+        if self.case.shape.balancer && way != TcpWay::FixedPort {
+            Role::Balancer
+        } else {
+            Role::Node
+        }
+    }
+
+    fn sends_proxy_header(&self, way: TcpWay) -> bool {
+        let shape = &self.case.shape;
+        shape.proxy_port_reads_header() || shape.proxy_protocol && way == TcpWay::FixedPort
+    }
+}
+
+fn fixed_port(ip: IpAddr, endpoint: usize) -> SocketAddr {
+    SocketAddr::new(ip, 9_000 + u16::try_from(endpoint).expect("there are few endpoints"))
 }
 
 const fn place(process: ProcessId) -> Place {

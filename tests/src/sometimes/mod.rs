@@ -161,6 +161,23 @@ points! {
         "an operator queried one node about another node and got a response";
     ToldNothing: "operator-told-that-a-node-is-silent",
         "an operator queried one node about an unreachable node and got an error in time";
+    CustomDomain: "custom-domain", "a request for a custom domain reached its service";
+    PasswordHashed: "password-hashed", "a request waited for a password hash and reached its service";
+    RuleDenied: "rule-denied", "a rule refused a request for its network, method, path or protocol";
+    RulesChanged: "rules-changed-under-a-request",
+        "the decision on a request changed with new rules while the request was in flight";
+    RateLimited: "rate-limited", "a request exceeded a rate limit";
+    ConnectionLimited: "connection-limited", "a client exceeded its quota of connections";
+    TunnelLimited: "tunnel-limited", "an agent exceeded a quota of tunnels";
+    Unhealthy: "service-unhealthy", "an agent's health check found a sick service";
+    ByConnect: "tcp-by-connect", "a TCP connection through CONNECT, with a token, ended cleanly";
+    ByWebsocket: "tcp-by-websocket", "a TCP connection through a WebSocket ended cleanly";
+    ByFixedPort: "tcp-by-fixed-port", "a TCP connection through a fixed port ended cleanly";
+    ByPassthrough: "tcp-by-passthrough", "a TCP connection through TLS passthrough ended cleanly";
+    ByProxyHeader: "tcp-by-proxy-protocol", "a TCP connection with a PROXY header ended cleanly";
+    WildcardCertified: "certified-by-dns", "the CA validated a wildcard at a node's DNS responder";
+    DomainCertified: "certified-by-http", "the CA validated a custom domain at a node's HTTP port";
+    ValidationFailed: "validation-failed", "the CA could not validate a name, and the nodes retried";
     RaceLost: "idle-connection-closed-under-a-request",
         "a request was sent on an idle connection just as the connection was closed";
 }

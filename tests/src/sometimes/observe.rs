@@ -1,13 +1,17 @@
 //! Detects coverage points in the records of a finished run.
 
 use super::{Point, Reached, cluster};
+use crate::actors::tcp::TcpOutcome;
 use crate::actors::{
     Answer as Told, Arrival, Balancer, Client, End, Operator, Outcome, Plan, Record, Service,
 };
+use crate::case::TcpWay;
 use crate::case::{Answer, Fault, Kind, Role};
 use crate::kernel::MachineId;
+use crate::rules::proxied_address;
 use crate::run::{Instance, Run};
 use core::time::Duration;
+use pico_core::event::Event;
 use pico_core::host::Fault as Failure;
 use pico_core::note::{Note, Why};
 use pico_core::{Instant, Reason};
@@ -56,10 +60,37 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
     }
     operators(run, reached);
     notes(run, reached);
+    tcp_connections(run, reached);
+    let is_unhealthy = |event: &Event| matches!(event, Event::ServiceUnhealthy { .. });
+    if run.world.host_events().iter().any(|(_, _, event)| is_unhealthy(event)) {
+        reached.add(Point::Unhealthy);
+    }
     cluster::observe(run, reached);
     balancers(run, reached);
     if run.world.net().counts().late > 0 {
         reached.add(Point::SentAgain);
+    }
+}
+
+/// Adds the coverage points for the ways in by which TCP connections ended cleanly.
+fn tcp_connections(run: &Run, reached: &mut Reached) {
+    let records = run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records());
+    for record in records.filter(|record| record.outcome == TcpOutcome::Complete) {
+        let visit = run.tcp_visit(record);
+        match visit.way {
+            Some(TcpWay::Connect)
+                if visit.passes_port && !run.case.shape.token_lifetime.0.is_zero() =>
+            {
+                reached.add(Point::ByConnect)
+            }
+            Some(TcpWay::Websocket) => reached.add(Point::ByWebsocket),
+            Some(TcpWay::FixedPort) => reached.add(Point::ByFixedPort),
+            Some(TcpWay::Passthrough) => reached.add(Point::ByPassthrough),
+            Some(TcpWay::Connect) | None => {}
+        }
+        if visit.address == proxied_address(visit.id) {
+            reached.add(Point::ByProxyHeader);
+        }
     }
 }
 

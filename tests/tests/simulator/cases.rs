@@ -28,7 +28,7 @@ fn swarm_generates_every_kind_of_fault() {
             drawn.insert(format!("{fault:?}").split(' ').next().unwrap_or_default().to_owned());
         }
     }
-    assert_eq!(drawn.len(), 22, "{drawn:?}");
+    assert_eq!(drawn.len(), 23, "{drawn:?}");
 }
 
 #[test]

@@ -1,37 +1,70 @@
 //! The clients and services of TCP endpoints.
 //!
-//! A client sends CONNECT. The service speaks first, with a greeting. The client sends the
-//! connection's ID, and both ends then follow the connection's [`Plan`] and verify every byte.
+//! A client sends the [`Opening`] of its way in. The service speaks first, with a greeting. The
+//! client sends the connection's ID, and both ends then follow the connection's [`Plan`] and verify
+//! every byte.
 
 mod plan;
+mod way;
 
 pub use plan::{Plan, Plans, Script};
+pub use way::opening;
 
-use core::net::SocketAddr;
+use super::ActorClock;
+use crate::case::TcpWay;
+use crate::rules::host_name;
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Input, Io, Raw, Wire};
 use pico_core::id::ConnId;
+use std::collections::BTreeMap;
+use way::{Framing, client_hello, split_hello};
 
 /// A client or a service of TCP endpoints.
 #[derive(Debug)]
 pub struct TcpPeer {
     io: Io<Self>,
     plans: Plans,
-    /// For a client, the addresses of the proxy port and its transport.
-    proxy: Option<(Vec<SocketAddr>, Wire)>,
-    /// The number of connections that a client has yet to finish.
-    unfinished: usize,
+    clock: ActorClock,
+    /// For a client, the openings of its connections by ID. A service has none.
+    openings: BTreeMap<u64, Opening>,
+
     records: Vec<TcpRecord>,
 }
 
-/// How a connection ended at one of its ends.
+/// How a client opens a connection.
+#[derive(Clone, Debug)]
+pub struct Opening {
+    /// The connection's ID.
+    pub id: u64,
+    /// The way in.
+    pub way: TcpWay,
+    /// The address to connect to.
+    pub to: SocketAddr,
+    /// The transport.
+    pub wire: Wire,
+    /// The first bytes to send.
+    pub bytes: Vec<u8>,
+}
+
+/// How a connection ended at one of its ends. All times are simulation time.
 #[derive(Clone, Debug)]
 pub struct TcpRecord {
     /// The connection's ID.
     pub id: u64,
     /// How it ended.
     pub outcome: TcpOutcome,
+    /// The address that a client connected to.
+    pub to: Option<IpAddr>,
+    /// The status of the node's HTTP response, if a client received one.
+    pub status: Option<u16>,
+    /// Whether the connection is known to have reached a service.
+    pub is_established: bool,
+    /// When the connection was opened.
+    pub began: Instant,
+    /// When the connection was established, or else when it ended.
+    pub decided: Instant,
 }
 
 /// The ways in which a connection can end.
@@ -39,7 +72,7 @@ pub struct TcpRecord {
 pub enum TcpOutcome {
     /// All bytes and a FIN arrived, and were sent.
     Complete,
-    /// The node refused the connection with an HTTP error, or could not be reached.
+    /// The node refused the connection, or could not be reached.
     Refused,
     /// The connection was reset or timed out.
     Broken,
@@ -53,6 +86,9 @@ pub struct Progress {
     id: Option<u64>,
     /// The bytes received before the planned ones, or `None` once those have begun.
     opening: Option<Vec<u8>>,
+    framing: Framing,
+    began: Instant,
+    established: Option<Instant>,
     received: usize,
     sent: usize,
     paused: bool,
@@ -72,23 +108,23 @@ pub enum Timer {
 
 impl TcpPeer {
     /// Creates a service.
-    pub fn service(plans: Plans) -> Self {
-        Self { io: Io::default(), plans, proxy: None, unfinished: 0, records: Vec::new() }
+    pub fn service(plans: Plans, clock: ActorClock) -> Self {
+        Self::client(plans, clock, Vec::new(), Duration::ZERO)
     }
 
-    /// Creates a client that opens the connections `ids`, one per `interval`.
+    /// Creates a client that opens one connection per `interval`.
     pub fn client(
         plans: Plans,
-        proxy: (Vec<SocketAddr>, Wire),
-        ids: impl Iterator<Item = u64>,
-        (now, interval): (Instant, Duration),
+        clock: ActorClock,
+        openings: Vec<Opening>,
+        interval: Duration,
     ) -> Self {
-        let mut client = Self { proxy: Some(proxy), ..Self::service(plans) };
-        for (nth, id) in (0..).zip(ids) {
-            client.io.timers.set(Timer::Open(id), now + interval * nth);
-            client.unfinished += 1;
+        let mut io = Io::<Self>::default();
+        for (nth, opening) in (0..).zip(&openings) {
+            io.timers.set(Timer::Open(opening.id), clock.local() + interval * nth);
         }
-        client
+        let openings = openings.into_iter().map(|opening| (opening.id, opening)).collect();
+        Self { io, plans, clock, openings, records: Vec::new() }
     }
 
     /// Returns the finished connections. A service records only those whose ID arrived.
@@ -97,76 +133,93 @@ impl TcpPeer {
     }
 
     /// Returns whether a client has finished all its connections.
-    pub const fn is_done(&self) -> bool {
-        self.unfinished == 0
+    pub fn is_done(&self) -> bool {
+        self.records.len() >= self.openings.len()
     }
 
     /// Returns the scripts of this end and of its peer.
     fn scripts(&self, id: u64) -> (Script, Script) {
         let Plan { client, service, .. } = self.plans.of(id);
-        if self.proxy.is_some() { (client, service) } else { (service, client) }
+        if self.openings.is_empty() { (service, client) } else { (client, service) }
+    }
+
+    /// Returns whether a client sends its ID without waiting for the greeting. A WebSocket must wait.
+    fn is_eager(&self, id: u64) -> bool {
+        self.plans.of(id).eager && self.openings[&id].way != TcpWay::Websocket
     }
 
     fn open(&mut self, id: u64) {
-        let Some((addresses, wire)) = &self.proxy else { return };
-        let plan = self.plans.of(id);
+        let Opening { way, to, wire, ref bytes, .. } = self.openings[&id];
         let mut socket = Raw::default();
-        let request = format!("CONNECT endpoint-{}:1 HTTP/1.1\r\n\r\n", plan.endpoint);
-        socket.outbox.put(request.as_bytes());
-        if plan.eager {
+        socket.outbox.put(bytes);
+        if self.is_eager(id) {
             socket.outbox.put(&id.to_be_bytes());
         }
-        let nth = usize::try_from(id).expect("the ID is small");
-        let (to, wire) = (addresses[nth % addresses.len()], *wire);
-        let progress = Progress { id: Some(id), opening: Some(Vec::new()), ..Progress::default() };
+        let (opening, framing, began) = (Some(Vec::new()), Framing::new(way), self.io.clock.now());
+        let progress = Progress { id: Some(id), opening, framing, began, ..Progress::default() };
         let conn = self.io.reserve(socket, progress);
         self.io.actions.push_back(Action::Dial { conn, to, wire });
-        self.io.timers.set(Timer::Expire(conn), self.io.clock.now() + LIFETIME_MAX);
+        self.io.timers.set(Timer::Expire(conn), began + LIFETIME_MAX);
     }
 
-    /// Consumes the opening. Returns the bytes that follow it, once it is complete.
-    fn read_opening(&mut self, conn: ConnId, bytes: &[u8]) -> Result<Vec<u8>, TcpOutcome> {
-        let held = self.io.conns.get_mut(conn).expect("the connection is open");
-        let Some(opening) = &mut held.own.opening else { return Ok(bytes.to_vec()) };
+    /// Consumes the greeting or the ID. Returns the bytes that follow, once the opening is complete.
+    fn read_opening(&mut self, conn: ConnId, bytes: Vec<u8>) -> Result<Vec<u8>, TcpOutcome> {
+        let progress = &mut self.io.conns.get_mut(conn).expect("the connection is open").own;
+        let Some(opening) = &mut progress.opening else { return Ok(bytes) };
         opening.extend(bytes);
-        let (id, rest) = if let Some(id) = held.own.id {
-            let Some(end) = opening.windows(4).position(|four| four == b"\r\n\r\n") else {
-                return Ok(Vec::new());
-            };
-            if !opening.starts_with(b"HTTP/1.1 200 ") {
-                return Err(TcpOutcome::Refused);
-            }
-            let rest = match &opening[end + 4..] {
+        let (id, rest) = if let Some(id) = progress.id {
+            match &opening[..] {
                 [] => return Ok(Vec::new()),
-                [GREETING, rest @ ..] => rest.to_vec(),
+                [GREETING, rest @ ..] => (id, rest.to_vec()),
+                // Without passthrough, the node itself responds to the `ClientHello`.
+                _ if progress.framing.way == Some(TcpWay::Passthrough) => {
+                    return Err(TcpOutcome::Refused);
+                }
                 _ => return Err(TcpOutcome::Wrong("the greeting is wrong".into())),
-            };
-            if !self.plans.of(id).eager {
-                held.machine.outbox.put(&id.to_be_bytes());
             }
-            (id, rest)
         } else {
-            let Some((id, rest)) = opening.split_first_chunk() else { return Ok(Vec::new()) };
-            (u64::from_be_bytes(*id), rest.to_vec())
+            let parts = split_hello(opening)
+                .and_then(|(hello, rest)| Some((hello, rest.split_first_chunk()?)));
+            let Some((hello, (id, rest))) = parts else { return Ok(Vec::new()) };
+            let id = u64::from_be_bytes(*id);
+            let endpoint = format!("endpoint-{}", self.plans.of(id).endpoint);
+            let is_intact = |is_custom| hello == client_hello(&host_name(&endpoint, is_custom));
+            if !(hello.is_empty() || is_intact(false) || is_intact(true)) {
+                progress.id = Some(id);
+                return Err(TcpOutcome::Wrong("the ClientHello was changed".into()));
+            }
+            (id, rest.to_vec())
         };
-        (held.own.id, held.own.opening, held.own.paused) = (Some(id), None, true);
-        let resume = self.io.clock.now() + self.scripts(id).0.pause;
-        self.io.timers.set(Timer::Resume(conn), resume);
+        let (now, sends_id) = (self.io.clock.now(), progress.id.is_some() && !self.is_eager(id));
+        let held = self.io.conns.get_mut(conn).expect("the connection is open");
+        if sends_id {
+            held.own.framing.send(&mut held.machine.outbox, &id.to_be_bytes());
+        }
+        (held.id, held.opening, held.established, held.paused) = (Some(id), None, Some(now), true);
+        self.io.timers.set(Timer::Resume(conn), now + self.scripts(id).0.pause);
         Ok(rest)
     }
 
     /// Verifies an event of the socket. Fails with the outcome if the connection is over.
     fn observe(&mut self, conn: ConnId, event: Event) -> Result<(), TcpOutcome> {
+        let progress = &mut self.io.conns.get_mut(conn).expect("the connection is open").own;
+        let framing = &mut progress.framing;
+        let is_direct = framing.way.is_some_and(TcpWay::is_direct);
         let (bytes, is_fin) = match event {
-            Event::Received(bytes) => (self.read_opening(conn, &bytes)?, false),
-            Event::Eof => (Vec::new(), true),
+            Event::Received(bytes) => framing.receive(&bytes)?,
             Event::Sent(_) => return Ok(()),
-            Event::Truncated | Event::Lost(_) => return Err(TcpOutcome::Broken),
+            Event::Eof if !framing.is_websocket() => (Vec::new(), true),
+
+            Event::Lost(_) if is_direct && progress.opening.is_some() => {
+                return Err(TcpOutcome::Refused);
+            }
+            Event::Eof | Event::Truncated | Event::Lost(_) => return Err(TcpOutcome::Broken),
         };
+        let bytes = self.read_opening(conn, bytes)?;
         let progress = &self.io.conns.get(conn).expect("the connection is open").own;
         let Some(id) = progress.id.filter(|_| progress.opening.is_none()) else {
-            let is_established = |opening: &Vec<u8>| opening.starts_with(b"HTTP/1.1 200 ");
-            return match (is_fin, progress.opening.as_ref().is_some_and(is_established)) {
+            let Framing { way, status, .. } = progress.framing;
+            return match (is_fin, status.is_some() || way == Some(TcpWay::FixedPort)) {
                 (true, true) => Err(TcpOutcome::Wrong("a FIN arrived before the greeting".into())),
                 (true, false) => Err(TcpOutcome::Refused),
                 (false, _) => Ok(()),
@@ -186,6 +239,9 @@ impl TcpPeer {
             return Err(TcpOutcome::Wrong(format!("a FIN after {received} bytes of {peer:?}")));
         }
         progress.got_fin |= is_fin;
+        if progress.framing.got_close && !(progress.got_fin && progress.framing.sent_eof) {
+            return Err(TcpOutcome::Broken);
+        }
         Ok(())
     }
 
@@ -202,11 +258,11 @@ impl TcpPeer {
         if held.sent < own.bytes {
             let end = own.bytes.min(held.sent + PIECE_MAX);
             let piece: Vec<_> = (held.sent..end).map(|offset| own.byte(offset)).collect();
-            held.machine.outbox.put(&piece);
+            held.own.framing.send(&mut held.machine.outbox, &piece);
             held.sent = end;
         } else if own.resets {
             self.end(conn, TcpOutcome::Broken);
-        } else {
+        } else if held.own.framing.finish(&mut held.machine.outbox) {
             let got_fin = held.got_fin;
             self.finish(conn);
             if got_fin {
@@ -218,10 +274,17 @@ impl TcpPeer {
     }
 
     fn record(&mut self, conn: ConnId, outcome: TcpOutcome) {
-        if let Some(id) = self.io.conns.get_mut(conn).and_then(|held| held.id.take()) {
-            self.unfinished = self.unfinished.saturating_sub(1);
-            self.records.push(TcpRecord { id, outcome });
-        }
+        let Some(held) = self.io.conns.get_mut(conn) else { return };
+        let Some(id) = held.id.take() else { return };
+        self.records.push(TcpRecord {
+            id,
+            outcome,
+            to: self.openings.get(&id).map(|opening| opening.to.ip()),
+            status: held.framing.status,
+            is_established: held.established.is_some(),
+            began: self.clock.read(held.began),
+            decided: self.clock.read(held.established.unwrap_or(self.io.clock.now())),
+        });
     }
 
     fn end(&mut self, conn: ConnId, outcome: TcpOutcome) {
@@ -250,7 +313,8 @@ impl App for TcpPeer {
         if let Input::Accepted { conn, .. } = input {
             let mut socket = Raw::default();
             socket.outbox.put(&[GREETING]);
-            let progress = Progress { opening: Some(Vec::new()), ..Progress::default() };
+            let (opening, began) = (Some(Vec::new()), self.io.clock.now());
+            let progress = Progress { opening, began, ..Progress::default() };
             self.io.accept(conn, socket, progress);
             self.io.timers.set(Timer::Expire(conn), self.io.clock.now() + LIFETIME_MAX);
         } else if let Input::Unreachable { conn, .. } = input {

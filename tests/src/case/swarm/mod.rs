@@ -5,6 +5,7 @@ mod overload;
 mod state;
 mod tls;
 mod tokens;
+mod traffic;
 
 use super::{Answer, Case, Chance, Fault, Kind, Link, Load, Shape, Span, Way};
 use crate::draw::Draw as _;
@@ -74,6 +75,7 @@ impl Case {
         let mut load = load(&mut root.fork("load").roll(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
         state::shape(&root, &mut shape);
+        traffic::shape(&root, &mut shape, &mut load);
         let lossy = swarm.faults > 0;
         let link = link(&mut root.fork("link").roll(), lossy);
         let warm = match (shape.nodes, shape.balancer) {
@@ -110,6 +112,7 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     }
     if most > 0 {
         all.extend(state::faults(case, &all, root));
+        all.extend(traffic::faults(case, root));
     }
     if case.shape.production_order && !case.shape.gossip_only && most > 0 {
         all.extend(overload::fault(case, root));

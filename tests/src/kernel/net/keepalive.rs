@@ -13,7 +13,7 @@ impl Net {
     pub(super) const fn uses_keepalive(role: Role) -> bool {
         match role {
             Role::Node | Role::Agent | Role::Balancer => true,
-            Role::Service | Role::Client | Role::Operator => false,
+            Role::Service | Role::Client | Role::Operator | Role::Ca => false,
         }
     }
 

@@ -14,6 +14,8 @@ use pico_core::id::ConnId;
 pub(in crate::kernel) struct Listener {
     pub(super) process: ProcessId,
     port: Port,
+    /// The position among the fixed ports, if the listener is one.
+    index: Option<usize>,
     machines: Vec<MachineId>,
     /// Number of connections in the backlog that have not been accepted yet.
     pub(super) waiting: usize,
@@ -25,6 +27,7 @@ pub(in crate::kernel) struct Incoming {
     pub(in crate::kernel) socket: Socket,
     pub(in crate::kernel) peer: SocketAddr,
     pub(in crate::kernel) port: Port,
+    pub(in crate::kernel) index: Option<usize>,
     /// For tracing: the number of the driver turn that opened the connection.
     pub(in crate::kernel) cause: u64,
 }
@@ -35,10 +38,10 @@ impl Net {
         &mut self,
         process: ProcessId,
         addr: SocketAddr,
-        port: Port,
+        (port, index): (Port, Option<usize>),
         machines: Vec<MachineId>,
     ) {
-        self.listeners.insert(addr, Listener { process, port, machines, waiting: 0 });
+        self.listeners.insert(addr, Listener { process, port, index, machines, waiting: 0 });
     }
 
     /// Stops a state machine from accepting on `port`, or on all ports if `port` is `None`.
@@ -60,7 +63,13 @@ impl Net {
         let socket = Socket { link, way: crate::case::Way::Down };
         Some((
             machine,
-            Incoming { socket, peer: found.peer, port: listener.port, cause: found.cause },
+            Incoming {
+                socket,
+                peer: found.peer,
+                port: listener.port,
+                index: listener.index,
+                cause: found.cause,
+            },
         ))
     }
 

@@ -1,0 +1,73 @@
+//! The parts of a [`Shape`] that determine how clients get in: ways, rules and quotas.
+
+use super::Shape;
+use pico_core::quotas::Quota;
+use serde::{Deserialize, Serialize};
+
+/// A way in to a TCP endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TcpWay {
+    /// An HTTP CONNECT request.
+    Connect,
+    /// A WebSocket, as `pico forward` opens it.
+    Websocket,
+    /// The endpoint's fixed port.
+    FixedPort,
+    /// A TLS `ClientHello` on the proxy port, which succeeds only if the endpoint's rule allows it.
+    Passthrough,
+}
+
+impl TcpWay {
+    /// All ways in.
+    pub const ALL: [Self; 4] = [Self::Connect, Self::Websocket, Self::FixedPort, Self::Passthrough];
+
+    /// Returns whether the way does not use HTTP, and so has neither credentials nor error responses.
+    pub const fn is_direct(self) -> bool {
+        matches!(self, Self::FixedPort | Self::Passthrough)
+    }
+}
+
+impl Shape {
+    /// Returns whether the nodes have endpoint rules.
+    pub const fn has_rules(&self) -> bool {
+        !self.rules_every.0.is_zero()
+    }
+
+    /// Returns whether the proxy port requires the PROXY protocol. Only TCP clients send the header,
+    /// and they cannot send it ahead of TLS or through the load balancer.
+    pub const fn proxy_port_reads_header(&self) -> bool {
+        self.proxy_protocol && self.tcp && !(self.tls || self.balancer || self.acme)
+    }
+
+    /// Iterates over the quotas that are set, with their limits.
+    pub fn quota_limits(&self) -> impl Iterator<Item = (Quota, u32)> {
+        QUOTAS.into_iter().filter_map(|quota| Some((quota, *self.quotas.get(quota.key())?)))
+    }
+
+    /// Returns whether any quota applies to clients.
+    pub fn limits_clients(&self) -> bool {
+        self.quotas.keys().any(|key| key.starts_with("proxy."))
+    }
+
+    /// Returns whether a quota is low enough to refuse an agent. An agent has one endpoint, and a
+    /// node may still count its earlier connections.
+    pub fn limits_tunnels(&self) -> bool {
+        self.quota_limits().any(|(quota, most)| {
+            let least = if quota == Quota::TokenEndpoints { 1 } else { 16 * self.agents };
+            quota.key().starts_with("upstream.") && (most as usize) < least
+        })
+    }
+}
+
+/// All quotas and rate limits.
+pub(super) const QUOTAS: [Quota; 8] = [
+    Quota::ClientConnections,
+    Quota::AddressRequests,
+    Quota::TokenRequests,
+    Quota::EndpointRequests,
+    Quota::AgentConnections,
+    Quota::TokenTunnels,
+    Quota::TokenEndpoints,
+    Quota::EndpointTunnels,
+];

@@ -1,0 +1,71 @@
+//! Generates the features on the path of a request from separate RNG streams: endpoint rules,
+//! quotas, health checks, TCP endpoints and automatic certificates, and their faults.
+
+use super::{When, host, is_shutdown_only};
+use crate::case::access::QUOTAS;
+use crate::case::{Case, Fault, Load, Shape, Span, TcpWay, Traffic};
+use crate::draw::Draw as _;
+use pico_core::Seed;
+use pico_core::quotas::Quota;
+
+pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
+    if shape.gossip_only {
+        return;
+    }
+    let mut dice = root.fork("traffic").roll();
+    // TCP connections and orders last for minutes, which are expensive in a large cluster.
+    let is_small = shape.nodes <= 6;
+    shape.tcp = dice.chance(1, 7) && is_small;
+    shape.acme = dice.chance(1, 7) && is_small;
+    shape.disk |= shape.acme;
+    shape.keys |= shape.acme && shape.nodes > 1;
+    shape.health_checks = dice.chance(1, 8) && !shape.tcp;
+    if dice.chance(if shape.tcp || shape.acme { 4 } else { 1 }, 6) {
+        shape.rules_every = *dice.pick(&[Span::millis(500), Span::secs(2), Span::secs(20)]);
+        load.every = *dice.pick(&[load.every, Span::millis(300), Span::secs(2)]);
+    }
+    if shape.tcp {
+        let has_rules = shape.has_rules();
+        let ways = TcpWay::ALL.into_iter().filter(|way| has_rules || *way != TcpWay::Passthrough);
+        shape.tcp_ways = ways.filter(|_| dice.chance(3, 4)).collect();
+        shape.proxy_protocol = dice.chance(1, 2);
+    }
+    if dice.chance(1, 6) {
+        for quota in QUOTAS {
+            let limits: &[u32] = match quota {
+                Quota::ClientConnections => &[1, 3, 100],
+                Quota::AddressRequests | Quota::TokenRequests | Quota::EndpointRequests => {
+                    &[1, 4, 12, 100]
+                }
+                Quota::AgentConnections | Quota::TokenTunnels => &[100],
+                Quota::TokenEndpoints => &[1],
+                Quota::EndpointTunnels => &[1, 100],
+            };
+            let limit = (quota.key().to_owned(), *dice.pick(limits));
+            shape.quotas.extend(dice.chance(1, 2).then_some(limit));
+        }
+        // The invariant of the history expects every agent to be connected.
+        shape.history &= !shape.limits_tunnels();
+    }
+}
+
+/// Generates sick services, and partitions between nodes and the CA.
+pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
+    let (shape, mut all) = (&case.shape, Vec::new());
+    if shape.gossip_only || is_shutdown_only(root) {
+        return all;
+    }
+    let mut dice = root.fork("traffic-faults").roll();
+    let mut begins = root.fork("traffic-begins").roll();
+    if !shape.tcp && dice.chance(if shape.health_checks { 8 } else { 1 }, 10) {
+        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
+        all.push(Fault::Sick { who: host(case, &["service"], &mut dice), at, lasts });
+    }
+    if shape.acme && dice.chance(1, 2) {
+        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
+        let (from, to) = (host(case, &["node"], &mut dice), "ca".into());
+        let only = *dice.pick(&[Traffic::All, Traffic::Datagrams]);
+        all.push(Fault::Cut { from, to, both: dice.chance(1, 2), only, at, lasts, flaps: None });
+    }
+    all
+}

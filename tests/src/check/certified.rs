@@ -1,0 +1,41 @@
+//! Invariant 27: the nodes obtain the certificates that they need, within the CA's limits.
+
+use super::{Invariant, InvariantChecker, Violation};
+use crate::run::{Phase, Run};
+use crate::sometimes;
+
+/// Checks the CA's records throughout a run, and the nodes' certificates at its end.
+#[derive(Debug, Default)]
+pub(super) struct Checker;
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 27,
+            name: "certified",
+            description: "orders stay within the CA's limits, and once all faults have healed, \
+                          every node serves a valid certificate for exactly the names that it needs",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let Some(ca) = run.ca() else { return Ok(()) };
+        if let Some(limit) = ca.limits_hit.first() {
+            return Err(self.violation(run, format!("the nodes exceeded the limit {limit}")));
+        }
+        if run.phase != Phase::Idle {
+            return Ok(());
+        }
+        let names = || ca.issued.iter().map(|issuance| issuance.name.as_str());
+        sometimes!(ValidationFailed if ca.failed_validations > 0);
+        sometimes!(WildcardCertified if names().any(|name| name.starts_with('*')));
+        sometimes!(DomainCertified if names().any(|name| name.ends_with(".example")));
+        if let Some(name) =
+            names().find(|name| run.is_fault_free() && ca.issued_for(name).len() > 1)
+        {
+            let detail = format!("{name} got a second certificate although no fault was injected");
+            return Err(self.violation(run, detail));
+        }
+        run.missing_certificate().map_or(Ok(()), |detail| Err(self.violation(run, detail)))
+    }
+}
