@@ -1067,6 +1067,48 @@
   replace: better
   killed-by: { tests: [server::shortcuts] }
 
+# TCP endpoints, the snapshot, quotas and the ACME client
+- name: a-reset-reaches-a-tcp-service-as-a-fin
+  file: core/src/agent/services/tcp.rs
+  find: Word::Reset(reset) => stream.abort(now, reset.reason),
+  replace: Word::Reset(_) => stream.send(now, BytesMut::new(), true),
+  killed-by: { tests: [simulator::scenarios] }
+- name: a-half-closed-tcp-connection-is-closed
+  file: core/src/tcp/stream.rs
+  find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)
+  replace: self.outbound_ended
+  killed-by: { tests: [simulator::scenarios] }
+- name: the-end-of-a-tcp-websocket-is-sent-as-data
+  file: core/src/tcp/websocket.rs
+  find: self.machine.send(Kind::Text, END.into());
+  replace: self.machine.send(Kind::Binary, END.into());
+  killed-by: { tests: [simulator::scenarios] }
+- name: bytes-that-follow-connect-are-dropped
+  file: core/src/server/client/tcp.rs
+  find: let (input, outbox) = http.into_raw();
+  replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
+  killed-by: { tests: [simulator::scenarios] }
+- name: open-connections-keep-the-old-rules
+  file: core/src/server/worker/mod.rs
+  find: admission.snapshot = Arc::clone(&snapshot);
+  replace: let _ = admission;
+  killed-by: { tests: [simulator::scenarios] }
+- name: the-preface-keeps-the-old-rules
+  file: core/src/server/node/mod.rs
+  find: self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
+  replace: let _ = ToDriver::Preface(Arc::clone(&snapshot));
+  killed-by: { tests: [simulator::scenarios] }
+- name: names-from-new-rules-get-no-certificate
+  file: core/src/server/acme_client/mod.rs
+  find: "!Arc::ptr_eq(&old.rules, &new.rules)"
+  replace: "false"
+  killed-by: { tests: [simulator::scenarios] }
+- name: a-closed-connection-keeps-its-quota
+  file: core/src/server/node/quotas.rs
+  find: self.holdings.release(who);
+  replace: let _ = &self.holdings;
+  killed-by: { tests: [simulator::scenarios] }
+
 # ACME
 - name: an-open-order-is-not-resumed
   file: core/src/acme/job.rs
