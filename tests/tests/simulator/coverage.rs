@@ -56,9 +56,9 @@ fn points_have_unique_names() {
 }
 
 const SEEDS: core::ops::Range<u64> = 0..500;
-/// Seeds that together reached every coverage point twice when they were selected. They run first,
-/// and the other seeds follow if any points are still missing.
-const RARE: [u64; 24] = [
-    479, 488, 23, 317, 77, 335, 8, 27, 62, 112, 151, 222, 127, 126, 10, 295, 171, 437, 14, 131,
-    164, 228, 248, 372,
+/// Seeds that run first. When they were selected, the first 20 reached every coverage point, and the
+/// rest reached nearly all again. The other seeds follow if any points are still missing.
+const RARE: [u64; 37] = [
+    223, 209, 231, 488, 112, 42, 15, 44, 151, 8, 248, 257, 63, 161, 184, 72, 79, 186, 111, 213,
+    437, 21, 97, 26, 126, 74, 131, 317, 225, 33, 7, 164, 39, 159, 62, 57, 211,
 ];
