@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig};
-use pico_core::gossip::{self, NodeId, Pace};
+use crate::kit::{Agent, At, Rig, gossip_settings};
+use pico_core::gossip;
 use pico_core::host::{Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId};
 use pico_core::server::Settings;
@@ -55,16 +55,7 @@ impl Net {
     pub(crate) fn new(peers: u16) -> Self {
         let rig = Rig::among(2, settings(0)).with_details();
         let start = |peer: u16| {
-            let settings = gossip::Settings {
-                keys: gossip::Ring::default(),
-                cluster: "pico".into(),
-                boot: settings(peer).boot,
-                generation: 1,
-                id: NodeId::parse(format!("n{peer}").as_bytes()).unwrap(),
-                addr: address(peer),
-                notes: Vec::new(),
-                pace: Pace::default(),
-            };
+            let settings = gossip_settings(&format!("n{peer}"), settings(peer).boot, address(peer));
             let mut machine = gossip::Machine::new(rig.now, settings, &Seed::from_u64(peer.into()));
             machine.handle(rig.now, gossip::Input::Seeds(vec!["10.0.0.1:8004".parse().unwrap()]));
             (peer, machine)

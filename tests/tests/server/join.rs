@@ -7,9 +7,10 @@
     reason = "what a test does not expect fails it"
 )]
 
+use crate::kit::gossip_settings;
 use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
-use pico_core::gossip::{self, Member, NodeId, Pace, State};
+use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId};
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToWorker};
@@ -39,16 +40,7 @@ struct Rig {
 impl Rig {
     fn new(join: &[&str], abort: bool) -> Self {
         let now = Instant::from_nanos(1);
-        let gossip = gossip::Settings {
-            keys: gossip::Ring::default(),
-            cluster: "pico".into(),
-            boot: Boot(1),
-            generation: 1,
-            id: NodeId::parse(b"me").unwrap(),
-            addr: "10.0.0.1:8004".parse().unwrap(),
-            notes: Vec::new(),
-            pace: Pace::default(),
-        };
+        let gossip = gossip_settings("me", Boot(1), "10.0.0.1:8004".parse().unwrap());
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
         let membership = Membership { gossip, join, abort };
         let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });

@@ -1,7 +1,7 @@
 //! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
+use crate::kit::gossip_settings;
 use core::time::Duration;
-use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
 use pico_core::internal::server::{Assembly, Message, Node, ToNode};
@@ -48,16 +48,7 @@ fn node_emits_no_actions_after_shutdown() {
 
 #[test]
 fn tick_leaves_no_expired_deadline() {
-    let gossip = gossip::Settings {
-        cluster: "pico".into(),
-        keys: gossip::Ring::default(),
-        boot: Boot(1),
-        generation: 1,
-        id: NodeId::parse(b"one").expect("a name"),
-        addr: ([10, 0, 0, 1], 8004).into(),
-        notes: Vec::new(),
-        pace: Pace::default(),
-    };
+    let gossip = gossip_settings("one", Boot(1), ([10, 0, 0, 1], 8004).into());
     let join = vec![("nodes.test".to_owned(), 8004)];
     let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
     let membership = Membership { gossip, join, abort: false };

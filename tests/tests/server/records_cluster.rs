@@ -9,7 +9,7 @@
 use crate::revocations::{removal, request};
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
-use pico_core::gossip::{self, NodeId, Pace};
+use pico_core::gossip;
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, WorkerId};
 use pico_core::internal::admin::Response;
@@ -50,16 +50,7 @@ fn addr(node: u16) -> SocketAddr {
 }
 
 fn gossip_settings(node: u16) -> gossip::Settings {
-    gossip::Settings {
-        keys: gossip::Ring::default(),
-        cluster: "pico".into(),
-        boot: Boot(node.into()),
-        generation: 1,
-        id: NodeId::parse(format!("n{node}").as_bytes()).unwrap(),
-        addr: addr(node),
-        notes: Vec::new(),
-        pace: Pace::default(),
-    }
+    crate::kit::gossip_settings(&format!("n{node}"), Boot(node.into()), addr(node))
 }
 
 fn revocation(name: &str) -> Revocation {

@@ -92,16 +92,8 @@ impl Rig {
 
     /// Creates a node that has gossip enabled but no peers yet.
     pub fn among(workers: u16, settings: Settings) -> Self {
-        let gossip = gossip::Settings {
-            keys: gossip::Ring::default(),
-            cluster: "pico".into(),
-            boot: settings.boot,
-            generation: 1,
-            id: NodeId::parse(settings.node_id.as_bytes()).unwrap(),
-            addr: "10.0.0.1:8004".parse().unwrap(),
-            notes: Vec::new(),
-            pace: Pace::default(),
-        };
+        let gossip =
+            gossip_settings(&settings.node_id, settings.boot, "10.0.0.1:8004".parse().unwrap());
         let membership = Membership { gossip, join: Vec::new(), abort: false };
         let bare = Assembly::bare(workers, Arc::new(settings));
         Self::of(Assembly { membership: Some(membership), ..bare })
@@ -434,4 +426,18 @@ impl Rig {
 
 pub fn data(bytes: &[u8], end: bool) -> Word {
     Word::Data { bytes: BytesMut::from(bytes), end }
+}
+
+/// Returns the gossip settings of a node in a cluster without keys.
+pub fn gossip_settings(name: &str, boot: Boot, addr: SocketAddr) -> gossip::Settings {
+    gossip::Settings {
+        keys: gossip::Ring::default(),
+        cluster: "pico".into(),
+        boot,
+        generation: 1,
+        id: NodeId::parse(name.as_bytes()).unwrap(),
+        addr,
+        notes: Vec::new(),
+        pace: Pace::default(),
+    }
 }
