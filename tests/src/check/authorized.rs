@@ -27,7 +27,7 @@ impl InvariantChecker for Checker {
             name: "authorized",
             description: "if nodes require tokens, requests without a valid token are rejected, \
                        valid tokens are accepted, and revoked agents lose all tunnels within 3 s \
-                          of the confirmation",
+                       of the confirmation",
         }
     }
 

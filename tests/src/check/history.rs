@@ -18,8 +18,8 @@ impl InvariantChecker for Checker {
         Invariant {
             number: 21,
             name: "history",
-            description: "at rest, all nodes have the same history, which lists each connected agent \
-                       once, and the webhook's last event matches each endpoint's state",
+            description: "at rest, all nodes have the same history, which lists each connected \
+                          agent once, and the webhook's last event matches each endpoint's state",
         }
     }
 

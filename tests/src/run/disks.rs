@@ -44,8 +44,9 @@ impl Writer {
             }
             self.io.actions.extend(self.result.take().map(|it| ToNode::Stored(it).send()));
             let Some(batch) = self.batches.pop_front() else { return };
-            self.result = Some(self.dir.write(&batch).is_ok());
-            sometimes!(StateRewritten if matches!(batch, Batch::Replace(_)) && self.result == Some(true));
+            let is_stored = self.dir.write(&batch).is_ok();
+            sometimes!(StateRewritten if is_stored && matches!(batch, Batch::Replace(_)));
+            self.result = Some(is_stored);
         }
     }
 }

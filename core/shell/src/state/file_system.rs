@@ -6,8 +6,8 @@ use std::io::{self, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-/// The operations of [`std::fs`] that the state directory uses. The simulator implements them with a
-/// disk that fails and loses power.
+/// The operations of [`std::fs`] that the state directory uses. The simulator implements them with
+/// a disk that fails and loses power.
 pub trait FileSystem {
     /// A file that is open for writing.
     type File: Write + Seek + std::fmt::Debug;
