@@ -8,6 +8,7 @@ use crate::run::{Instance, Run, parse_revocation};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::internal::server::Node;
 use pico_core::routing::EndpointId;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +86,7 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
     };
     // Compares the traffic in a row with the counters that invariant 22 checks.
     let check_requests = |row: &Value, endpoint: Option<&str>| {
-        let all = nodes.iter().filter_map(|it| run.node(it)).flat_map(|it| it.endpoint_metrics());
+        let all = nodes.iter().filter_map(|it| run.node(it)).flat_map(Node::endpoint_metrics);
         let is_wanted = |id: &Option<EndpointId>| {
             endpoint.is_none()
                 || id.as_ref().map(|id| id.tcp_name().unwrap_or(id.as_str())) == endpoint

@@ -303,7 +303,7 @@ impl Run {
                 self.restart_as(member, start_as);
             }
             ProcessAction::Resume if member.role == Role::Node => {
-                self.restart_as(member, StartAs::Own)
+                self.restart_as(member, StartAs::Own);
             }
             ProcessAction::Burst(endpoints) => self.burst(member, endpoints),
             ProcessAction::Renew => self.renew(member),
