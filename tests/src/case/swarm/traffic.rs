@@ -44,7 +44,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
             let limit = (quota.key().to_owned(), *dice.pick(limits));
             shape.quotas.extend(dice.chance(1, 2).then_some(limit));
         }
-        // The invariant of the history expects every agent to be connected.
+        // An agent that is refused keeps retrying, so the history would never come to rest.
         shape.history &= !shape.limits_tunnels();
     }
 }
