@@ -159,6 +159,11 @@ impl Machine {
         self.set.of_kind(kind)
     }
 
+    /// Returns the latest wall-clock time that the machine has received.
+    pub(crate) const fn wall(&self) -> Wall {
+        self.wall
+    }
+
     /// Returns the current sequence number and digest.
     pub const fn summary(&self) -> Summary {
         self.set.summary()

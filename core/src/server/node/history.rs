@@ -4,9 +4,11 @@ use super::Node;
 use crate::gossip::{Member, State};
 use crate::history::{Action, History, Input, PeerState};
 use crate::machine::Machine as _;
+use crate::records::Kind;
 use crate::routing::EndpointId;
 use crate::server::message::ToDriver;
 use crate::time::Instant;
+use crate::wall::Wall;
 
 impl Node {
     /// Returns the node's history, if it keeps one.
@@ -18,6 +20,18 @@ impl Node {
         if let Some(history) = &mut self.history {
             history.handle(self.clock.now(), input);
             self.pump_history();
+        }
+    }
+
+    /// Passes the wall-clock time to the history. If the clock has gone back from `before`, also
+    /// passes the records that only seemed expired, because the history may have ignored them.
+    pub(super) fn set_history_time(&mut self, before: Wall, wall: Wall) {
+        self.send_to_history(Input::Wall(wall));
+        let Some(history) = self.history.as_mut().filter(|_| wall < before) else { return };
+        let kinds = Kind::ENDPOINT_HISTORY.into_iter().chain([Kind::NODE_HISTORY]);
+        let records = kinds.flat_map(|kind| self.records.iter(kind));
+        for record in records.filter(|it| wall < it.expires && it.expires <= before) {
+            history.handle(self.clock.now(), Input::Record(record.clone()));
         }
     }
 

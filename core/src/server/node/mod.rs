@@ -481,8 +481,9 @@ impl Machine for Node {
         if let Input::Wall(wall) = input {
             self.send_to_revocations(RevocationsInput::Wall(wall));
             self.traffic.align(now, wall);
+            let before = self.records.wall();
             self.send_to_records(records::Input::Wall(wall));
-            self.send_to_history(HistoryInput::Wall(wall));
+            self.set_history_time(before, wall);
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
             self.receive(now, message);
