@@ -54,6 +54,7 @@ def install(folder, *flags):
     compiler = f"CC_{TARGET.replace('-', '_')}"
     subprocess.run(
         ["cargo", "install", "--locked", "--path", "pico", "--profile", "dist", "--target", TARGET,
+         "--features", "jemalloc",
          "--root", folder, "--target-dir", folder.parent, "--no-track", "--force"],
         cwd=ROOT, check=True, env={**os.environ, compiler: "musl-gcc",
                                    "CARGO_ENCODED_RUSTFLAGS": "\x1f".join(rustflags)})

@@ -38,6 +38,7 @@
 //! | `axum` | Lets axum 0.8 serve a [`Listener`] |
 //! | `tonic` | Lets tonic 0.14 serve a [`Listener`] |
 //! | `cli` (default) | Builds the `pico` command, and enables a second crypto provider in rustls |
+//! | `jemalloc` | Makes the command use jemalloc on x86-64 Linux, as the packages do |
 //!
 //! # Threads and global state
 //!

@@ -85,7 +85,8 @@ fn stalled_agent_with_a_huge_window_uses_bounded_memory(on: Pair) {
 }
 
 fn memory_is_returned_to_the_os_after_a_burst(on: &'static Runtime) {
-    if !cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")) {
+    let supported = cfg!(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"));
+    if !(supported && cfg!(feature = "jemalloc")) {
         return skip_without("jemalloc");
     }
     let server = Server::start(on, &[]);
