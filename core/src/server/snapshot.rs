@@ -25,3 +25,13 @@ pub struct Snapshot {
     /// The template of the error pages for browsers.
     pub error_page: ErrorPage,
 }
+
+impl Snapshot {
+    /// Returns whether workers handle all requests in the same way with either snapshot.
+    pub(super) fn serves_like(&self, other: &Self) -> bool {
+        let Self { rules, challenges, error_page, certificate_files: _ } = self;
+        Arc::ptr_eq(rules, &other.rules)
+            && *challenges == other.challenges
+            && *error_page == other.error_page
+    }
+}

@@ -111,6 +111,16 @@ fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
 }
 
 #[test]
+fn same_rules_are_published_only_once() {
+    let mut site = Site::new(&[]);
+    let new = rules(&["shop.example.org"], &[]);
+    site.send(ToNode::Rules(Arc::clone(&new)));
+    site.rig.sent_to_driver.clear();
+    site.send(ToNode::Rules(new));
+    assert!(site.rig.sent_to_driver.is_empty());
+}
+
+#[test]
 fn custom_domains_get_certificates_unless_covered_passed_through_or_private() {
     let mut site = Site::new(&["*.example.com"]);
     let hosts = ["a.example.com", "own.example.org", "shop.example.org", "shop.internal"];

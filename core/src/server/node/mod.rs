@@ -206,6 +206,8 @@ impl Node {
             ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
+            // Programs that use the released API send the same rules once per worker.
+            ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.rules) => {}
             ToNode::Rules(rules) => self.publish(|snapshot| snapshot.rules = rules),
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Drain => self.drain(),

@@ -414,6 +414,10 @@ impl Worker {
 
     /// Replaces the configuration for all future requests, also on open connections.
     fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
+        // Visiting every connection is expensive, and most changes to certificates affect none.
+        if snapshot.serves_like(&self.snapshot) {
+            return;
+        }
         self.each(|entry, _| {
             if let Some(admission) = entry.connection_mut().admission() {
                 admission.snapshot = Arc::clone(&snapshot);
