@@ -261,6 +261,10 @@ impl Connection for AdminConnection {
         self.http.room()
     }
 
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.admission)
+    }
+
     fn role(&self) -> Role {
         Role::Operator
     }

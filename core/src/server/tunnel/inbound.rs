@@ -334,6 +334,10 @@ impl Connection for InboundLink {
         self.stage.min_rtt()
     }
 
+    fn admission(&mut self) -> Option<&mut Admission> {
+        Some(&mut self.admission)
+    }
+
     fn role(&self) -> Role {
         match &self.stage {
             Stage::Opening(handshake) if handshake.has_query() => Role::Consultation,
