@@ -369,7 +369,9 @@ impl ToDriver {
             Self::Webhook(_) => Recipient::Webhook,
             Self::Preface(_) => Recipient::Preface,
         };
-        Action::Letter { to: recipient.address(), letter: Message::Driver(self) }
+        let to = recipient.address();
+        debug_assert_eq!(Recipient::at(to), Some(recipient), "missing from `Recipient::ALL`");
+        Action::Letter { to, letter: Message::Driver(self) }
     }
 }
 
