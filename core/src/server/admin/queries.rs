@@ -67,7 +67,7 @@ pub(in crate::server) enum Action {
     /// Build and send the response to a cluster-wide query.
     Finish(Arc<Request>, ClusterJob, Missing),
     /// Apply a revocation whose effect the workers have reported.
-    Revoke(RequestId, Edit),
+    Revoke(Arc<Request>, Edit),
     Respond(RequestId, Response),
 }
 
@@ -174,9 +174,7 @@ impl Queries {
         missing.extend(queued.into_iter().map(|(node, ..)| (node, Absence::Overloaded)));
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
-            Job::Status(status) if let Some(edit) = status.edit() => {
-                Action::Revoke(request.id, edit)
-            }
+            Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
             Job::Status(status) => {
                 Action::Respond(request.id, status.finish(&mut self.tallies, self.settings.about))
             }

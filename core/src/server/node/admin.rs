@@ -32,7 +32,8 @@ impl Node {
                 self.send_to_queries(Input::Start(request, members));
             }
             Operation::Revocations(edit) => {
-                self.send_to_revocations(revocations::Input::Edit(request.id, edit.clone()));
+                let edit = edit.clone();
+                self.send_to_revocations(revocations::Input::Edit(request, edit));
             }
         }
     }
@@ -66,8 +67,8 @@ impl Node {
                     let json = job.finish(self, &self.query_context(&request), &missing);
                     self.respond(request.id, json.into());
                 }
-                Action::Revoke(id, edit) => {
-                    self.send_to_revocations(revocations::Input::Edit(id, edit));
+                Action::Revoke(request, edit) => {
+                    self.send_to_revocations(revocations::Input::Edit(request, edit));
                 }
                 Action::Respond(id, response) => self.respond(id, response),
             }

@@ -15,12 +15,13 @@ use crate::note::Note;
 use crate::reason::Reason;
 use crate::records::{self, Kind, Record};
 use crate::routing::EndpointId;
-use crate::server::admin::{RequestId, Response};
+use crate::server::admin::{Request, RequestId, Response};
 use crate::server::status::details::{Details, Receipt};
 use crate::server::status::{Listing, Paging, Report, listing};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use legacy::{LegacyEntries, older_nodes};
 use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
@@ -72,7 +73,7 @@ pub(super) enum Input {
     /// A record has changed, possibly during the node's initial sync.
     Record { record: Record, is_joining: bool },
     /// An operator's request.
-    Edit(RequestId, Edit),
+    Edit(Arc<Request>, Edit),
     /// A revocation from an older node. A removal takes precedence.
     Import(Revocation),
     /// A revocation from the revocations file, or from a worker that has extended one to a later
@@ -124,12 +125,12 @@ impl Revocations {
                 Some(revocation) => self.lift(&revocation),
                 None => {}
             },
-            Input::Edit(id, edit) => match self.edit(edit, records) {
+            Input::Edit(request, edit) => match self.edit(edit, records) {
                 Ok(change) => {
-                    self.unconfirmed.push(id, change);
+                    self.unconfirmed.push(request.id, change);
                     records.retry_storage();
                 }
-                Err(response) => self.actions.push_back(Action::Respond(id, response)),
+                Err(response) => self.actions.push_back(Action::Respond(request.id, response)),
             },
             Input::Import(revocation) => self.import(&revocation, records),
             Input::Extend(revocation) => {
