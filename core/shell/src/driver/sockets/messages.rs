@@ -50,9 +50,9 @@ impl<L> Messages<L> {
 
     /// Delivers the buffered messages, and returns whether there were any.
     ///
-    /// The workers' mailboxes are filled before the token verifier's. A worker must count the
-    /// tunnels that a revocation affects before the verifier handles the same revocation and causes
-    /// them to close.
+    /// The workers' mailboxes are filled before the token verifier's. With the released `Node` and
+    /// `Worker`, a worker must count the tunnels that a revocation affects before the verifier
+    /// handles the same revocation and causes them to close.
     pub(super) fn deliver(&mut self) -> bool {
         if !mem::take(&mut self.has_outgoing) {
             return false;
