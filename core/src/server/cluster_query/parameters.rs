@@ -8,9 +8,9 @@ use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::str::FromStr;
+use percent_encoding::percent_decode_str;
 
 /// The percent-decoded parameters that a handler has not taken yet.
 #[derive(Debug)]
@@ -33,8 +33,8 @@ impl Parameters {
     /// Parses a URL-encoded form as leniently as browsers write it: `+` is a space, a value may be
     /// missing, and the last of several values applies.
     pub fn read_form(text: &str) -> Self {
-        let (text, decode) =
-            (text.replace('+', " "), |it| percent_decoded(it).unwrap_or(it.into()));
+        let text = text.replace('+', " ");
+        let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
         let pairs = pairs(&text).map(|(name, value)| (name, value.unwrap_or_default()));
         Self(pairs.map(|(name, value)| (decode(name), decode(value))).collect())
     }
@@ -105,17 +105,24 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 
 /// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
 pub(super) fn percent_decoded(value: &str) -> Option<String> {
-    let mut parts = value.split('%');
-    let mut bytes: Vec<u8> = parts.next()?.into();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        let is_byte = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| is_byte)?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).ok()
+    let is_hex = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_valid = value.split('%').skip(1).all(|rest| rest.get(..2).is_some_and(is_hex));
+    percent_decode_str(value).decode_utf8().ok().filter(|_| is_valid).map(String::from)
 }
 
 fn refusal(problem: &str, name: &str) -> Refusal {
     Refusal::new(Reason::InvalidQuery, format!("{problem} parameter {name:.32}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_escape_is_kept_in_a_form_and_refused_by_the_admin_api() {
+        assert_eq!(Parameters::read_form("q=50%%20off").take("q").unwrap(), "50% off");
+        for invalid in ["q=50%%20off", "q=%2", "q=%+1", "q=%ff", "q=%1é"] {
+            assert!(Parameters::read(invalid).is_err(), "{invalid}");
+        }
+    }
 }
