@@ -18,7 +18,6 @@ use super::admit::Admission;
 use super::answer::{self, Reply};
 use super::check::{Check, Decision};
 use super::connection::{Action, Connection, Inactivity, Role, Step};
-use super::settings::Settings;
 use crate::auth::Token;
 use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Port};
@@ -71,19 +70,11 @@ enum State {
 
 impl AdminConnection {
     /// Creates the state for a newly accepted connection.
-    pub(super) fn new(
-        now: Instant,
-        ready: bool,
-        admission: Admission,
-        renderer: Renderer,
-        settings: &Settings,
-    ) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
+    pub(super) fn new(now: Instant, ready: bool, admission: Admission, renderer: Renderer) -> Self {
         Self {
-            http: http1::Machine::new(now, Arc::clone(&settings.limits)),
+            http: http1::Machine::new(now, Arc::clone(&admission.settings.limits)),
             actions: VecDeque::new(),
-            clock,
+            clock: Monotonic::starting_at(now),
             active: now,
             answered: false,
             ready,

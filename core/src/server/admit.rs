@@ -45,7 +45,7 @@ pub(super) struct Admission {
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
     pub(super) limit_reached: bool,
     pub(super) snapshot: Arc<Snapshot>,
-    settings: Arc<Settings>,
+    pub(super) settings: Arc<Settings>,
     pub(super) options: Arc<Options>,
 }
 
@@ -63,11 +63,12 @@ impl Admission {
     /// the connection limit.
     pub(super) fn new(
         full: bool,
-        settings: Arc<Settings>,
-        options: Arc<Options>,
-        snapshot: Arc<Snapshot>,
+        settings: &Arc<Settings>,
+        options: &Arc<Options>,
+        snapshot: &Arc<Snapshot>,
     ) -> Self {
-        let full = full.then_some(Reason::Overloaded);
+        let (settings, options) = (Arc::clone(settings), Arc::clone(options));
+        let (full, snapshot) = (full.then_some(Reason::Overloaded), Arc::clone(snapshot));
         Self { full, draining: false, limit_reached: false, snapshot, settings, options }
     }
 

@@ -231,11 +231,10 @@ pub(super) enum Action {
     ConnectTcp(Box<Request>),
     /// Relay a shortcut between an agent and another node.
     Shortcut(shortcuts::Action),
-    /// The tunnel with this connection number has started serving this endpoint, possibly as a
-    /// substitute for another node.
-    Serves(EndpointId, u64, Option<Boot>),
-    /// The tunnel with this connection number no longer accepts calls for this endpoint.
-    Leaves(EndpointId, u64, Reason),
+    /// The tunnel has started serving this endpoint, possibly as a substitute for another node.
+    Serves(EndpointId, Option<Boot>),
+    /// The tunnel no longer accepts calls for this endpoint.
+    Leaves(EndpointId, Reason),
     /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
     /// The agent has responded after its tunnel was suspected to be dead.

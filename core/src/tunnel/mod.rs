@@ -108,12 +108,10 @@ impl<T: Copy> Machine<T> {
             rpc::Role::Dialer => ws::Role::Client,
             rpc::Role::Acceptor => ws::Role::Server,
         };
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
             ws: ws::Machine::binary(side, seed, Arc::clone(&limits), outbox),
             rpc: rpc::Machine::new(now, role, me, limits),
-            clock,
+            clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
             stage: Stage::Open,
             send_budget: SendBudget::default(),

@@ -77,7 +77,6 @@ impl Client {
         peer: SocketAddr,
         salt: u64,
         admission: Admission,
-        settings: Arc<Settings>,
     ) -> Self {
         Self {
             clock: Monotonic::starting_at(now),
@@ -89,6 +88,7 @@ impl Client {
             certificate: None,
             requests: 0,
             salt,
+            settings: Arc::clone(&admission.settings),
             admission,
             redirect: None,
             connection_auth: false,
@@ -99,7 +99,6 @@ impl Client {
             active: now,
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
-            settings,
         }
     }
 

@@ -94,8 +94,6 @@ pub struct Node {
 
 impl Node {
     pub(super) fn new(now: Instant, assembly: &Assembly, seed: &Seed) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         let (workers, settings) = (assembly.workers, Arc::clone(&assembly.settings));
         let gossip = assembly.membership.as_ref().map(|membership| &membership.gossip);
         let mut records = records::Options::new(gossip.map_or(settings.boot, |it| it.boot));
@@ -130,7 +128,7 @@ impl Node {
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
             cluster: assembly.membership.clone().map(join),
-            clock,
+            clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
             events: Events::default(),
             settings,

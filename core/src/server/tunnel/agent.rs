@@ -26,7 +26,6 @@ use crate::server::admit::Admission;
 use crate::server::check::{Check, Decision};
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
-use crate::server::settings::Settings;
 use crate::server::status::{ShortcutKind, TunnelRow};
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, stage::Stage};
@@ -50,14 +49,11 @@ pub(in crate::server) struct AgentConnection {
     streams: Streams,
     actions: VecDeque<Action>,
     clock: Monotonic,
-    /// The connection's number, unique within its worker.
-    number: u64,
     peer: SocketAddr,
     /// How the agent reaches this node, which matters only if the tunnel is a shortcut.
     pub(in crate::server) kind: ShortcutKind,
     seed: Seed,
     admission: Admission,
-    settings: Arc<Settings>,
 }
 
 /// The decision that an agent's registration is waiting for.
@@ -73,25 +69,24 @@ impl AgentConnection {
     /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(
         now: Instant,
-        number: u64,
         peer: SocketAddr,
         seed: Seed,
         admission: Admission,
-        settings: Arc<Settings>,
     ) -> Self {
         Self {
-            stage: Stage::Opening(ServerHandshake::new(now, Arc::clone(&settings.limits))),
+            stage: Stage::Opening(ServerHandshake::new(
+                now,
+                Arc::clone(&admission.settings.limits),
+            )),
             waiting: None,
             registration: None,
             streams: Streams::default(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
-            number,
             peer,
             kind: ShortcutKind::Direct,
             seed,
             admission,
-            settings,
         }
     }
 
@@ -103,7 +98,7 @@ impl AgentConnection {
         http: http1::Machine,
         admitted: Admitted,
     ) {
-        let limits = Arc::clone(&self.settings.limits);
+        let limits = Arc::clone(&self.admission.settings.limits);
         self.stage = Stage::Opening(ServerHandshake::of(now, http, limits));
         self.claim(now, admitted);
     }
@@ -190,13 +185,13 @@ impl AgentConnection {
 
     /// Returns the tunnel's entry for the status API, if the tunnel is open and has completed its
     /// hello.
-    pub(in crate::server) fn row(&self, worker: WorkerId, now: Instant) -> Option<TunnelRow> {
+    pub(in crate::server) fn row(&self, id: (WorkerId, u64), now: Instant) -> Option<TunnelRow> {
         let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
             return None;
         };
         Some(TunnelRow {
             endpoint: registration.key.clone(),
-            id: (worker, self.number),
+            id,
             peer: self.peer,
             subject: registration.subject().into(),
             paused: registration.paused,
@@ -261,7 +256,7 @@ impl AgentConnection {
                 registration.agent = Some(agent);
                 let (endpoint, peer) = (registration.key.clone(), self.peer);
                 let note = registration.note(peer);
-                self.actions.push_back(Action::Serves(endpoint, self.number, registration.holder));
+                self.actions.push_back(Action::Serves(endpoint, registration.holder));
                 self.actions.push_back(Action::note(note));
                 self.report_opened();
                 if self.admission.is_draining() {
@@ -301,7 +296,7 @@ impl AgentConnection {
             && core::mem::take(&mut registration.serves)
         {
             let endpoint = registration.key.clone();
-            self.actions.push_back(Action::Leaves(endpoint, self.number, reason));
+            self.actions.push_back(Action::Leaves(endpoint, reason));
             self.report_closed(reason);
         }
     }

@@ -19,7 +19,6 @@ use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::answer::Reply;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
-use crate::server::settings::Settings;
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
 use crate::stream_map::StreamMap;
 use crate::time::{Instant, Monotonic};
@@ -53,7 +52,6 @@ pub(in crate::server) struct InboundLink {
     drained: bool,
     /// The other node, if agents may be offered shortcuts to it.
     pub(in crate::server) entry_node: Option<Boot>,
-    settings: Arc<Settings>,
 }
 
 impl InboundLink {
@@ -64,23 +62,22 @@ impl InboundLink {
         peer: SocketAddr,
         seed: Seed,
         admission: Admission,
-        settings: Arc<Settings>,
     ) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         Self {
-            stage: Stage::Opening(ServerHandshake::new(now, Arc::clone(&settings.limits))),
+            stage: Stage::Opening(ServerHandshake::new(
+                now,
+                Arc::clone(&admission.settings.limits),
+            )),
             calls: StreamMap::new(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
-            clock,
+            clock: Monotonic::starting_at(now),
             me,
             peer,
             seed,
             admission,
             drained: false,
             entry_node: None,
-            settings,
         }
     }
 
@@ -100,11 +97,9 @@ impl InboundLink {
         let header = request.head.fields.get(AGENT_ADDRESS);
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
-        let (settings, options) = (Arc::clone(&self.settings), Arc::clone(&self.admission.options));
-        let (full, snapshot) = (self.admission.is_full(), Arc::clone(&self.admission.snapshot));
-        let admission = Admission::new(full, Arc::clone(&settings), options, snapshot);
-        let number = self.me.1.number();
-        let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
+        let Admission { settings, options, snapshot, .. } = &self.admission;
+        let admission = Admission::new(self.admission.is_full(), settings, options, snapshot);
+        let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over_splice(now, handshake, request);
         Some(agent)
     }
@@ -133,7 +128,7 @@ impl InboundLink {
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
-            None if shortcuts::is_splice(&self.settings, &request.head.fields) => {
+            None if shortcuts::is_splice(&self.admission.settings, &request.head.fields) => {
                 self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }
             None => match self.admission.link(&request) {
@@ -165,10 +160,11 @@ impl InboundLink {
 
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
-        self.entry_node = shortcuts::entry_node(&self.settings, headers);
+        self.entry_node = shortcuts::entry_node(&self.admission.settings, headers);
         let Some(handshake) = self.stage.take_handshake() else { return };
-        node::push_boot(&mut answer.fields, self.settings.boot);
-        let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
+        node::push_boot(&mut answer.fields, self.admission.settings.boot);
+        let tunnel =
+            handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
     }
 
@@ -223,7 +219,7 @@ impl InboundLink {
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let record = Record::new(now, String::new(), None);
-                let window = self.settings.limits.window_bytes;
+                let window = self.admission.settings.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
                 self.with_call(stream, |call, call_actions| {

@@ -90,9 +90,9 @@ impl Worker {
             }
         });
         let now = self.clock.now();
-        let row = |conn| {
+        let row = |conn: ConnId| {
             let Kind::Agent(agent) = &self.conns.get(conn)?.kind else { return None };
-            agent.row(self.id, now)
+            agent.row((self.id, conn.number()), now)
         };
         let behind = self.serving.range((from, Bound::Unbounded)).map(|(_, conn)| *conn);
         let rows = behind.take(paging.limit.saturating_add(1)).filter_map(row).collect();

@@ -4,26 +4,25 @@ use super::Worker;
 use crate::id::{Boot, ConnId};
 use crate::reason::Reason;
 use crate::routing::{self, Change, EndpointId, Place};
+use crate::server::admit::Admission;
 use crate::server::connection::{Admitted, Kind, Role};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy
     /// port.
     pub(super) fn register(&mut self, conn: ConnId, admitted: Admitted) {
-        let admission = self.admission(false);
+        let admission = Admission::new(false, &self.settings, &self.options, &self.snapshot);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted += 1;
-        let (now, number) = (self.clock.now(), conn.number());
+        let now = self.clock.now();
         let (peer, http) = client.leave();
         let seed = self.seed.fork_at("upstream", self.accepted);
-        let settings = Arc::clone(&self.settings);
-        let mut agent = AgentConnection::new(now, number, peer, seed, admission, settings);
+        let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.index_holder(conn, None);
@@ -34,14 +33,8 @@ impl Worker {
 
     /// Records that a tunnel now serves `endpoint`, and notifies the control plane, which updates
     /// all workers.
-    pub(super) fn serves(
-        &mut self,
-        conn: ConnId,
-        endpoint: EndpointId,
-        number: u64,
-        holder: Option<Boot>,
-    ) {
-        self.serving.insert((endpoint.clone(), number), conn);
+    pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, holder: Option<Boot>) {
+        self.serving.insert((endpoint.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
         self.tally.tunnels.serving += 1;
         if let Some(holder) = holder {
@@ -100,15 +93,9 @@ impl Worker {
     }
 
     /// Records that a tunnel no longer serves `endpoint`, and notifies the control plane.
-    pub(super) fn leaves(
-        &mut self,
-        conn: ConnId,
-        endpoint: EndpointId,
-        number: u64,
-        reason: Reason,
-    ) {
+    pub(super) fn leaves(&mut self, conn: ConnId, endpoint: EndpointId, reason: Reason) {
         self.tally.tunnels.serving -= 1;
-        self.serving.remove(&(endpoint.clone(), number));
+        self.serving.remove(&(endpoint.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let place = Place::Tunnel { worker: self.id, conn };
             self.send_to_node(ToNode::Changed(Change::Remove(endpoint, place)));

@@ -126,8 +126,6 @@ pub struct Worker {
 
 impl Worker {
     pub(super) fn new(now: Instant, id: WorkerId, assembly: &Assembly, seed: &Seed) -> Self {
-        let mut clock = Monotonic::default();
-        clock.advance(now);
         let seed = seed.fork_at("worker", u64::from(id.0));
         Self {
             id,
@@ -148,7 +146,7 @@ impl Worker {
             touched_tunnels: VecDeque::new(),
             actions: VecDeque::new(),
             events: Events::default(),
-            clock,
+            clock: Monotonic::starting_at(now),
             wall: None,
             dice: seed.fork("dice").roll(),
             rebalance_dice: seed.fork("lots").roll(),
@@ -172,12 +170,6 @@ impl Worker {
             settings: Arc::clone(&assembly.settings),
             options: Arc::clone(&assembly.options),
         }
-    }
-
-    /// Creates the admission state for a connection, which exceeds the connection limit if `full`.
-    fn admission(&self, full: bool) -> Admission {
-        let (settings, options) = (Arc::clone(&self.settings), Arc::clone(&self.options));
-        Admission::new(full, settings, options, Arc::clone(&self.snapshot))
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
@@ -209,14 +201,13 @@ impl Worker {
         let counted = self.tally.ports.of(port);
         counted.accepted += 1;
         counted.open += 1;
-        let (admission, settings) = (self.admission(full), Arc::clone(&self.settings));
+        let admission = Admission::new(full, &self.settings, &self.options, &self.snapshot);
         let me = (self.id, conn);
         let kind = match port {
             Port::Proxy | Port::Redirect => {
-                let (salt, redirect) = (self.dice.long(), settings.redirect);
-                let mut client = Client::new(now, me, peer, salt, admission, settings);
+                let mut client = Client::new(now, me, peer, self.dice.long(), admission);
                 if port == Port::Redirect {
-                    client.redirect(redirect.unwrap_or(443));
+                    client.redirect(self.settings.redirect.unwrap_or(443));
                 }
                 client.local = info.local.or(self.options.proxy_address);
                 match info.endpoint {
@@ -226,19 +217,15 @@ impl Worker {
             }
             Port::Upstream => {
                 let seed = self.seed.fork_at("upstream", self.accepted);
-                let me = conn.number();
-                Kind::Agent(Box::new(AgentConnection::new(
-                    now, me, peer, seed, admission, settings,
-                )))
+                Kind::Agent(Box::new(AgentConnection::new(now, peer, seed, admission)))
             }
             Port::Admin => {
-                let admin =
-                    AdminConnection::new(now, self.ready, admission, self.renderer, &settings);
+                let admin = AdminConnection::new(now, self.ready, admission, self.renderer);
                 Kind::Admin(Box::new(admin))
             }
             Port::Gossip => {
                 let seed = self.seed.fork_at("relay", self.accepted);
-                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission, settings)))
+                Kind::Inbound(Box::new(InboundLink::new(now, me, peer, seed, admission)))
             }
         };
         self.conns.insert(conn, Entry::new(kind));
@@ -356,12 +343,8 @@ impl Worker {
             connection::Action::Register(admitted) => self.register(conn, *admitted),
             connection::Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
             connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
-            connection::Action::Serves(endpoint, number, holder) => {
-                self.serves(conn, endpoint, number, holder);
-            }
-            connection::Action::Leaves(endpoint, number, reason) => {
-                self.leaves(conn, endpoint, number, reason);
-            }
+            connection::Action::Serves(endpoint, holder) => self.serves(conn, endpoint, holder),
+            connection::Action::Leaves(endpoint, reason) => self.leaves(conn, endpoint, reason),
             connection::Action::AgentState(endpoint, state) => {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.send_to_node(ToNode::AgentState { endpoint, place, state });

@@ -40,7 +40,8 @@ impl AgentConnection {
                     // Limit the time in the queue to half the response timeout, so that the wait
                     // for a free stream is always the shorter of the two.
                     .then(|| {
-                        now + queue_timeout(others()).min(self.settings.limits.response_timeout / 2)
+                        now + queue_timeout(others())
+                            .min(self.admission.settings.limits.response_timeout / 2)
                     }),
             };
             let mut word = Some(word);

@@ -64,7 +64,7 @@ impl AgentConnection {
     /// Registers an agent, after asking the control plane if any tunnel quota applies.
     pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
-        let claims = self.settings.quotas.tunnel(&admitted.endpoint, subject);
+        let claims = self.admission.settings.quotas.tunnel(&admitted.endpoint, subject);
         if claims.is_empty() {
             return self.register(now, admitted);
         }
@@ -87,15 +87,17 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
-        if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.settings.boot) {
+        if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.admission.settings.boot)
+        {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let Admitted { endpoint, key, answer, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.tcp_name().is_some() {
-            handshake.limits = Arc::new(tcp::tunnel_limits(&self.settings.limits));
+            handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.settings.limits));
         }
-        let tunnel = handshake.into_tunnel(now, answer, &self.settings.identity(), &self.seed);
+        let tunnel =
+            handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
         let (serves, asked_to_move, agent, rtt) = (false, false, None, None);
         self.registration = Some(Box::new(Registration {
