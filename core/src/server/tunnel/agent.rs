@@ -32,7 +32,7 @@ use crate::tunnel::{self, stage::Stage};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::string::{String, ToString as _};
+use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -136,19 +136,9 @@ impl AgentConnection {
         self.leave(Reason::Closed);
     }
 
-    /// Sends the agent the number of nodes that it can connect to.
-    pub(in crate::server) fn send_node_count(&mut self, now: Instant, count: usize) {
-        self.stage.rpc(now, rpc::Input::Nodes(count));
-    }
-
-    /// Sends the agent the public URLs of its endpoint.
-    pub(in crate::server) fn send_urls(&mut self, now: Instant, urls: Vec<String>) {
-        self.stage.rpc(now, rpc::Input::Urls(urls));
-    }
-
-    /// Offers the agent a shortcut to the entry node `first`, or withdraws the offer.
-    pub(in crate::server) fn offer_shortcut(&mut self, now: Instant, first: Boot, wanted: bool) {
-        self.stage.rpc(now, rpc::Input::Shortcut(first, wanted));
+    /// Sends the agent a frame that belongs to no call, if the tunnel is open.
+    pub(in crate::server) fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
+        self.stage.rpc(now, input);
     }
 
     /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.

@@ -7,7 +7,6 @@ use crate::reason::Reason;
 use crate::server::admin::{Request, Response};
 use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::Context;
-use crate::server::connection::Kind;
 use crate::server::message::ToNode;
 use crate::server::status::{Paging, Query, WorkerPart, tunnel_key};
 use crate::time::Instant;
@@ -43,11 +42,7 @@ impl Worker {
     }
 
     pub(super) fn reply(&mut self, asker: ConnId, reply: Reply) {
-        let now = self.clock.now();
-        if let Some(entry) = self.conns.get_mut(asker) {
-            entry.with_wall_clock(now, self.wall).replied(now, reply);
-            self.touch(asker);
-        }
+        self.with_connection(asker, |connection, now| connection.replied(now, reply));
     }
 
     /// Sends this worker's part of the query with the number `query` to the control plane.
@@ -90,10 +85,7 @@ impl Worker {
             }
         });
         let now = self.clock.now();
-        let row = |conn: ConnId| {
-            let Kind::Agent(agent) = &self.conns.get(conn)?.kind else { return None };
-            agent.row((self.id, conn.number()), now)
-        };
+        let row = |conn| self.agent(conn)?.row((self.id, conn.number()), now);
         let behind = self.serving.range((from, Bound::Unbounded)).map(|(_, conn)| *conn);
         let rows = behind.take(paging.limit.saturating_add(1)).filter_map(row).collect();
         WorkerPart::Tunnels(rows, self.serving.len())

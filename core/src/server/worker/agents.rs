@@ -4,10 +4,12 @@ use super::Worker;
 use crate::id::{Boot, ConnId};
 use crate::reason::Reason;
 use crate::routing::{self, Change, EndpointId, Place};
+use crate::rpc;
 use crate::server::admit::Admission;
 use crate::server::connection::{Admitted, Kind, Role};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
+use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -26,9 +28,25 @@ impl Worker {
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
         self.index_holder(conn, None);
-        self.count(conn);
-        self.recount(Role::Client);
+        self.count_as_agent(conn, Role::Client);
         self.sync_drain_step(conn);
+    }
+
+    /// Returns the connection `conn` if it is an agent's.
+    pub(super) fn agent(&self, conn: ConnId) -> Option<&AgentConnection> {
+        if let Kind::Agent(agent) = &self.conns.get(conn)?.kind { Some(agent) } else { None }
+    }
+
+    /// Applies a function to an agent's connection, and schedules the connection for polling.
+    pub(super) fn with_agent(
+        &mut self,
+        id: ConnId,
+        act: impl FnOnce(&mut AgentConnection, Instant),
+    ) {
+        if let Some(Kind::Agent(agent)) = self.conns.get_mut(id).map(|entry| &mut entry.kind) {
+            act(agent, self.clock.now());
+            self.touch(id);
+        }
     }
 
     /// Records that a tunnel now serves `endpoint`, and notifies the control plane, which updates
@@ -53,11 +71,8 @@ impl Worker {
     pub(super) fn send_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
         let is_http = endpoint.tcp_name().is_none();
         let Some(url) = self.settings.public_url.as_ref().filter(|_| is_http) else { return };
-        let (now, urls) = (self.clock.now(), url.all(endpoint, &self.snapshot.rules.hosts));
-        if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.send_urls(now, urls);
-            self.touch(conn);
-        }
+        let urls = url.all(endpoint, &self.snapshot.rules.hosts);
+        self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Urls(urls)));
     }
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
@@ -75,19 +90,11 @@ impl Worker {
         }
     }
 
-    /// Closes all tunnels of an endpoint, including draining ones. The agents may reconnect.
-    pub(super) fn disconnect(&mut self, endpoint: &EndpointId) {
-        self.disconnect_if(|agent| agent.is_for(endpoint));
-    }
-
-    /// Closes the tunnels that match a predicate, and aborts their calls in flight.
+    /// Closes the tunnels that match a predicate, including draining ones, and aborts their calls.
     pub(super) fn disconnect_if(&mut self, is_match: impl Fn(&AgentConnection) -> bool) {
         for conn in self.conns.ids().collect::<Vec<_>>() {
-            if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind)
-                && is_match(agent)
-            {
-                agent.disconnect(self.clock.now());
-                self.touch(conn);
+            if self.agent(conn).is_some_and(&is_match) {
+                self.with_agent(conn, AgentConnection::disconnect);
             }
         }
     }

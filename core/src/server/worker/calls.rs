@@ -19,8 +19,7 @@ impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<RevokedName>) {
-        let role = self.conns.get(pending.call.conn).map(|entry| entry.connection().role());
-        if role == Some(Role::Client)
+        if self.role(pending.call.conn) == Some(Role::Client)
             && pending.tried.is_none()
             && let Err(quota) = self.charge_call(&pending.endpoint, token)
         {
@@ -124,7 +123,7 @@ impl Worker {
 
     /// Tells a caller on this worker that its call has no upstream.
     fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
-        let (now, PendingCall { call, endpoint, tried, .. }) = (self.clock.now(), pending);
+        let PendingCall { call, endpoint, tried, .. } = pending;
         let is_served = |key: &EndpointId| !self.routes.get(key).is_empty();
         // The target of a CONNECT request can also be the host name of an HTTP endpoint.
         let by_host = || endpoint.tcp_name()?.split_once('.')?.0.parse().ok();
@@ -132,10 +131,8 @@ impl Worker {
             && tried.is_none()
             && !is_served(endpoint)
             && endpoint.other_protocol().iter().chain(&by_host()).any(is_served)
-            && let Some(entry) = self.conns.get_mut(call.conn)
         {
-            entry.with_wall_clock(now, self.wall).wrong_protocol(now, call.serial);
-            return self.touch(call.conn);
+            return self.with_connection(call.conn, |it, now| it.wrong_protocol(now, call.serial));
         }
         self.placed(*call, None);
     }
@@ -157,11 +154,8 @@ impl Worker {
     pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
         self.health.observe_caller(self.clock.now(), call, &word);
         self.report_ejections();
-        let waits = !matches!(word, Word::Request { .. })
-            || self
-                .conns
-                .get(call.conn)
-                .is_some_and(|caller| caller.connection().role() == Role::Client);
+        let waits =
+            !matches!(word, Word::Request { .. }) || self.role(call.conn) == Some(Role::Client);
         match place {
             Place::Node(boot) => self.send_over_link(boot, call, word),
             Place::Tunnel { worker, conn } if worker == self.id => {

@@ -46,11 +46,7 @@ impl Worker {
 
     /// Delivers a decision, unless the connection has closed.
     pub(super) fn decide(&mut self, conn: ConnId, decision: &Decision) {
-        let now = self.clock.now();
-        if let Some(entry) = self.conns.get_mut(conn) {
-            entry.with_wall_clock(now, self.wall).decided(now, decision);
-            self.touch(conn);
-        }
+        self.with_connection(conn, |connection, now| connection.decided(now, decision));
     }
 
     /// Resumes the connections that waited for the verifier's result.

@@ -32,12 +32,6 @@ impl Tally {
         }
     }
 
-    /// Counts the start of a call forwarded by another node.
-    pub(super) fn begin_relayed(&mut self) {
-        self.relayed.accepted += 1;
-        self.relayed.in_flight += 1;
-    }
-
     /// Counts the end of a call forwarded by another node.
     pub(super) fn end_relayed(&mut self, answered: bool, stalls: u64) {
         let relayed = &mut self.relayed;
@@ -138,18 +132,11 @@ impl Worker {
             }
         }
         if self.settings.tokens.contains(&Port::Upstream) {
-            tally.tunnels.ending = self.tunnels_expiring();
+            let agents = self.serving.values().filter_map(|conn| self.agent(*conn));
+            let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
+            tally.tunnels.ending = wide(ending.count());
         }
         tally
-    }
-
-    fn tunnels_expiring(&self) -> u64 {
-        let now = self.clock.now();
-        let ends = |conn: &&ConnId| {
-            let kind = self.conns.get(**conn).map(|entry| &entry.kind);
-            matches!(kind, Some(Kind::Agent(agent)) if agent.expires_soon(now))
-        };
-        wide(self.serving.values().filter(ends).count())
     }
 
     /// Updates the metrics for an event and logs it, unless log throttling suppresses it.
@@ -199,24 +186,21 @@ impl Worker {
     }
 
     /// Counts the start of a client request or of a call forwarded by another node.
-    pub(super) fn count_request(&mut self, conn: ConnId) {
-        let role = self.conns.get(conn).map(|entry| entry.connection().role());
-        self.count_request_for(role);
-    }
-
-    fn count_request_for(&mut self, role: Option<Role>) {
+    pub(super) fn count_request(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
             self.tally.begin();
             self.meter.schedule(self.clock.now());
         } else {
-            self.tally.begin_relayed();
+            self.tally.relayed.accepted += 1;
+            self.tally.relayed.in_flight += 1;
         }
     }
 
     /// Updates the open-connection metrics after a connection has become an agent connection. The
     /// connection now counts under the upstream port instead of the port of its previous role,
     /// `was`.
-    pub(super) fn recount(&mut self, was: Role) {
+    pub(super) fn count_as_agent(&mut self, conn: ConnId, was: Role) {
+        self.count(conn);
         let port = self.tally.port(was);
         port.open = port.open.saturating_sub(1);
         self.tally.ports.upstream.open += 1;
@@ -230,7 +214,7 @@ impl Worker {
         port.open = port.open.saturating_sub(1);
         for action in connection.abandon(self.clock.now()) {
             match action {
-                connection::Action::Begun => self.count_request_for(Some(role)),
+                connection::Action::Begun => self.count_request(Some(role)),
                 connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
                 connection::Action::Relayed { answered, stalls } => {
                     self.tally.end_relayed(answered, stalls);

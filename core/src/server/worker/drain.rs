@@ -3,10 +3,11 @@
 use super::Worker;
 use crate::host::{Action, Port};
 use crate::id::ConnId;
-use crate::server::connection::{Entry, Kind, Role, Step};
+use crate::server::connection::{Entry, Role, Step};
 use crate::server::message::ToNode;
+use crate::server::tunnel::agent::AgentConnection;
 use crate::time::Instant;
-use crate::varint::wide;
+use crate::varint::{narrow, wide};
 use alloc::vec::Vec;
 
 /// The shutdown state of a worker.
@@ -95,20 +96,15 @@ impl Worker {
         if self.lifecycle != Lifecycle::Serving {
             return;
         }
-        let can_move = |entry: &Entry| matches!(&entry.kind, Kind::Agent(one) if one.can_move() && one.holder().is_none());
-        let movable = self.conns.iter().filter(|(_, entry)| can_move(entry));
-        let mut movable: Vec<ConnId> = movable.map(|(conn, _)| conn).collect();
+        let can_move = |agent: &AgentConnection| agent.can_move() && agent.holder().is_none();
+        let movable = self.conns.ids().filter(|conn| self.agent(*conn).is_some_and(can_move));
+        let mut movable: Vec<ConnId> = movable.collect();
         for _ in 0..count {
-            let left = u64::try_from(movable.len()).unwrap_or(u64::MAX);
-            let at = usize::try_from(self.rebalance_dice.below(left)).unwrap_or(0);
-            if left == 0 {
+            let at = narrow(self.rebalance_dice.below(wide(movable.len())));
+            if movable.is_empty() {
                 return;
             }
-            let conn = movable.swap_remove(at);
-            if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|e| &mut e.kind) {
-                agent.ask_to_move(self.clock.now());
-                self.touch(conn);
-            }
+            self.with_agent(movable.swap_remove(at), AgentConnection::ask_to_move);
         }
     }
 

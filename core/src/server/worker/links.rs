@@ -8,7 +8,7 @@ use crate::limits::Limits;
 use crate::note::{Note, Why};
 use crate::reason::Reason;
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
-use crate::rpc::{Reset, Word};
+use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::connection::{Entry, Kind};
 use crate::server::message::{CallId, ToNode};
@@ -150,7 +150,8 @@ impl Worker {
         let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
         let before = self.links.nodes();
         if self.links.peers.keys().any(|boot| !peers.contains_key(boot)) {
-            self.close_relayed_tunnels(&peers);
+            // A spliced shortcut cannot outlive the node that relays it.
+            self.disconnect_if(|it| it.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
         }
         self.links.peers = peers;
         if self.links.nodes() != before {
@@ -167,11 +168,8 @@ impl Worker {
 
     /// Sends an agent the number of nodes that it can connect to.
     pub(super) fn send_node_count(&mut self, conn: ConnId) {
-        let (now, nodes) = (self.clock.now(), self.links.nodes());
-        if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.send_node_count(now, nodes);
-            self.touch(conn);
-        }
+        let nodes = self.links.nodes();
+        self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Nodes(nodes)));
     }
 
     /// Avoids a node whose link failed on another worker, unless this worker has a link to it that

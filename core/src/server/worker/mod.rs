@@ -24,7 +24,7 @@ use super::admit::{self, Admission};
 use super::answer;
 use super::assembly::Assembly;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
-use super::connection::{self, Entry, Kind, QuotaState, Role};
+use super::connection::{self, Connection, Entry, Kind, QuotaState, Role};
 use super::message::{CallId, Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
@@ -173,12 +173,8 @@ impl Worker {
     }
 
     fn accept(&mut self, conn: ConnId, port: Port, peer: core::net::SocketAddr) {
-        let info = self
-            .accepting
-            .take()
-            .filter(|(id, _)| *id == conn)
-            .map(|(_, info)| *info)
-            .unwrap_or_default();
+        let accepting = self.accepting.take().filter(|(id, _)| *id == conn);
+        let info = accepting.map(|(_, info)| *info).unwrap_or_default();
         let now = self.clock.now();
         let beyond = if port == Port::Admin { admit::RESERVE / 2 } else { 0 };
         let most = self.settings.limits.connections.saturating_add(beyond);
@@ -280,6 +276,20 @@ impl Worker {
         }
     }
 
+    /// Returns the role of a connection, unless it has closed.
+    fn role(&self, conn: ConnId) -> Option<Role> {
+        self.conns.get(conn).map(|entry| entry.connection().role())
+    }
+
+    /// Passes an input to a connection, unless it has closed, and schedules it for polling.
+    fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
+        let now = self.clock.now();
+        if let Some(entry) = self.conns.get_mut(conn) {
+            act(entry.with_wall_clock(now, self.wall), now);
+            self.touch(conn);
+        }
+    }
+
     /// Schedules a connection for polling, because it may have new actions.
     fn touch(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
@@ -331,7 +341,7 @@ impl Worker {
                     self.send_to_node(ToNode::Busy(place));
                 }
             }
-            connection::Action::Begun => self.count_request(conn),
+            connection::Action::Begun => self.count_request(self.role(conn)),
             connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
             connection::Action::Relayed { answered, stalls } => {
                 self.tally.end_relayed(answered, stalls);
@@ -463,7 +473,7 @@ impl Worker {
             ToWorker::Lapsed(token, cause, grant) => self.history.announce(token, cause, grant),
             ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
             ToWorker::VerifyAgain => self.verify_again(),
-            ToWorker::Disconnect(endpoint) => self.disconnect(&endpoint),
+            ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
@@ -546,11 +556,8 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self
-            .due()
-            .into_iter()
-            .chain(self.admin_requests.deadline())
-            .chain(self.passwords.deadline());
+        let own = self.due().into_iter().chain(self.admin_requests.deadline());
+        let own = own.chain(self.passwords.deadline());
         let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
@@ -580,12 +587,10 @@ impl Host for Worker {
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {
-        match notice {
-            Notice::Overloaded { since } => Some(Message::Worker(ToWorker::Overloaded(since))),
-            Notice::HandshakeFailed(it) => Some(Message::Worker(ToWorker::HandshakeFailed(it))),
-            Notice::Accepting { conn, info } => {
-                Some(Message::Worker(ToWorker::Accepting(conn, info)))
-            }
-        }
+        Some(Message::Worker(match notice {
+            Notice::Overloaded { since } => ToWorker::Overloaded(since),
+            Notice::HandshakeFailed(failure) => ToWorker::HandshakeFailed(failure),
+            Notice::Accepting { conn, info } => ToWorker::Accepting(conn, info),
+        }))
     }
 }

@@ -83,8 +83,7 @@ impl Worker {
     /// Closes a connection without a response. Used when its address is so far over the connection
     /// quota that answering every connection would cost too much.
     fn drop_excess(&mut self, conn: ConnId) {
-        let Some(entry) = self.conns.get(conn) else { return };
-        let role = entry.connection().role();
+        let Some(role) = self.role(conn) else { return };
         self.tally.port(role).dropped += 1;
         self.tally.refused.add(Reason::QuotaExceeded, 1);
         self.remove(conn);

@@ -74,12 +74,8 @@ impl Worker {
         } else {
             self.tokens.clear_cache();
         }
-        let now = self.clock.now();
         for conn in self.revocations.holders.find(revocation) {
-            if let Some(entry) = self.conns.get_mut(conn) {
-                entry.with_wall_clock(now, self.wall).revoked(now, &extended);
-                self.touch(conn);
-            }
+            self.with_connection(conn, |connection, now| connection.revoked(now, &extended));
         }
         if extended != *revocation {
             self.send_to_node(ToNode::Revoked(extended));
@@ -165,10 +161,8 @@ impl Worker {
     }
 
     fn revoked_tunnels(&self, revocation: &Revocation) -> impl Iterator<Item = &AgentConnection> {
-        self.revocations.holders.find(revocation).into_iter().filter_map(|conn| {
-            let Kind::Agent(agent) = &self.conns.get(conn)?.kind else { return None };
-            agent.is_revoked_by(revocation).then_some(&**agent)
-        })
+        let holders = self.revocations.holders.find(revocation).into_iter();
+        holders.filter_map(|conn| self.agent(conn)).filter(|agent| agent.is_revoked_by(revocation))
     }
 }
 

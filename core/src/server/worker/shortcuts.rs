@@ -8,7 +8,8 @@ use crate::host::Event;
 use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::reason::Reason;
-use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Peers, Place, Tried, Upstream};
+use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, Tried, Upstream};
+use crate::rpc;
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
@@ -36,8 +37,7 @@ impl Worker {
 
     /// Makes the tunnel `conn` a substitute for the node `holder`, and reports that.
     pub(super) fn add_substitute(&mut self, conn: ConnId, endpoint: EndpointId, holder: Boot) {
-        let Some(Kind::Agent(agent)) = self.conns.get(conn).map(|one| &one.kind) else { return };
-        let kind = agent.kind;
+        let Some(kind) = self.agent(conn).map(|agent| agent.kind) else { return };
         let node = self.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
         self.shortcuts.open.insert(conn, shortcut.clone());
@@ -121,12 +121,11 @@ impl Worker {
     /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
     pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: Boot, wanted: bool) {
         let Place::Tunnel { worker, conn } = tunnel else { return };
-        if worker != self.id {
+        if worker == self.id {
+            self.with_agent(conn, |it, now| it.send(now, rpc::Input::Shortcut(first, wanted)));
+        } else {
             let message = ToWorker::OfferShortcut { tunnel, first, wanted };
             self.actions.push_back(message.send(worker));
-        } else if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind) {
-            agent.offer_shortcut(self.clock.now(), first, wanted);
-            self.touch(conn);
         }
     }
 
@@ -181,8 +180,7 @@ impl Worker {
             && let Some(agent) = link.switch_to_agent(request)
         {
             entry.kind = Kind::Agent(Box::new(agent));
-            self.count(conn);
-            self.recount(Role::Peer);
+            self.count_as_agent(conn, Role::Peer);
             self.sync_drain_step(conn);
         }
     }
@@ -205,10 +203,5 @@ impl Worker {
             call.tried = Some(Tried { place, failure: Failure::Stale });
         }
         waited || better
-    }
-
-    /// Closes the spliced shortcuts whose owning node is no longer in the cluster.
-    pub(super) fn close_relayed_tunnels(&mut self, peers: &Peers) {
-        self.disconnect_if(|agent| agent.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
     }
 }
