@@ -27,7 +27,7 @@ impl Worker {
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
-        self.index_holder(conn, None);
+        self.revocations.index_holder(conn, &entry.kind, None);
         self.count_as_agent(conn, Role::Client);
         self.sync_drain_step(conn);
     }

@@ -64,7 +64,7 @@ impl Worker {
             return;
         };
         if let Ok(access) = &access {
-            self.note_issue_time(&access.shared_grant());
+            self.revocations.note_issue_time(self.unix_time(), &access.shared_grant());
         }
         for conn in waiting {
             self.deliver_access(conn, presented.clone(), access.clone());
@@ -111,10 +111,11 @@ impl Worker {
     }
 
     fn deliver_access(&mut self, conn: ConnId, at: (Port, Token), access: Result<Access, Reason>) {
-        let access = access.map(|access| self.without_revoked_endpoints(conn, access));
-        if self.conns.get(conn).is_some() {
-            self.decide(conn, &Decision::Token(at, access.clone()));
-            self.index_holder(conn, access.as_ref().ok());
+        let Some(entry) = self.conns.get(conn) else { return };
+        let access = access.map(|it| self.revocations.restrict(self.unix_time(), entry, it));
+        self.decide(conn, &Decision::Token(at, access.clone()));
+        if let Some(entry) = self.conns.get(conn) {
+            self.revocations.index_holder(conn, &entry.kind, access.as_ref().ok());
         }
     }
 }

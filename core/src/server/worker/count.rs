@@ -147,24 +147,17 @@ impl Worker {
                 return;
             }
             request.node = match request.upstream {
-                Some(Place::Node(boot)) => self.node_name(boot),
+                Some(Place::Node(boot)) => self.links.node_name(boot),
                 Some(Place::Tunnel { .. }) | None => None,
             };
-        } else if let Note::Refused { port, reason, suppressed, .. } = &mut note {
-            let Some(skipped) = self.refused(*port, *reason) else { return };
-            *suppressed = skipped;
-        } else if let Note::AgentRefused { reason, suppressed, .. } = &mut note {
-            let Some(skipped) = self.refused(Port::Upstream, *reason) else { return };
-            *suppressed = skipped;
-        } else if let Note::Denied { rule, reason, suppressed, .. } = &mut note {
-            let Some(skipped) = self.refusals.throttle_rule(rule, *reason, self.clock.now()) else {
-                return;
-            };
-            *suppressed = skipped;
+        } else if let Note::Refused { reason, .. } | Note::AgentRefused { reason, .. } = &note {
+            self.tally.refused.add(*reason, 1);
         } else if let Note::Unregistered { reason, .. } = &note {
             self.tally.tunnels.closed.add(*reason, 1);
         }
-        self.actions.push_back(Action::Note(note));
+        if self.refusals.should_log(self.clock.now(), &mut note) {
+            self.actions.push_back(Action::Note(note));
+        }
     }
 
     /// Reports a malformed request, unless such requests are flooding the log.
@@ -174,15 +167,6 @@ impl Worker {
             *suppressed = skipped;
         }
         self.events.push(event);
-    }
-
-    /// Counts a refusal on `port`. If it should be logged, returns the number of similar refusals
-    /// that were suppressed before it.
-    fn refused(&mut self, port: Port, reason: Reason) -> Option<u64> {
-        self.tally.refused.add(reason, 1);
-        // Exceeded quotas are logged separately, under the quota's name.
-        let named = reason == Reason::QuotaExceeded;
-        if named { None } else { self.refusals.throttle_port(port, reason, self.clock.now()) }
     }
 
     /// Counts the start of a client request or of a call forwarded by another node.

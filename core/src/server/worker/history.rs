@@ -1,6 +1,7 @@
 //! Reports what happens to agents' connections to the node's [history](crate::history).
 
 use super::Worker;
+use super::tokens::Tokens;
 use crate::auth::{EndpointPattern, Grant, Token};
 use crate::event::Event;
 use crate::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
@@ -94,6 +95,26 @@ impl Refusals {
             self.lapsed.insert(token, lapsed);
         }
     }
+
+    /// Returns the cause of a refusal, and the claims of the token if its signature is valid.
+    fn explain(&self, refusal: &Refusal, tokens: &Tokens) -> (Cause, Option<Arc<Grant>>) {
+        let Refusal { endpoint, token, reason, .. } = refusal;
+        if let Some((cause, grant)) = token.as_ref().and_then(|it| self.lapsed.get(it)) {
+            return (*cause, Some(Arc::clone(grant)));
+        }
+        let grant = token.as_ref().and_then(|token| tokens.grant(Port::Upstream, token));
+        let covers = |grant: &Grant| grant.endpoints.iter().any(|pattern| pattern.fits(endpoint));
+        let cause = match (*reason, &grant) {
+            (Reason::Unauthenticated, None) if token.is_none() => Cause::TokenMissing,
+            (Reason::Unauthenticated, None) => Cause::TokenRejected,
+            (Reason::Unauthenticated, Some(_)) => Cause::TokenExpired,
+            (Reason::Forbidden, Some(grant)) if covers(grant) => Cause::TokenRevoked,
+            (Reason::Forbidden, _) => Cause::Forbidden,
+            (Reason::QuotaExceeded, _) => Cause::QuotaExceeded,
+            _ => Cause::Overloaded,
+        };
+        (cause, grant)
+    }
 }
 
 /// Limits the reports per second in total, and for each address or subject.
@@ -148,7 +169,7 @@ impl Worker {
     }
 
     fn report_refusal(&mut self, refusal: Refusal) {
-        let (cause, grant) = self.explain(&refusal);
+        let (cause, grant) = self.history.explain(&refusal, &self.tokens);
         let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
         let subject = grant.as_ref().map_or("", |grant| &grant.name);
         let patterns = grant.iter().flat_map(|grant| &grant.endpoints);
@@ -168,26 +189,6 @@ impl Worker {
             let is_named = is_named == Some(true);
             self.observe(Observation::Refused { endpoint, agent, cause, is_named });
         }
-    }
-
-    /// Returns the cause of a refusal, and the claims of the token if its signature is valid.
-    fn explain(&self, refusal: &Refusal) -> (Cause, Option<Arc<Grant>>) {
-        let Refusal { endpoint, token, reason, .. } = refusal;
-        if let Some((cause, grant)) = token.as_ref().and_then(|it| self.history.lapsed.get(it)) {
-            return (*cause, Some(Arc::clone(grant)));
-        }
-        let grant = token.as_ref().and_then(|token| self.tokens.grant(Port::Upstream, token));
-        let covers = |grant: &Grant| grant.endpoints.iter().any(|pattern| pattern.fits(endpoint));
-        let cause = match (*reason, &grant) {
-            (Reason::Unauthenticated, None) if token.is_none() => Cause::TokenMissing,
-            (Reason::Unauthenticated, None) => Cause::TokenRejected,
-            (Reason::Unauthenticated, Some(_)) => Cause::TokenExpired,
-            (Reason::Forbidden, Some(grant)) if covers(grant) => Cause::TokenRevoked,
-            (Reason::Forbidden, _) => Cause::Forbidden,
-            (Reason::QuotaExceeded, _) => Cause::QuotaExceeded,
-            _ => Cause::Overloaded,
-        };
-        (cause, grant)
     }
 
     fn report_stranger(&mut self, address: IpAddr, stranger: Stranger) {

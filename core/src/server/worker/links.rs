@@ -127,6 +127,18 @@ impl Links {
         }
     }
 
+    /// Records that a node has announced on the link that it accepts no new calls.
+    pub(super) fn mark_leaving(&mut self, boot: Boot) {
+        if self.peers.contains_key(&boot) {
+            self.leaving.insert(boot);
+        }
+    }
+
+    /// Returns the name of another node, if it is a known peer.
+    pub(super) fn node_name(&self, boot: Boot) -> Option<String> {
+        self.peers.get(&boot).map(|peer| peer.id.clone())
+    }
+
     /// Returns the links to the node with instance ID `boot`, oldest first.
     fn to(&self, boot: Boot) -> &[ConnId] {
         self.open.get(&boot).map_or(&[], Vec::as_slice)
@@ -247,15 +259,8 @@ impl Worker {
         self.links.up(boot, self.clock.now());
         self.tally.links.opened += 1;
         let again = self.links.outages.remove(&boot);
-        if let Some(node) = self.node_name(boot) {
+        if let Some(node) = self.links.node_name(boot) {
             self.actions.push_back(Action::Note(Note::LinkUp { node, again }));
-        }
-    }
-
-    /// Records that a node has announced on the link that it accepts no new calls.
-    pub(super) fn link_leaving(&mut self, boot: Boot) {
-        if self.links.peers.contains_key(&boot) {
-            self.links.leaving.insert(boot);
         }
     }
 
@@ -268,17 +273,12 @@ impl Worker {
         if is_new {
             self.send_to_node(ToNode::LinkLost(boot));
         }
-        let Some(node) = self.node_name(boot) else { return };
+        let Some(node) = self.links.node_name(boot) else { return };
         // Log an outage once, not for every retry or on every worker.
         let logged = broken && (!self.links.outages.insert(boot) || !is_new);
         if !logged {
             self.actions.push_back(Action::Note(Note::LinkDown { node, why }));
         }
-    }
-
-    /// Returns the name of another node, if it is a known peer.
-    pub(super) fn node_name(&self, boot: Boot) -> Option<String> {
-        self.links.peers.get(&boot).map(|peer| peer.id.clone())
     }
 
     /// Returns the state of each link, and of each avoided node that has no link.

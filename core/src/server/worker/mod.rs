@@ -368,7 +368,7 @@ impl Worker {
                 self.send_to_node(ToNode::Trust(place));
             }
             connection::Action::LinkUp(boot) => self.link_up(boot),
-            connection::Action::LinkLeaving(boot) => self.link_leaving(boot),
+            connection::Action::LinkLeaving(boot) => self.links.mark_leaving(boot),
             connection::Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
             connection::Action::Malformed(event) => self.log_malformed(*event),
             connection::Action::Note(note) => self.note(*note),

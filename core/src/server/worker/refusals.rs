@@ -1,6 +1,7 @@
 //! Log throttling for refusals, so that unauthenticated peers cannot flood the log.
 
 use crate::host::Port;
+use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::throttle::Throttle;
@@ -24,26 +25,25 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Throttles logging of a refusal on `port`. If the refusal should be logged, returns the
-    /// number of refusals suppressed before it.
-    pub(super) fn throttle_port(
-        &mut self,
-        port: Port,
-        reason: Reason,
-        now: Instant,
-    ) -> Option<u64> {
-        self.ports.entry((port, reason)).or_default().tell(now, QUIET)
-    }
-
-    /// Throttles logging of a refusal by an endpoint rule. Returns the suppressed count if the
-    /// refusal should be logged.
-    pub(super) fn throttle_rule(
-        &mut self,
-        rule: &str,
-        reason: Reason,
-        now: Instant,
-    ) -> Option<u64> {
-        self.rules.entry((rule.into(), reason)).or_default().tell(now, QUIET)
+    /// Returns whether to log `note`. In a refusal that is logged, also sets the number of similar
+    /// refusals that were suppressed before it.
+    pub(super) fn should_log(&mut self, now: Instant, note: &mut Note) -> bool {
+        // Exceeded quotas are logged separately, under the quota's name.
+        let mut of_port = |port, reason| {
+            let key = (reason != Reason::QuotaExceeded).then_some((port, reason))?;
+            self.ports.entry(key).or_default().tell(now, QUIET)
+        };
+        let (skipped, suppressed) = if let Note::Refused { port, reason, suppressed, .. } = note {
+            (of_port(*port, *reason), suppressed)
+        } else if let Note::AgentRefused { reason, suppressed, .. } = note {
+            (of_port(Port::Upstream, *reason), suppressed)
+        } else if let Note::Denied { rule, reason, suppressed, .. } = note {
+            (self.rules.entry((rule.clone(), *reason)).or_default().tell(now, QUIET), suppressed)
+        } else {
+            return true;
+        };
+        *suppressed = skipped.unwrap_or(0);
+        skipped.is_some()
     }
 
     /// Throttles logging of an exceeded quota, across all owners. Returns the suppressed count if

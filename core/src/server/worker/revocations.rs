@@ -11,7 +11,7 @@ use crate::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::id::ConnId;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
-use crate::server::connection::Kind;
+use crate::server::connection::{Entry, Kind};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use crate::wall::Wall;
@@ -23,30 +23,71 @@ use alloc::sync::Arc;
 pub(super) struct Revocations {
     endpoints: Index,
     pub(super) holders: Holders,
-    postdated: Postdated,
+    /// Recent tokens whose issue time was in the future, by issuer, each with the time of its
+    /// verification.
+    postdated: BTreeMap<RevokedName, VecDeque<(u64, Arc<Grant>)>>,
 }
 
-/// Recent tokens whose issue time was in the future, by issuer, each with the time of its
-/// verification.
-#[derive(Debug, Default)]
-struct Postdated(BTreeMap<RevokedName, VecDeque<(u64, Arc<Grant>)>>);
+impl Revocations {
+    /// Moves the time of a revocation forward so that it covers the tokens that were presented
+    /// before it but claim a later issue time. They would otherwise become valid again at that time.
+    fn extend_to_postdated(&self, revocation: &Revocation) -> Revocation {
+        let unlimited = Revocation { at: u32::MAX, ..revocation.clone() };
+        let applies = |grant: &Grant| match revocation.of {
+            Revoked::Subject => unlimited.revokes_token(grant),
+            Revoked::Endpoint => revocation.name.text().parse().is_ok_and(|id| grant.covers(&id)),
+            Revoked::Token | Revoked::Tunnels => false,
+        };
+        let at = u64::from(revocation.at);
+        let postdated = self.postdated.values().flatten();
+        let missed = postdated.filter(|(seen, grant)| *seen <= at && at < grant.issued);
+        let latest = missed.filter(|(_, grant)| applies(grant)).map(|(_, one)| one.issued).max();
+        Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
+    }
 
-impl Postdated {
-    fn expire(&mut self, now: u64) {
+    /// Remembers a verified token if its issue time is slightly in the future.
+    pub(super) fn note_issue_time(&mut self, now: u64, grant: &Arc<Grant>) {
         // Keep a token beyond its issue time, because a revocation can arrive with a delay.
-        self.0.retain(|_, tokens| {
+        self.postdated.retain(|_, tokens| {
             while tokens.pop_front_if(|(seen, _)| *seen + 2 * CLOCK_SKEW < now).is_some() {}
             !tokens.is_empty()
         });
+        if !(now + 1..=now + CLOCK_SKEW).contains(&grant.issued) {
+            return;
+        }
+        // At the limit, the issuer with the most tokens loses its oldest one, so that one issuer
+        // cannot displace the tokens of another.
+        if self.postdated.values().map(VecDeque::len).sum::<usize>() >= POSTDATED_MAX {
+            self.postdated.values_mut().max_by_key(|all| all.len()).and_then(VecDeque::pop_front);
+        }
+        self.postdated.entry(grant.issuer()).or_default().push_back((now, Arc::clone(grant)));
     }
 
-    /// Adds a token. At the limit, the issuer with the most tokens loses its oldest one, so that
-    /// one issuer cannot displace the tokens of another.
-    fn insert(&mut self, now: u64, grant: &Arc<Grant>) {
-        if self.0.values().map(VecDeque::len).sum::<usize>() >= POSTDATED_MAX {
-            self.0.values_mut().max_by_key(|tokens| tokens.len()).and_then(VecDeque::pop_front);
+    /// Withdraws from `access` those of the connection's endpoints that have been revoked.
+    pub(super) fn restrict(&self, now: u64, entry: &Entry, access: Access) -> Access {
+        if self.endpoints.all().is_empty() {
+            return access;
         }
-        self.0.entry(grant.issuer()).or_default().push_back((now, Arc::clone(grant)));
+        let mut endpoints = entry.connection().token_endpoints();
+        endpoints.retain(|endpoint| {
+            let name = RevokedName::new(endpoint.as_str());
+            self.endpoints.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
+        });
+        access.without(endpoints)
+    }
+
+    /// Updates the index of token holders after a connection has received `access`, or has become
+    /// an agent's connection.
+    pub(super) fn index_holder(&mut self, conn: ConnId, kind: &Kind, access: Option<&Access>) {
+        if let Kind::Agent(agent) = kind
+            && let Some((endpoint, _, access)) = agent.credentials()
+        {
+            self.holders.set_tunnel(conn, endpoint, access.grant());
+        } else if let (Kind::Http1(_) | Kind::Http2(_) | Kind::Tcp(_), Some(access)) =
+            (kind, access)
+        {
+            self.holders.add_client(conn, access.grant());
+        }
     }
 }
 
@@ -68,7 +109,7 @@ impl Worker {
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.
     pub(super) fn enforce(&mut self, revocation: &Revocation) {
-        let extended = self.extend_to_postdated(revocation);
+        let extended = self.revocations.extend_to_postdated(revocation);
         if revocation.of == Revoked::Endpoint {
             self.revocations.endpoints.apply(&Change::Add(revocation.clone()));
         } else {
@@ -82,67 +123,10 @@ impl Worker {
         }
     }
 
-    /// Moves the time of a revocation forward so that it covers the tokens that were presented
-    /// before it but claim a later issue time. They would otherwise become valid again at that time.
-    fn extend_to_postdated(&self, revocation: &Revocation) -> Revocation {
-        let unlimited = Revocation { at: u32::MAX, ..revocation.clone() };
-        let applies = |grant: &Grant| match revocation.of {
-            Revoked::Subject => unlimited.revokes_token(grant),
-            Revoked::Endpoint => revocation.name.text().parse().is_ok_and(|id| grant.covers(&id)),
-            Revoked::Token | Revoked::Tunnels => false,
-        };
-        let at = u64::from(revocation.at);
-        let postdated = self.revocations.postdated.0.values().flatten();
-        let missed = postdated.filter(|(seen, grant)| *seen <= at && at < grant.issued);
-        let latest = missed.filter(|(_, grant)| applies(grant)).map(|(_, one)| one.issued).max();
-        Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
-    }
-
-    /// Remembers a verified token if its issue time is slightly in the future.
-    pub(super) fn note_issue_time(&mut self, grant: &Arc<Grant>) {
-        let (now, postdated) = (self.unix_time(), &mut self.revocations.postdated);
-        postdated.expire(now);
-        if (now + 1..=now + CLOCK_SKEW).contains(&grant.issued) {
-            postdated.insert(now, grant);
-        }
-    }
-
-    /// Withdraws from `access` those of the connection's endpoints that have been revoked.
-    pub(super) fn without_revoked_endpoints(&self, conn: ConnId, access: Access) -> Access {
-        let revocations = &self.revocations.endpoints;
-        let Some(entry) = self.conns.get(conn).filter(|_| !revocations.all().is_empty()) else {
-            return access;
-        };
-        let (issued, now) = (access.grant().issued, self.unix_time());
-        let mut endpoints = entry.connection().token_endpoints();
-        endpoints.retain(|endpoint| {
-            let name = RevokedName::new(endpoint.as_str());
-            revocations.revokes(Revoked::Endpoint, &name, issued, now)
-        });
-        access.without(endpoints)
-    }
-
-    /// Updates the index of token holders after a connection has received `access`, or has become
-    /// an agent's connection.
-    pub(super) fn index_holder(&mut self, conn: ConnId, access: Option<&Access>) {
-        let holders = &mut self.revocations.holders;
-        match (self.conns.get(conn).map(|entry| &entry.kind), access) {
-            (Some(Kind::Agent(agent)), _) => {
-                if let Some((endpoint, _, access)) = agent.credentials() {
-                    holders.set_tunnel(conn, endpoint, access.grant());
-                }
-            }
-            (Some(Kind::Http1(_) | Kind::Http2(_) | Kind::Tcp(_)), Some(access)) => {
-                holders.add_client(conn, access.grant());
-            }
-            (Some(_) | None, _) => {}
-        }
-    }
-
     /// Returns the number of serving tunnels that `revocation` closes.
     pub(super) fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
         if revocation.of != Revoked::Tunnels {
-            let extended = self.extend_to_postdated(revocation);
+            let extended = self.revocations.extend_to_postdated(revocation);
             return self.revoked_tunnels(&extended).filter(|agent| agent.is_serving()).count();
         }
         let Ok(endpoint) = revocation.name.text().parse::<EndpointId>() else { return 0 };
@@ -155,7 +139,7 @@ impl Worker {
         &self,
         revocation: &Revocation,
     ) -> BTreeSet<RevokedName> {
-        let extended = self.extend_to_postdated(revocation);
+        let extended = self.revocations.extend_to_postdated(revocation);
         let tokens = self.revoked_tunnels(&extended).filter_map(AgentConnection::credentials);
         tokens.map(|(.., access)| access.grant().issuer()).collect()
     }

@@ -38,7 +38,7 @@ impl Worker {
     /// Makes the tunnel `conn` a substitute for the node `holder`, and reports that.
     pub(super) fn add_substitute(&mut self, conn: ConnId, endpoint: EndpointId, holder: Boot) {
         let Some(kind) = self.agent(conn).map(|agent| agent.kind) else { return };
-        let node = self.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
+        let node = self.links.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
         self.shortcuts.open.insert(conn, shortcut.clone());
         self.events.push(event::Event::ShortcutOpened { shortcut });

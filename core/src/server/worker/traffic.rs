@@ -18,7 +18,7 @@ impl Worker {
                     Place::Node(boot) => Some(boot),
                     Place::Tunnel { .. } => attempt.holder,
                 };
-                *node = holder.and_then(|boot| self.node_name(boot));
+                *node = holder.and_then(|boot| self.links.node_name(boot));
             }
         }
         if let Some(batch) = self.meter.add(self.clock.now(), sample) {
