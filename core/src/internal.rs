@@ -39,7 +39,7 @@ pub mod api {
 /// A node's certificates, and its ACME client.
 pub mod certificates {
     pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
-    pub use crate::server::certificates::{AcmeReport, Entry, Inventory, Page, Row, STATES};
+    pub use crate::server::certificates::{AcmeReport, Entry, Page, Row, STATES};
 }
 
 /// The responses to ACME challenges.

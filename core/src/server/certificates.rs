@@ -2,19 +2,8 @@
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
-
-/// The certificates of one node.
-#[derive(Clone, Default, Debug)]
-#[non_exhaustive]
-pub struct Inventory {
-    /// The certificates from files.
-    pub files: Arc<Vec<Row>>,
-    /// The automatic certificates.
-    pub acme: Arc<AcmeReport>,
-}
 
 /// The state of a node's ACME client.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -407,7 +407,7 @@ impl Connection for Http2Connection {
         self.client.clock.advance(now);
         match decision.serial() {
             Some(serial) => {
-                self.with(stream_of(serial), |one, client| one.resume(client, decision))
+                self.with(stream_of(serial), |one, client| one.resume(client, decision));
             }
             None => self.with_all(|one, client| one.resume(client, decision)),
         }

@@ -35,8 +35,7 @@ impl ClusterQuery for Certificates {
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
-        let inventory = node.certificates();
-        for row in inventory.files.iter().chain(&inventory.acme.rows) {
+        for row in node.certificates() {
             if self.after.as_ref().is_none_or(|after| row.name > *after)
                 && self.state.as_ref().is_none_or(|state| row.state == *state)
             {

@@ -2,24 +2,28 @@
 
 use super::Node;
 use super::cluster::Cluster;
+use crate::host::Action;
 use crate::records::Kind;
 use crate::routing::PeerHealth;
 use crate::server::acme_client::{CertificateUpdate, ToAcme};
-use crate::server::assembly::Assembly;
-use crate::server::certificates::Inventory;
-use crate::server::message::ToDriver;
+use crate::server::certificates::{AcmeReport, Row};
+use crate::server::message::{Message, ToDriver};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-/// The control plane's knowledge of certificates.
+/// The control plane's view of the ACME client.
 #[derive(Debug)]
-pub(super) struct Certificates {
-    pub(super) inventory: Inventory,
+pub(super) struct Acme {
+    pub(super) report: Arc<AcmeReport>,
     client: Client,
     members: Vec<String>,
 }
+
+/// The control plane's queue of actions.
+type Out = VecDeque<Action<Message>>;
 
 /// The state of the ACME client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,18 +36,57 @@ enum Client {
     Running,
 }
 
-impl Certificates {
-    pub(super) fn new(assembly: &Assembly) -> Self {
-        let files = Arc::clone(&assembly.certificate_files);
-        let client = if assembly.acme { Client::Joining } else { Client::Disabled };
-        Self { inventory: Inventory { files, acme: Arc::default() }, client, members: Vec::new() }
+impl Acme {
+    pub(super) fn new(is_enabled: bool) -> Self {
+        let client = if is_enabled { Client::Joining } else { Client::Disabled };
+        Self { report: Arc::default(), client, members: Vec::new() }
+    }
+
+    /// Ends the ACME client's initial sync. Returns whether the node must wait for the client
+    /// before it becomes ready, so that a load balancer sends it no handshake that would fail.
+    pub(super) fn finish_join(
+        &mut self,
+        me: &str,
+        cluster: Option<&Cluster>,
+        out: &mut Out,
+    ) -> bool {
+        if self.client == Client::Joining {
+            self.client = Client::Installing;
+            if cluster.is_some_and(Cluster::is_missing_peers) {
+                self.send(ToAcme::JoinFailed, out);
+            }
+            self.report_members(me, cluster, out);
+        }
+        self.client == Client::Installing
+    }
+
+    /// Sends the live nodes to the ACME client if they have changed.
+    pub(super) fn report_members(&mut self, me: &str, cluster: Option<&Cluster>, out: &mut Out) {
+        if matches!(self.client, Client::Disabled | Client::Joining) {
+            return;
+        }
+        let peers = cluster.iter().flat_map(|cluster| cluster.peers.values());
+        let peers = peers.filter(|peer| peer.standing != PeerHealth::Leaving).map(|peer| &peer.id);
+        let mut members: Vec<String> = peers.cloned().chain([me.into()]).collect();
+        members.sort_unstable();
+        members.dedup();
+        if members != self.members {
+            self.members.clone_from(&members);
+            self.send(ToAcme::Members(members), out);
+        }
+    }
+
+    pub(super) fn send(&self, message: ToAcme, out: &mut Out) {
+        if self.client != Client::Disabled {
+            out.push_back(ToDriver::Acme(message).send());
+        }
     }
 }
 
 impl Node {
     /// Returns the node's certificates.
-    pub const fn certificates(&self) -> &Inventory {
-        &self.certificates.inventory
+    pub(in crate::server) fn certificates(&self) -> impl Iterator<Item = &Row> {
+        self.snapshot.certificate_files.iter().chain(&self.acme.report.rows)
     }
 
     pub(super) fn update_certificates(&mut self, update: CertificateUpdate) {
@@ -54,62 +97,24 @@ impl Node {
                     None => self.records.delete(Kind::ACME, &key),
                 };
                 if let Err(error) = written {
-                    self.send_to_acme(ToAcme::WriteFailed(error));
+                    self.acme.send(ToAcme::WriteFailed(error), &mut self.actions);
                 }
                 self.pump_records();
             }
             CertificateUpdate::Installed => {
-                self.certificates.client = Client::Running;
+                self.acme.client = Client::Running;
                 self.ready();
             }
-            CertificateUpdate::Acme(report) => self.certificates.inventory.acme = report,
+            CertificateUpdate::Acme(report) => self.acme.report = report,
             CertificateUpdate::Challenges(challenges) => {
                 self.publish(|snapshot| snapshot.challenges = Some(challenges));
             }
-            CertificateUpdate::Files(rows) => {
-                self.certificates.inventory.files = Arc::clone(&rows);
-                self.publish(|snapshot| snapshot.certificate_files = rows);
-            }
+            CertificateUpdate::Files(rows) => self.publish(|it| it.certificate_files = rows),
         }
-    }
-
-    /// Ends the ACME client's initial sync. Returns whether the node must wait for the client
-    /// before it becomes ready, so that a load balancer sends it no handshake that would fail.
-    pub(super) fn await_certificates(&mut self) -> bool {
-        if self.certificates.client == Client::Joining {
-            self.certificates.client = Client::Installing;
-            if self.cluster.as_ref().is_some_and(Cluster::is_missing_peers) {
-                self.send_to_acme(ToAcme::JoinFailed);
-            }
-            self.report_acme_members();
-        }
-        self.certificates.client == Client::Installing
     }
 
     pub(super) fn report_acme_record(&mut self, key: &[u8]) {
         let value = self.records.get(Kind::ACME, key).map(Bytes::copy_from_slice);
-        self.send_to_acme(ToAcme::Record(Bytes::copy_from_slice(key), value));
-    }
-
-    /// Sends the live nodes to the ACME client if they have changed.
-    pub(super) fn report_acme_members(&mut self) {
-        if matches!(self.certificates.client, Client::Disabled | Client::Joining) {
-            return;
-        }
-        let peers = self.cluster.iter().flat_map(|cluster| cluster.peers.values());
-        let peers = peers.filter(|peer| peer.standing != PeerHealth::Leaving).map(|peer| &peer.id);
-        let mut members: Vec<String> = peers.chain([&self.settings.node_id]).cloned().collect();
-        members.sort_unstable();
-        members.dedup();
-        if members != self.certificates.members {
-            self.certificates.members.clone_from(&members);
-            self.send_to_acme(ToAcme::Members(members));
-        }
-    }
-
-    pub(super) fn send_to_acme(&mut self, message: ToAcme) {
-        if self.certificates.client != Client::Disabled {
-            self.actions.push_back(ToDriver::Acme(message).send());
-        }
+        self.acme.send(ToAcme::Record(Bytes::copy_from_slice(key), value), &mut self.actions);
     }
 }

@@ -81,18 +81,13 @@ impl Node {
         let is_routed = self.routes.get(&endpoint).iter().any(|one| one.place == place)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == place);
         let upstream = self.target_name(place);
-        match cause.filter(|_| is_routed) {
-            Some(cause) => {
-                if self.health.ejected.insert(key, now + EJECTION_LIFETIME).is_none() {
-                    self.health.ejections += 1;
-                    self.events.push(Event::UpstreamEjected { endpoint, upstream, cause });
-                }
+        if let Some(cause) = cause.filter(|_| is_routed) {
+            if self.health.ejected.insert(key, now + EJECTION_LIFETIME).is_none() {
+                self.health.ejections += 1;
+                self.events.push(Event::UpstreamEjected { endpoint, upstream, cause });
             }
-            None => {
-                if self.health.ejected.remove(&key).is_some() {
-                    self.events.push(Event::UpstreamRestored { endpoint, upstream });
-                }
-            }
+        } else if self.health.ejected.remove(&key).is_some() {
+            self.events.push(Event::UpstreamRestored { endpoint, upstream });
         }
     }
 
@@ -110,11 +105,10 @@ impl Node {
                 Place::Node(_) => None,
             };
             let states = health.unavailable.iter();
-            details.states =
-                states.filter_map(|(place, state)| Some((id(*place)?, *state))).collect();
+            details.states.extend(states.filter_map(|(place, state)| Some((id(*place)?, *state))));
             let ejected = health.ejected.iter().filter(|(_, until)| now < **until);
             details.ejected = ejected.clone().count();
-            details.ejected_tunnels = ejected.filter_map(|((_, place), _)| id(*place)).collect();
+            details.ejected_tunnels.extend(ejected.filter_map(|((_, place), _)| id(*place)));
         } else {
             return None;
         }
@@ -131,9 +125,7 @@ impl Node {
             let node = match place {
                 _ if tunnels == weight && ejected == 0 => None,
                 Place::Tunnel { .. } => Some(&self.settings.node_id),
-                Place::Node(boot) => {
-                    self.cluster.as_ref().and_then(|all| all.peers.get(&boot)).map(|peer| &peer.id)
-                }
+                Place::Node(boot) => self.peer(boot).map(|peer| &peer.id),
             };
             if let Some(node) = node {
                 let places = details.places.entry(endpoint.clone()).or_default();
@@ -148,7 +140,7 @@ impl Node {
     fn target_name(&self, place: Place) -> String {
         match place {
             Place::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
-            Place::Node(boot) => match self.cluster.as_ref().and_then(|all| all.peers.get(&boot)) {
+            Place::Node(boot) => match self.peer(boot) {
                 Some(peer) => format!("node {}", peer.id),
                 None => format!("node {:016x}", boot.0),
             },

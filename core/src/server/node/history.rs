@@ -76,7 +76,7 @@ impl Node {
                     has_written |= self.records.put(kind, key.as_bytes(), &value, expires).is_ok();
                 }
                 Action::Deliver(delivery) => {
-                    self.actions.push_back(ToDriver::Webhook(delivery.into()).send())
+                    self.actions.push_back(ToDriver::Webhook(delivery.into()).send());
                 }
                 Action::Event(event) => self.events.push(event),
             }

@@ -15,7 +15,6 @@ mod report;
 pub(crate) mod revocations;
 mod seeds;
 mod silent_tunnels;
-mod traffic;
 
 pub use cluster::Membership;
 
@@ -60,7 +59,7 @@ pub struct Node {
     snapshot: Arc<Snapshot>,
     /// For metrics: when a certificate's renewal is overdue, by port name.
     renew_by: BTreeMap<&'static str, u64>,
-    certificates: acme::Certificates,
+    acme: acme::Acme,
     routes: Routes,
     balance: Balance,
     /// The earliest time at which an overloaded worker may move agents again.
@@ -110,7 +109,7 @@ impl Node {
             workers,
             snapshot: assembly.snapshot(),
             renew_by: BTreeMap::new(),
-            certificates: acme::Certificates::new(assembly),
+            acme: acme::Acme::new(assembly.acme),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
             move_agents_after: Instant::ZERO,
@@ -219,7 +218,7 @@ impl Node {
                 }
             }
             ToNode::Closed(cut) => {
-                self.lifecycle.worker_closed(cut).into_iter().for_each(|all| self.end(all))
+                self.lifecycle.worker_closed(cut).into_iter().for_each(|all| self.end(all));
             }
             ToNode::FindUpstream(call) => self.find_upstream(call),
             ToNode::Suspect(place) => self.suspect(place),
@@ -258,11 +257,13 @@ impl Node {
         let snapshot = Arc::clone(&self.snapshot);
         self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
         self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
-        self.send_to_acme(ToAcme::Snapshot(snapshot));
+        self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
     }
 
     fn ready(&mut self) {
-        if matches!(self.lifecycle, Lifecycle::Joining) && !self.await_certificates() {
+        let (me, cluster) = (&self.settings.node_id, self.cluster.as_ref());
+        let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
+        if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
             self.lifecycle = Lifecycle::Serving;
             self.send_to_history(HistoryInput::Ready);
             self.publish_revocations();
@@ -348,15 +349,9 @@ impl Node {
 
     /// Asks agents to move if this node holds well over its share of the upstreams.
     fn rebalance(&mut self) {
-        let Some(cluster) =
-            self.cluster.as_ref().filter(|_| matches!(self.lifecycle, Lifecycle::Serving))
-        else {
-            return;
-        };
-        let Some(surplus) = self.balance.check_balance(self.clock.now(), cluster.healthy_peers())
-        else {
-            return;
-        };
+        let (Some(cluster), Lifecycle::Serving) = (&self.cluster, &self.lifecycle) else { return };
+        let peers = cluster.healthy_peers();
+        let Some(surplus) = self.balance.check_balance(self.clock.now(), peers) else { return };
         if surplus.begins {
             let (held, share) = (surplus.held, surplus.share);
             self.actions.push_back(Action::Note(Note::Rebalancing { held, share }));
@@ -381,7 +376,8 @@ impl Node {
         if core::mem::take(&mut cluster.peers_changed) {
             let peers = Arc::new(cluster.peers.clone());
             self.broadcast(&ToWorker::Peers(peers));
-            self.report_acme_members();
+            let me = &self.settings.node_id;
+            self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
         }
         for event in events {
             self.handle_event(event);

@@ -2,18 +2,27 @@
 
 use super::{Lifecycle, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
-use crate::routing::{EndpointId, PeerHealth, Place, Upstream};
+use crate::id::Boot;
+use crate::routing::{EndpointId, Peer, PeerHealth, Place, Upstream};
 use crate::server::cluster_query::overview::Health;
 use crate::server::status::details::Details;
 use crate::server::status::{
     EndpointReport, EndpointRow, GossipNumbers, Listing, NODES_NAMED, NodePart, NodeRow, Numbers,
     PLACES_SHOWN, Paging, PlaceRow, Query, listing,
 };
+use crate::traffic::{Counts, Store};
+use crate::varint::wide;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 
 impl Node {
+    /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
+    /// the limit.
+    pub fn endpoint_metrics(&self) -> Vec<(Option<EndpointId>, Counts)> {
+        self.traffic.labeled()
+    }
+
     /// Returns the control plane's part of a result, and the number of workers that also have one.
     pub(in crate::server) fn status_part(&self, query: &Query) -> (NodePart, u16) {
         let part = match query {
@@ -36,11 +45,25 @@ impl Node {
             revocations: self.revocations.len(),
             storage_failing: self.records.is_failing(),
             renew_by: self.renew_by.clone(),
-            acme: self.certificates().acme.clone(),
+            acme: self.acme.report.clone(),
             health: self.health_details(query, part).unwrap_or_default(),
-            traffic: if *query == Query::Metrics { self.traffic.labeled() } else { Vec::new() },
+            traffic: if *query == Query::Metrics { self.endpoint_metrics() } else { Vec::new() },
             ..Details::default()
         }
+    }
+
+    pub(in crate::server) const fn traffic(&self) -> &Store {
+        &self.traffic
+    }
+
+    /// Returns the number of nodes that are likely to contribute to a cluster-wide query.
+    pub(in crate::server) fn cluster_size(&self) -> u64 {
+        1 + self.cluster.as_ref().map_or(0, |cluster| wide(cluster.peers.len()))
+    }
+
+    /// Returns another node, if it is a live member of the cluster.
+    pub(super) fn peer(&self, boot: Boot) -> Option<&Peer> {
+        self.cluster.as_ref()?.peers.get(&boot)
     }
 
     fn numbers(&self) -> Numbers {
@@ -161,9 +184,8 @@ impl Node {
             match upstream.place {
                 Place::Tunnel { .. } => here += u64::from(upstream.weight),
                 Place::Node(boot) => {
-                    let peer = self.cluster.as_ref().and_then(|cluster| cluster.peers.get(&boot));
                     // Skip a node that is no longer a peer: its routes are about to be removed.
-                    places.extend(peer.map(|peer| PlaceRow {
+                    places.extend(self.peer(boot).map(|peer| PlaceRow {
                         node: peer.id.clone(),
                         standing: peer.standing,
                         this: false,
