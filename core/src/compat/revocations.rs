@@ -9,37 +9,35 @@ use crate::server::node::Node;
 use crate::time::Instant;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
-use core::ops::{Deref, DerefMut};
 
-/// A control plane whose revocation updates are converted to the released messages.
+/// Converts a control plane's revocation updates to the released messages.
 #[derive(Debug)]
 pub(super) struct WholeList {
-    node: Node,
     pub(super) workers: u16,
     index: Index,
     converted: VecDeque<Action<Message>>,
 }
 
 impl WholeList {
-    pub(super) fn new(node: Node, workers: u16) -> Self {
-        Self { node, workers, index: Index::default(), converted: VecDeque::new() }
+    pub(super) fn new(workers: u16) -> Self {
+        Self { workers, index: Index::default(), converted: VecDeque::new() }
     }
 
     /// Returns the node's next action, after conversion.
-    pub(super) fn poll(&mut self) -> Option<Action<Message>> {
-        let action = self.converted.pop_front().or_else(|| self.node.poll())?;
+    pub(super) fn poll(&mut self, node: &mut Node) -> Option<Action<Message>> {
+        let action = self.converted.pop_front().or_else(|| node.poll())?;
         if let Action::Letter {
             letter: Message::Verifier(ToVerifier::UpdateRevocations(update)),
             ..
         } = &action
         {
-            return Some(self.convert(update));
+            return Some(self.convert(node, update));
         }
         Some(action)
     }
 
     /// Queues the messages for the workers, and returns the message for the verifier.
-    fn convert(&mut self, update: &Update) -> Action<Message> {
+    fn convert(&mut self, node: &mut Node, update: &Update) -> Action<Message> {
         let workers = (0..self.workers).map(WorkerId);
         for change in &update.changes {
             self.index.apply(change);
@@ -51,22 +49,8 @@ impl WholeList {
         for worker in workers {
             let enforced = Message::Node(ToNode::Enforced(worker, update.serial));
             // The node's clock never goes back, so it keeps its current time.
-            self.node.handle(Instant::ZERO, Input::Letter(enforced));
+            node.handle(Instant::ZERO, Input::Letter(enforced));
         }
         ToVerifier::Revocations(Arc::new(self.index.all().clone())).send()
-    }
-}
-
-impl Deref for WholeList {
-    type Target = Node;
-
-    fn deref(&self) -> &Node {
-        &self.node
-    }
-}
-
-impl DerefMut for WholeList {
-    fn deref_mut(&mut self) -> &mut Node {
-        &mut self.node
     }
 }

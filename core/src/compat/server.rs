@@ -73,7 +73,7 @@ impl Worker {
 /// routing table to all workers.
 #[derive(Debug)]
 #[doc(alias = "ControlPlane")]
-pub struct Node(WholeList);
+pub struct Node(crate::server::node::Node, WholeList);
 
 wrap_host!(
     Node,
@@ -81,8 +81,8 @@ wrap_host!(
     |it, now, input| _ = input.translate(status::to_node).map(|input| it.0.handle(now, input)),
     |it, now| it.0.tick(now),
     |it| loop {
-        let action = it.0.poll()?;
-        if let Some(action) = status::from_node(&mut it.0, action) {
+        let action = it.1.poll(&mut it.0)?;
+        if let Some(action) = status::from_node(&mut it.0, it.1.workers, action) {
             return Some(action);
         }
     }
@@ -92,7 +92,7 @@ impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
         let node = Assembly::bare(workers, settings).control_plane(now, &Seed::from_u64(0));
-        Self(WholeList::new(node, workers))
+        Self(node, WholeList::new(workers))
     }
 
     /// Creates a cluster member with `workers` workers. It becomes ready once it has synced the
@@ -107,7 +107,7 @@ impl Node {
     ) -> Self {
         let assembly =
             Assembly { membership: Some(membership), ..Assembly::bare(workers, settings) };
-        Self(WholeList::new(assembly.control_plane(now, seed), workers))
+        Self(assembly.control_plane(now, seed), WholeList::new(workers))
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.

@@ -5,7 +5,6 @@
 //! were added later, and the removal of revocations, have no letters at all.
 
 use super::letter::Letter;
-use super::revocations::WholeList;
 use crate::host::{Action, Address, Input};
 use crate::id::{AskId, WorkerId};
 use crate::machine::Machine;
@@ -14,6 +13,7 @@ use crate::server::Settings;
 use crate::server::admin::{Caller, Operation, Request, Response};
 use crate::server::cluster_query::Job;
 use crate::server::message::{Message, ToNode, ToWorker};
+use crate::server::node::Node;
 use crate::server::status::query::{StatusQuery, Tallies};
 use crate::server::status::{Inquiry, NodePart, Part, Report};
 use crate::server::worker::Worker;
@@ -116,7 +116,11 @@ pub(super) fn to_node(letter: Letter) -> Option<Message> {
 }
 
 /// Converts an action of the control plane, which then receives no data from the workers.
-pub(super) fn from_node(node: &mut WholeList, action: Action<Message>) -> Option<Action<Letter>> {
+pub(super) fn from_node(
+    node: &mut Node,
+    workers: u16,
+    action: Action<Message>,
+) -> Option<Action<Letter>> {
     let Action::Letter { to: Address::Worker(to), letter: Message::Worker(message) } = action
     else {
         return action.translate(Letter::from_message);
@@ -133,11 +137,9 @@ pub(super) fn from_node(node: &mut WholeList, action: Action<Message>) -> Option
         Response::Json(status, json) => Part::Other(status, json),
         Response::Error(reason) => Part::Refused(reason),
         Response::Report(report) => match report.0 {
-            Report::Metrics(all, _) => {
-                Part::Node(NodePart::Numbers(all.numbers.into()), node.workers)
-            }
-            Report::Nodes(list) => Part::Node(NodePart::Nodes(list), node.workers),
-            Report::Tunnels(_) | Report::Revoked(..) => Part::Node(NodePart::Nothing, node.workers),
+            Report::Metrics(all, _) => Part::Node(NodePart::Numbers(all.numbers.into()), workers),
+            Report::Nodes(list) => Part::Node(NodePart::Nodes(list), workers),
+            Report::Tunnels(_) | Report::Revoked(..) => Part::Node(NodePart::Nothing, workers),
             Report::Endpoints(list) => Part::Node(NodePart::Endpoints(list), 0),
             Report::Endpoint(report) => Part::Node(NodePart::Endpoint(Some(report)), 0),
             Report::Gossip(numbers) => Part::Node(NodePart::Gossip(numbers), 0),

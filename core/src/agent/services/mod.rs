@@ -111,7 +111,7 @@ impl Services {
 
     /// Returns `true` if `conn` leads to a TCP service.
     pub(super) fn is_tcp(&self, conn: ConnId) -> bool {
-        self.tcp.contains(conn)
+        self.tcp.connection(conn).is_some()
     }
 
     /// Returns `true` if any connection to a TCP service is open, even if only to write the last

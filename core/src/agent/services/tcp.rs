@@ -36,10 +36,6 @@ impl Tcp {
         self.conns.is_empty()
     }
 
-    pub(super) fn contains(&self, conn: ConnId) -> bool {
-        self.conns.get(conn).is_some()
-    }
-
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
         Some(&**self.conns.get(conn)?)
     }

@@ -1,6 +1,7 @@
 //! Dispatches the requests of the admin API, and connects its queries to the workers and the
 //! cluster.
 
+use super::peer_request::Purpose;
 use super::{Node, revocations};
 use crate::gossip;
 use crate::machine::Machine as _;
@@ -59,7 +60,7 @@ impl Node {
                 }
                 Action::AskPeer { query, node, addr, target, due } => {
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.request_part(query, node, target, addr, due);
+                        cluster.dial(Purpose::Part(query, node, target), addr, due);
                         self.actions.append(&mut cluster.actions);
                     }
                 }

@@ -164,33 +164,22 @@ impl Cluster {
             return Err(Reason::Overloaded);
         }
         let due = now + self.limits.status_remote_timeout;
-        self.dial(PeerRequest::new(Purpose::Status(id, target), peer.addr, due));
+        self.dial(Purpose::Status(id, target), peer.addr, due);
         Ok(())
-    }
-
-    /// Requests another node's part of a cluster-wide query. [`Event::Part`] always follows.
-    pub(super) fn request_part(
-        &mut self,
-        query: u64,
-        node: String,
-        target: String,
-        addr: SocketAddr,
-        due: Instant,
-    ) {
-        self.dial(PeerRequest::new(Purpose::Part(query, node, target), addr, due));
     }
 
     /// Sends a request for records to another node. Returns `false` if that node is no longer live.
     pub(super) fn pull(&mut self, now: Instant, request: records::Request) -> bool {
         let Some(peer) = self.peers.get(&request.to) else { return false };
         let purpose = Purpose::Records(request.to, request.encode());
-        self.dial(PeerRequest::new(purpose, peer.addr, now + self.consult));
+        self.dial(purpose, peer.addr, now + self.consult);
         true
     }
 
-    fn dial(&mut self, request: PeerRequest) {
-        let (conn, to) = (self.ids.issue(), request.addr);
-        self.requests.insert(conn, request);
+    /// Starts a request to another node. Its result always follows, at the latest at `due`.
+    pub(super) fn dial(&mut self, purpose: Purpose, to: SocketAddr, due: Instant) {
+        let conn = self.ids.issue();
+        self.requests.insert(conn, PeerRequest::new(purpose, to, due));
         self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
     }
 
@@ -281,11 +270,7 @@ impl Cluster {
 
     pub(super) fn tick(&mut self, now: Instant) {
         self.gossip.tick(now);
-        for conn in self.requests.ids().collect::<Vec<_>>() {
-            if let Some(request) = self.requests.get_mut(conn) {
-                request.tick(now);
-            }
-        }
+        self.requests.values_mut().for_each(|request| request.tick(now));
     }
 
     /// Starts the DNS lookups of seeds that are due, and logs a warning if no other node has been
@@ -314,7 +299,7 @@ impl Cluster {
                 }
                 gossip::Action::Consult { ask, addr, bytes, .. } => {
                     let due = now + self.consult;
-                    self.dial(PeerRequest::new(Purpose::Gossip(ask, bytes), addr, due));
+                    self.dial(Purpose::Gossip(ask, bytes), addr, due);
                 }
                 gossip::Action::Answer { ask, bytes } => {
                     if let Some((worker, conn)) = self.sync_requests.remove(&ask) {

@@ -116,15 +116,15 @@ impl PeerRequest {
             return Progress::Over(Err(Reason::NodeTimeout));
         }
         let Some(http) = &mut self.http else { return Progress::On };
-        loop {
-            match http.poll() {
-                Some(client::Action::Response { head, end }) => {
+        while let Some(action) = http.poll() {
+            match action {
+                client::Action::Response { head, end } => {
                     self.status = Some(head.status.as_u16());
                     if end && !head.status.is_informational() {
                         return Progress::Over(Err(Reason::NodeUnreachable));
                     }
                 }
-                Some(client::Action::Data { bytes, end }) => {
+                client::Action::Data { bytes, end } => {
                     self.answer.extend_from_slice(&bytes);
                     if end {
                         let answer = core::mem::take(&mut self.answer).freeze();
@@ -132,17 +132,15 @@ impl PeerRequest {
                         return Progress::Over(Ok((status, answer)));
                     }
                 }
-                Some(client::Action::Finish) => return Progress::Finish,
-                Some(
-                    client::Action::Trailers(_)
-                    | client::Action::Failed { .. }
-                    | client::Action::Closed(_)
-                    | client::Action::Idle,
-                ) => return Progress::Over(Err(Reason::NodeUnreachable)),
-                Some(client::Action::Taken(_)) => {}
-                None => return Progress::On,
+                client::Action::Finish => return Progress::Finish,
+                client::Action::Trailers(_)
+                | client::Action::Failed { .. }
+                | client::Action::Closed(_)
+                | client::Action::Idle => return Progress::Over(Err(Reason::NodeUnreachable)),
+                client::Action::Taken(_) => {}
             }
         }
+        Progress::On
     }
 
     /// Returns why the request failed to reach a node of this cluster: either some other server

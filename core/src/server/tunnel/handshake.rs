@@ -14,7 +14,7 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::Seed;
 use crate::server::admit::PeerQuery;
-use crate::server::answer::{self, Reply};
+use crate::server::answer::Reply;
 use crate::server::connection::Inactivity;
 use crate::time::Instant;
 use crate::tunnel::{self, stage::Handshake};
@@ -147,11 +147,6 @@ impl ServerHandshake {
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
         self.http.handle(now, http1::Input::Drain);
-    }
-
-    /// Sends an error response to the last request. Further handshake events may follow.
-    pub(super) fn refuse(&mut self, now: Instant, reason: Reason) {
-        self.reply(now, answer::error_response(reason, ""));
     }
 
     /// Sends the response that accepts the upgrade. Returns the bytes received after the request,

@@ -16,7 +16,7 @@ use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
-use crate::server::answer::Reply;
+use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
@@ -140,7 +140,7 @@ impl InboundLink {
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.refuse(now, reason);
+            handshake.reply(now, answer::error_response(reason, ""));
         }
         let (port, peer) = (Port::Gossip, self.peer);
         self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));

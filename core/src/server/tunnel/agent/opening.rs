@@ -170,7 +170,7 @@ impl AgentConnection {
 
     fn refuse_with(&mut self, now: Instant, reason: Reason, note: Note) {
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.refuse(now, reason);
+            handshake.reply(now, answer::error_response(reason, ""));
         }
         self.actions.push_back(Action::note(note));
     }
