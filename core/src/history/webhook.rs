@@ -59,7 +59,7 @@ pub(super) struct Context<'a> {
 }
 
 /// A node's part in sending the webhook.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Webhook {
     /// How long a change must last before it is reported.
     delay: Duration,
@@ -78,7 +78,7 @@ pub(super) struct Webhook {
     is_cut_off: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Default, Debug)]
 struct Watch {
     /// When the endpoint last went offline or came online, or when the watch began.
     changed: Instant,
@@ -96,16 +96,7 @@ struct Watch {
 
 impl Webhook {
     pub(super) fn new(delay: Duration) -> Self {
-        Self {
-            delay,
-            is_sender: false,
-            watched: BTreeMap::new(),
-            reviews: Schedule::default(),
-            ready: Schedule::default(),
-            in_flight: BTreeMap::new(),
-            paused_until: Instant::ZERO,
-            is_cut_off: false,
-        }
+        Self { delay, ..Self::default() }
     }
 
     /// Starts or stops sending. A new sender reviews all endpoints, a few at a time.
@@ -124,14 +115,7 @@ impl Webhook {
     pub(super) fn watch(&mut self, now: Instant, endpoint: &EndpointId) {
         if self.is_sender && !self.watched.contains_key(endpoint) {
             let settled = now + self.delay;
-            let watch = Watch {
-                changed: now,
-                settled,
-                downtime: None,
-                retry: now,
-                failures: 0,
-                created: None,
-            };
+            let watch = Watch { changed: now, settled, retry: now, ..Watch::default() };
             self.watched.insert(endpoint.clone(), watch);
             self.reviews.add(endpoint, settled);
         }

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The quota usage of all workers of a node.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Quotas {
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
@@ -39,12 +39,7 @@ struct PendingClaim {
 
 impl Quotas {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
-        Self {
-            holdings: Holdings::default(),
-            pending: VecDeque::new(),
-            rates: Rates::default(),
-            settings,
-        }
+        Self { settings, ..Self::default() }
     }
 
     /// Adds a worker's usage of rate limits. Returns the update for all workers, if there is one.

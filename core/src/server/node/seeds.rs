@@ -1,6 +1,7 @@
 //! Seed discovery: periodically resolves the names in `cluster.join`, and records why contacting
 //! their addresses failed.
 
+use crate::backoff::Backoff;
 use crate::host::Fault;
 use crate::id::AskId;
 use crate::note::{Missing, Note};
@@ -13,7 +14,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The names in `cluster.join` and the addresses that they resolve to.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Seeds {
     names: Vec<Name>,
     /// The most recent failure for each seed address.
@@ -22,7 +23,7 @@ pub(super) struct Seeds {
     warning: Option<(Instant, Duration)>,
 }
 
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct Name {
     host: String,
     port: u16,
@@ -33,26 +34,14 @@ struct Name {
     due: Option<Instant>,
     /// The ID of the DNS lookup in progress.
     ask: Option<AskId>,
-    /// The delay before retrying after the next failed lookup.
-    pause: Duration,
+    /// The number of consecutive failed lookups.
+    failures: u32,
 }
 
 impl Seeds {
     pub(super) fn new(now: Instant, join: Vec<(String, u16)>) -> Self {
-        let name = |(host, port)| Name {
-            host,
-            port,
-            found: Vec::new(),
-            fault: None,
-            due: Some(now),
-            ask: None,
-            pause: PAUSE_MIN,
-        };
-        Self {
-            names: join.into_iter().map(name).collect(),
-            failures: BTreeMap::new(),
-            warning: None,
-        }
+        let name = |(host, port)| Name { host, port, due: Some(now), ..Name::default() };
+        Self { names: join.into_iter().map(name).collect(), ..Self::default() }
     }
 
     /// Returns whether no seeds are configured, which makes this the first node of its cluster.
@@ -81,13 +70,13 @@ impl Seeds {
         match result {
             Ok(found) if !found.is_empty() => {
                 (name.found, name.fault) = (found, None);
-                (name.due, name.pause) = (Some(now + LOOKUP_INTERVAL), PAUSE_MIN);
+                (name.due, name.failures) = (Some(now + LOOKUP_INTERVAL), 0);
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
                 name.fault = Some(result.err().unwrap_or(Fault::NoSuchHost));
-                name.due = Some(now + name.pause);
-                name.pause = name.pause.saturating_mul(2).min(LOOKUP_INTERVAL);
+                name.due = Some(now + BACKOFF.delay(name.failures));
+                name.failures = name.failures.saturating_add(1);
                 return None;
             }
         }
@@ -167,8 +156,8 @@ impl Seeds {
 
 /// The interval between DNS lookups of a seed.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// The initial delay before retrying a failed DNS lookup. It doubles after each failure.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The delay before retrying a failed DNS lookup.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), LOOKUP_INTERVAL);
 /// The delay before the first warning that no other node was found. The delay doubles after each
 /// warning.
 const WARN_MIN: Duration = Duration::from_secs(5);

@@ -31,7 +31,7 @@ use requests::{Requested, Unconfirmed, ambiguous, refusal};
 ///
 /// After each input, the parent passes back the records that have changed, and then calls
 /// [`confirm`](Self::confirm).
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Revocations {
     list: List,
     legacy: LegacyEntries,
@@ -99,17 +99,7 @@ pub(super) enum Action {
 
 impl Revocations {
     pub(super) fn new(workers: u16, token_ports: Vec<Port>) -> Self {
-        Self {
-            list: List::default(),
-            legacy: LegacyEntries::default(),
-            unconfirmed: Unconfirmed::new(workers),
-            changes: Vec::new(),
-            sent: 0,
-            warned: false,
-            trusted_issuers: BTreeSet::new(),
-            token_ports,
-            actions: VecDeque::new(),
-        }
+        Self { unconfirmed: Unconfirmed::new(workers), token_ports, ..Self::default() }
     }
 
     /// Handles an input. It writes to `records` directly, because a response depends on the result.

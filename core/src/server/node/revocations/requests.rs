@@ -12,7 +12,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 /// The changes that have been made, and are not yet both enforced and stored.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Unconfirmed {
     requests: VecDeque<Request>,
     /// The serial number of the last update that each worker has acknowledged.
