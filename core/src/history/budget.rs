@@ -37,7 +37,7 @@ impl Plan {
     /// Shortens the histories of the owners that exceed their share. If that is not enough, evicts
     /// the oldest histories of the owner that holds the most.
     pub(super) fn new(mut usages: Vec<Usage<'_>>, budget: usize) -> Self {
-        usages.sort_by_key(|usage| (usage.owner, usage.expires));
+        usages.sort_unstable_by_key(|usage| (usage.owner, usage.expires, usage.endpoint));
         let owners: Vec<_> = usages.chunk_by(|a, b| a.owner == b.owner).collect();
         let cost = |all: &[Usage<'_>], limit| all.iter().map(|it| it.cost_at(limit)).sum::<usize>();
         let share = share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);

@@ -62,7 +62,7 @@ impl Log {
         };
         let mut closed: Vec<_> = self.entries.iter_mut().filter(is_similar).collect();
         closed.retain(|entry| entry.end.is_some());
-        closed.sort_by_key(|entry| (entry.end, entry.serial));
+        closed.sort_unstable_by_key(|entry| (entry.end, entry.serial));
         let is_short_before = |entry: &Entry, next: Millis| {
             entry.end.is_some_and(|end| end < entry.last + FLAP && next < end + FLAP)
         };

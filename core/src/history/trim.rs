@@ -24,7 +24,7 @@ impl Log {
                 Some(_) => {}
             }
         }
-        open.sort_by_key(|entry| (entry.first, entry.key()));
+        open.sort_unstable_by_key(|entry| (entry.first, entry.key()));
         // An entry pays for its node and its agent unless an earlier entry has them too.
         let (mut known_nodes, mut known_agents) = (BTreeSet::new(), BTreeSet::new());
         let mut size = |entry: &Entry| {
@@ -46,7 +46,7 @@ impl Log {
                 self.horizon = self.horizon.max(end);
             }
         }
-        self.entries.sort_by_key(Entry::key);
+        self.entries.sort_unstable_by_key(Entry::key);
     }
 }
 
@@ -55,7 +55,7 @@ impl Log {
 /// displace another owner's entries, even if its name changes, and many former agents cannot
 /// displace the current one.
 fn by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
-    entries.sort_by_key(|(end, entry)| Reverse((*end, entry.key())));
+    entries.sort_unstable_by_key(|(end, entry)| Reverse((*end, entry.key())));
     let owners = round_robin(&entries, Agent::owner);
     let agents = round_robin(&entries, |agent| (agent.owner(), agent.name.as_str()));
     let turns = owners.into_iter().zip(agents).enumerate();

@@ -144,7 +144,7 @@ impl History {
             }
         }
         for endpoints in seen.values_mut() {
-            endpoints.sort_by_key(|(is_online, _)| *is_online);
+            endpoints.sort_unstable();
         }
         seen
     }

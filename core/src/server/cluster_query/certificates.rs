@@ -58,7 +58,7 @@ impl ClusterQuery for Certificates {
         let has_more = part.len() > self.limit && part.pop_last().is_some();
         let next = part.keys().next_back().filter(|_| has_more).cloned();
         let mut certificates: Vec<Entry> = part.into_values().flatten().collect();
-        certificates.sort_by(|a, b| a.row.cmp(&b.row));
+        certificates.sort_unstable_by(|a, b| a.row.cmp(&b.row));
         Ok(Page { next, certificates })
     }
 }
@@ -68,7 +68,7 @@ impl Certificates {
         let variants = part.entry(entry.row.name.clone()).or_default();
         if let Some(same) = variants.iter_mut().find(|known| known.row == entry.row) {
             let nodes = core::mem::take(&mut same.nodes);
-            same.nodes = nodes.union(&entry.nodes).take(NODES_NAMED).cloned().collect();
+            same.nodes.extend(nodes.union(&entry.nodes).take(NODES_NAMED).cloned());
             same.nodes_total = same.nodes_total.saturating_add(entry.nodes_total);
         } else if variants.len() < VARIANTS_MAX {
             variants.push(entry);

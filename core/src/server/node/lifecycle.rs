@@ -2,7 +2,7 @@
 
 use crate::id::WorkerId;
 use crate::time::Instant;
-use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
 #[derive(Debug)]
 pub(super) enum Lifecycle {
@@ -22,7 +22,7 @@ pub(super) enum Lifecycle {
 #[derive(Debug)]
 pub(super) struct Drain {
     /// The workers on which clients or forwarding nodes have not finished yet.
-    busy: BTreeSet<WorkerId>,
+    busy: Vec<WorkerId>,
     /// The end of the grace period.
     until: Instant,
     /// The number of workers that have not yet reported their calls in flight.
@@ -54,7 +54,7 @@ impl Lifecycle {
     /// whether that is true of all workers.
     pub(super) fn worker_idle(&mut self, worker: WorkerId) -> bool {
         let Self::Draining(drain) = self else { return false };
-        drain.busy.remove(&worker);
+        drain.busy.retain(|other| *other != worker);
         drain.busy.is_empty()
     }
 
