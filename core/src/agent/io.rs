@@ -119,7 +119,9 @@ pub(super) trait Connection {
     fn is_dialing(&self) -> bool;
 
     /// Returns `true` if the connection was closed with output still unsent.
-    fn was_cut(&self) -> bool;
+    fn was_cut(&self) -> bool {
+        false
+    }
 }
 
 /// Combines the agent's deadline for a connection with that of its state machine, which is the

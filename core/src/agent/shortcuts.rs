@@ -8,7 +8,7 @@ use super::io::{Io, Timer};
 use super::names::Waiter;
 use super::settings::TUNNELS_MAX;
 use super::tunnels::Tunnels;
-use super::uplinks::{Uplink, UplinkEvent};
+use super::uplinks::UplinkEvent;
 use crate::event::ShortcutKind;
 use crate::event::{self, Event};
 use crate::head::Fields;
@@ -208,9 +208,10 @@ impl Shortcuts {
                     one.stage = conn.map_or(Stage::Failed(now + MIN_LIFETIME), Stage::Trying);
                 }
                 Stage::Open { conn, until, calls: before } if until <= now => {
-                    let calls = tunnels.uplinks.get(conn).map_or(0, Uplink::calls_accepted);
+                    let tunnel = tunnels.uplinks.tunnel(conn);
+                    let calls = tunnel.map_or(0, |one| one.rpc().calls_accepted());
                     one.stage = Stage::Open { conn, until: now + MIN_LIFETIME, calls };
-                    let idle = tunnels.uplinks.tunnel(conn).is_none_or(|one| one.calls() == 0);
+                    let idle = tunnel.is_none_or(|one| one.calls() == 0);
                     let unused = idle && calls < before + CALLS_MIN;
                     useless.extend(unused.then_some((conn, Reason::IdleTimeout)));
                 }

@@ -340,7 +340,7 @@ impl Uplinks {
         fault: Fault,
     ) -> Option<UplinkEvent> {
         // A node resets a tunnel that has stalled. Report the stall, which is the cause.
-        let stalled = self.tunnel(conn).is_some_and(|tunnel| tunnel.is_ping_overdue(io.now()));
+        let stalled = self.tunnel(conn).is_some_and(|it| it.rpc().is_ping_overdue(io.now()));
         io.set_lost(conn, if stalled && fault == Fault::Reset { Fault::TimedOut } else { fault });
         if self.tunnel(conn).is_none() {
             return self.abort(io, conn, Why::Fault(fault));
@@ -438,11 +438,6 @@ impl Uplink {
     pub(super) fn min_rtt(&self) -> Option<Duration> {
         self.stage.min_rtt()
     }
-
-    /// Returns the number of calls that the tunnel has received so far.
-    pub(super) fn calls_accepted(&self) -> u64 {
-        self.stage.calls_accepted()
-    }
 }
 
 impl Connection for Uplink {
@@ -469,10 +464,5 @@ impl Connection for Uplink {
 
     fn is_dialing(&self) -> bool {
         matches!(self.stage, Stage::Opening(Dial::Connecting(_)))
-    }
-
-    /// Tunnel frames are self-delimiting, so the peer detects truncation by itself.
-    fn was_cut(&self) -> bool {
-        false
     }
 }

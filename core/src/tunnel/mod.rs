@@ -181,9 +181,9 @@ impl<T: Copy> Machine<T> {
         self.stage == Stage::Open && self.rpc.is_busy()
     }
 
-    /// Returns the maximum number of concurrent locally opened calls.
-    pub(crate) fn max_calls(&self) -> usize {
-        self.rpc.max_calls()
+    /// Returns the RPC layer, for queries that do not depend on the WebSocket layer.
+    pub(crate) const fn rpc(&self) -> &rpc::Machine<T> {
+        &self.rpc
     }
 
     /// Assigns a new stream to a group, such as an endpoint. Groups get fair shares of the tunnel's
@@ -202,22 +202,6 @@ impl<T: Copy> Machine<T> {
     /// Returns the number of active calls opened by either side.
     pub fn calls(&self) -> usize {
         self.rpc.calls()
-    }
-
-    /// Returns `true` if the peer should have answered the latest ping by now.
-    pub(crate) fn is_ping_overdue(&self, now: Instant) -> bool {
-        self.rpc.is_ping_overdue(now)
-    }
-
-    /// Returns `true` if no call has been active since the last heartbeat.
-    pub(crate) const fn is_idle(&self) -> bool {
-        self.rpc.is_idle()
-    }
-
-    /// Returns `true` if the call was just aborted because its response headers or trailers exceed
-    /// the peer's limits.
-    pub(crate) fn aborted_oversized(&self, stream: StreamId) -> bool {
-        self.rpc.aborted_oversized(stream)
     }
 
     fn feed(&mut self, input: rpc::Input<T>) {
@@ -309,7 +293,7 @@ impl<T: Copy> Machine<T> {
             // Flushing the last bytes of a response can finish its call and so complete a drain,
             // which produces further actions.
             self.flush();
-            if self.is_idle() {
+            if self.rpc.is_idle() {
                 self.ws.shrink();
             }
         }

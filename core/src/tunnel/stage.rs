@@ -124,11 +124,6 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
     }
 
-    /// Returns the number of calls that the peer has opened, or 0 if the tunnel is not open.
-    pub(crate) fn calls_accepted(&self) -> u64 {
-        if let Self::Open(tunnel) = self { tunnel.rpc.calls_accepted() } else { 0 }
-    }
-
     /// Returns `true` if the handshake has succeeded and the stage is not yet `Closed`.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Open(_))

@@ -292,7 +292,8 @@ impl<'a> Callers<'a> {
     fn send_headers(&mut self, id: CallId, word: Word) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
-        let aborted = |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.aborted_oversized(stream));
+        let aborted =
+            |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.rpc().aborted_oversized(stream));
         if aborted(self.uplinks) != Some(false) {
             return;
         }

@@ -165,11 +165,6 @@ impl Connection for Probe {
     fn is_dialing(&self) -> bool {
         matches!(self.stage, Stage::Dialing)
     }
-
-    /// A request without a body cannot be truncated unnoticed.
-    fn was_cut(&self) -> bool {
-        false
-    }
 }
 
 /// The number of bytes of a response body that a probe reads. A longer body is cut off when the

@@ -341,7 +341,7 @@ impl Connection for AgentConnection {
         if let answer @ Some(_) = self.pump() {
             return answer;
         }
-        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_idle());
+        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.rpc().is_idle());
         if idle {
             self.streams.shrink_open();
         }

@@ -244,7 +244,7 @@ impl OutboundLink {
     fn close_if_unused(&mut self, now: Instant) -> bool {
         let unused = self.extra
             && self.is_up()
-            && matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_open() && tunnel.is_idle());
+            && matches!(&self.stage, Stage::Open(it) if it.is_open() && it.rpc().is_idle());
         if unused {
             self.close(now, Reason::Closed);
         }
@@ -268,7 +268,7 @@ impl OutboundLink {
             rpc::Action::Ready(_) => {
                 self.due = None;
                 if let Stage::Open(tunnel) = &self.stage {
-                    self.capacity = tunnel.max_calls();
+                    self.capacity = tunnel.rpc().max_calls();
                 }
                 self.actions.push_back(Action::LinkUp(self.boot));
             }
@@ -372,7 +372,7 @@ impl Connection for OutboundLink {
 
     fn poll(&mut self) -> Option<Action> {
         while self.actions.is_empty() && self.pump() {}
-        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_idle());
+        let idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.rpc().is_idle());
         if idle {
             self.streams.shrink_open();
         }

@@ -46,8 +46,8 @@ impl AgentConnection {
             };
             let mut word = Some(word);
             if let Some(until) = until {
-                word =
-                    word.and_then(|word| self.streams.wait(call, word, until, tunnel.max_calls()));
+                let most = tunnel.rpc().max_calls();
+                word = word.and_then(|word| self.streams.wait(call, word, until, most));
             }
             if let Some(input) = word.and_then(|word| self.streams.caller_event(call, word, tunnel))
             {
