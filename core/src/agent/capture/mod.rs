@@ -61,7 +61,7 @@ pub(crate) enum Direction {
 }
 
 /// The capture state of one call.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Tap {
     number: u64,
     /// How many more bytes of each body may be captured. After an omission, this is zero.
@@ -113,16 +113,10 @@ impl Recorder {
         let (is_replay, mut progress) = (start.replay.is_some(), Progress::default());
         progress.request.ended = end.then_some(start.at);
         self.batch.updates.insert(self.calls, Update { start: Some(Box::new(start)), progress });
-        let left = self.options.body_bytes;
-        let (number, detail, reason) = (self.calls, None, None);
-        Some(Box::new(Tap {
-            number,
-            request_left: left,
-            response_left: left,
-            is_replay,
-            detail,
-            reason,
-        }))
+        let (number, left) = (self.calls, self.options.body_bytes);
+        let tap =
+            Tap { number, request_left: left, response_left: left, is_replay, ..Tap::default() };
+        Some(Box::new(tap))
     }
 
     /// Records the head of a final response.

@@ -49,7 +49,7 @@ pub(super) struct Client {
     salt: u64,
     admission: Admission,
     /// The HTTPS port to redirect all requests to, if the client connected to the redirect port.
-    redirect: Option<u16>,
+    pub(super) redirect: Option<u16>,
     /// Whether the client has used connection-bound authentication (NTLM or Negotiate) on this
     /// connection.
     connection_auth: bool,
@@ -100,11 +100,6 @@ impl Client {
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
         }
-    }
-
-    /// Redirects all requests on this connection to HTTPS on `port`.
-    pub(super) const fn redirect(&mut self, port: u16) {
-        self.redirect = Some(port);
     }
 
     /// Returns whether the client is idle or stalled, which makes it a candidate for eviction at

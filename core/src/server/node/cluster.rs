@@ -45,8 +45,6 @@ pub struct Membership {
 pub(super) struct Cluster {
     pub(super) gossip: Gossip,
     pub(super) peers: Peers,
-    /// Whether `peers` has changed since it was last sent to the workers.
-    pub(super) peers_changed: bool,
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
@@ -114,7 +112,6 @@ impl Cluster {
         Self {
             gossip,
             peers: Peers::new(),
-            peers_changed: false,
             requests: ConnMap::new(),
             ids: ConnIds::new(Side::Dialed),
             sync_requests: BTreeMap::new(),
@@ -393,7 +390,6 @@ impl Cluster {
     }
 
     fn member(&mut self, member: &gossip::Member, known: bool) {
-        self.peers_changed = true;
         let id = || String::from(member.id.as_str());
         let standing = match member.state {
             State::Alive => PeerHealth::Alive,

@@ -373,7 +373,7 @@ impl Node {
         let Some(cluster) = &mut self.cluster else { return };
         let events = cluster.pump(self.clock.now());
         self.actions.append(&mut cluster.actions);
-        if core::mem::take(&mut cluster.peers_changed) {
+        if events.iter().any(|event| matches!(event, Event::Member(_))) {
             let peers = Arc::new(cluster.peers.clone());
             self.broadcast(&ToWorker::Peers(peers));
             let me = &self.settings.node_id;

@@ -3,7 +3,7 @@
 
 use super::Worker;
 use crate::host::{Action, Wire};
-use crate::id::{Boot, ConnId, ConnIds, Side};
+use crate::id::{Boot, ConnId};
 use crate::limits::Limits;
 use crate::note::{Note, Why};
 use crate::reason::Reason;
@@ -24,7 +24,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 /// A worker's view of the other nodes, and its links to them.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Links {
     peers: Arc<Peers>,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
@@ -35,8 +35,6 @@ pub(super) struct Links {
     outages: BTreeSet<Boot>,
     /// Nodes that have announced on this worker's link that they are draining.
     leaving: BTreeSet<Boot>,
-    ids: ConnIds,
-    dialed: u64,
 }
 
 /// The backoff state of a node whose link has failed.
@@ -49,19 +47,6 @@ struct Avoided {
 }
 
 impl Links {
-    /// Creates the state with no peers.
-    pub(super) fn new() -> Self {
-        Self {
-            peers: Arc::default(),
-            open: BTreeMap::new(),
-            avoided: BTreeMap::new(),
-            outages: BTreeSet::new(),
-            leaving: BTreeSet::new(),
-            ids: ConnIds::new(Side::Dialed),
-            dialed: 0,
-        }
-    }
-
     /// Returns the number of nodes that agents can connect to, including this one, capped at
     /// `NODE_COUNT_MAX`.
     pub(super) fn nodes(&self) -> usize {
@@ -142,11 +127,6 @@ impl Links {
     /// Returns the links to the node with instance ID `boot`, oldest first.
     fn to(&self, boot: Boot) -> &[ConnId] {
         self.open.get(&boot).map_or(&[], Vec::as_slice)
-    }
-
-    /// Releases the ID of a closed outbound connection.
-    pub(super) fn release(&mut self, conn: ConnId) {
-        self.ids.release(conn);
     }
 }
 
@@ -247,12 +227,11 @@ impl Worker {
     /// seed for the connection.
     pub(super) fn dial_peer(&mut self, boot: Boot) -> Option<(ConnId, SocketAddr, Seed)> {
         let to = self.links.peers.get(&boot)?.addr;
-        let conn = self.links.ids.issue();
-        self.links.dialed += 1;
+        let conn = self.dialed.issue();
         self.tally.ports.link.accepted += 1;
         self.tally.ports.link.open += 1;
         self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
-        Some((conn, to, self.seed.fork_at("link", self.links.dialed)))
+        Some((conn, to, self.seed.fork_at("link", conn.number())))
     }
 
     pub(super) fn link_up(&mut self, boot: Boot) {

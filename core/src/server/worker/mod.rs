@@ -38,7 +38,7 @@ use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};
 use crate::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
 use crate::http1::server::Request;
-use crate::id::{ConnId, ConnMap, WorkerId};
+use crate::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
 use crate::machine::{Machine, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
@@ -76,6 +76,8 @@ pub struct Worker {
     consultations: usize,
     routes: Arc<Routes>,
     links: Links,
+    /// The IDs of the connections to other nodes: links and splices.
+    dialed: ConnIds,
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
     remainders: BTreeMap<CallId, Box<Remainder>>,
@@ -133,7 +135,8 @@ impl Worker {
             callers: 0,
             consultations: 0,
             routes: Arc::default(),
-            links: Links::new(),
+            links: Links::default(),
+            dialed: ConnIds::new(Side::Dialed),
             loads: Loads::new(),
             remainders: BTreeMap::new(),
             health: Health::default(),
@@ -203,7 +206,7 @@ impl Worker {
             Port::Proxy | Port::Redirect => {
                 let mut client = Client::new(now, me, peer, self.dice.long(), admission);
                 if port == Port::Redirect {
-                    client.redirect(self.settings.redirect.unwrap_or(443));
+                    client.redirect = Some(self.settings.redirect.unwrap_or(443));
                 }
                 client.local = info.local.or(self.options.proxy_address);
                 match info.endpoint {
@@ -399,7 +402,7 @@ impl Worker {
             self.links.down(link.boot(), conn);
         }
         if matches!(entry.connection().role(), Role::OutboundLink | Role::Splice) {
-            self.links.release(conn);
+            self.dialed.release(conn);
         }
         self.shortcuts.splices.remove(&conn);
         self.count_removed(entry);
