@@ -18,10 +18,6 @@ pub(crate) struct StreamMap<T> {
 }
 
 impl<T> StreamMap<T> {
-    pub(crate) const fn new() -> Self {
-        Self { entries: Vec::new(), len: 0 }
-    }
-
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -94,7 +90,7 @@ impl<T> StreamMap<T> {
 
 impl<T> Default for StreamMap<T> {
     fn default() -> Self {
-        Self::new()
+        Self { entries: Vec::new(), len: 0 }
     }
 }
 
@@ -108,7 +104,8 @@ mod tests {
     fn stream_map_matches_a_btree_map_with_at_most_four_slots_per_stream() {
         for seed in 0..40 {
             let mut dice = Seed::from_u64(seed).roll();
-            let (mut map, mut model, mut next) = (StreamMap::new(), BTreeMap::new(), [1_u64, 2]);
+            let (mut map, mut model, mut next) =
+                (StreamMap::default(), BTreeMap::new(), [1_u64, 2]);
             for step in 0..1_000 {
                 let next = &mut next[usize::from(dice.below(20) < seed % 4)];
                 let id = StreamId(next.saturating_sub(dice.below(2 + seed)));

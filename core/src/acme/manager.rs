@@ -200,18 +200,13 @@ impl Manager {
 
     fn conclude(&mut self, outcome: Outcome) {
         let name = self.task.take().map(|task| String::from(task.name())).unwrap_or_default();
-        match &outcome {
-            Outcome::Yielded => {}
-            Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) if failure.is_local() => {
-                self.backoff_until = self.local.clock.now() + BACKOFF.delay(self.failures);
-                self.failures = self.failures.saturating_add(1);
-            }
-            Outcome::Issued
-            | Outcome::Checked
-            | Outcome::OrderFailed(_)
-            | Outcome::CheckFailed(_) => {
-                self.failures = 0;
-            }
+        if let Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) = &outcome
+            && failure.is_local()
+        {
+            self.backoff_until = self.local.clock.now() + BACKOFF.delay(self.failures);
+            self.failures = self.failures.saturating_add(1);
+        } else if !matches!(outcome, Outcome::Yielded) {
+            self.failures = 0;
         }
         match outcome {
             Outcome::Issued => self.counters.issued += 1,

@@ -36,13 +36,7 @@ pub use observation::{Observation, TunnelChange, Validity};
 pub use strangers::Stranger;
 pub use webhook::{Delivery, Outcome};
 
-use crate::records::Kind;
 use core::time::Duration;
-
-/// Returns whether records of this kind belong to the history.
-pub(crate) fn is_own(kind: Kind) -> bool {
-    kind == Kind::NODE_HISTORY || Kind::ENDPOINT_HISTORY.contains(&kind)
-}
 
 /// A wall-clock time in Unix milliseconds, or the difference between two such times.
 type Millis = u64;

@@ -88,7 +88,7 @@ impl<T: Copy> Machine<T> {
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
             self.heartbeat.idle = self.heartbeat.idle.saturating_add(1);
-            self.streams = StreamMap::new();
+            self.streams = StreamMap::default();
             self.reader.shrink();
         }
     }

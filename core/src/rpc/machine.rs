@@ -105,7 +105,7 @@ impl<T: Copy> Machine<T> {
             state: ConnectionState::Hello { until: now + limits.handshake_timeout },
             reader: Reader::new(ours.block),
             sender,
-            streams: StreamMap::new(),
+            streams: StreamMap::default(),
             actions: VecDeque::new(),
             ours,
             theirs: Settings::default(),

@@ -107,18 +107,11 @@ pub(super) fn moved(status: u16, location: &[u8]) -> Reply {
     respond(status, fields, "")
 }
 
-/// Builds the response to TRACE, which echoes the received request (RFC 9110, section 9.3.8).
-pub(super) fn echo(request: &[u8]) -> Reply {
+/// Builds a 200 response with this content type and body.
+pub(super) fn ok(content_type: &[u8], body: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
-    fields.push(b"content-type", b"message/http");
-    sized(StatusCode::OK, fields, request)
-}
-
-/// Builds a binary response to another node's request.
-pub(super) fn bytes(bytes: &[u8]) -> Reply {
-    let mut fields = Fields::with_capacity(2, 64);
-    fields.push(b"content-type", b"application/octet-stream");
-    sized(StatusCode::OK, fields, bytes)
+    fields.push(b"content-type", content_type);
+    sized(StatusCode::OK, fields, body)
 }
 
 fn respond(status: u16, fields: Fields, body: &str) -> Reply {

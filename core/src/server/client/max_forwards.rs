@@ -49,7 +49,7 @@ pub(super) fn count(
 /// Builds the response that the final recipient sends to an OPTIONS or TRACE request.
 fn final_response(head: &RequestHead, version: Version) -> Reply {
     if head.method == Method::TRACE {
-        answer::echo(&trace_body(head, version))
+        answer::ok(b"message/http", &trace_body(head, version))
     } else {
         answer::empty()
     }

@@ -42,7 +42,7 @@ impl Node {
                     }
                 }
                 Action::Store(batch) => self.actions.push_back(ToDriver::Store(batch).send()),
-                Action::Changed(record) if history::is_own(record.kind) => {
+                Action::Changed(record) if record.kind.is_history() => {
                     if let Some(history) = &mut self.history {
                         history.handle(self.clock.now(), history::Input::Record(record));
                     }

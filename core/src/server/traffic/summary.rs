@@ -55,14 +55,15 @@ impl ClusterQuery for Summary {
         let all = ranking.endpoints(node.routes(), "");
         let notable: Vec<Ranked<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
-        let mut states: BTreeMap<_, _> = State::ALL.map(|one| (one.name(), count(one))).into();
         let endpoints = node.routes().len() + count(State::Offline);
         let quiet = endpoints.saturating_sub(notable.len());
         // The active endpoints that no node has reported are those with the fewest problems.
         let unreported = narrow(part.active).saturating_sub(part.endpoints.len());
         let unreported = if part.truncated { unreported.min(quiet) } else { 0 };
-        states.insert(State::Ok.name(), count(State::Ok) + unreported);
-        states.insert(State::Idle.name(), quiet - unreported);
+        let mut states = BTreeMap::new();
+        states.extend(State::ALL.map(|one| (one.name().into(), count(one))));
+        states.insert(State::Ok.name().into(), count(State::Ok) + unreported);
+        states.insert(State::Idle.name().into(), quiet - unreported);
         let top = |rank, is_listed: &dyn Fn(&Ranked<'_>) -> bool| {
             let mut listed: Vec<_> = notable.iter().filter(|one| is_listed(one)).collect();
             let top =
@@ -74,7 +75,7 @@ impl ClusterQuery for Summary {
             slow_ms: millis(part.slow),
             approximate: part.truncated,
             endpoints,
-            states: states.into_iter().map(|(name, count)| (name.into(), count)).collect(),
+            states,
             traffic: writer.traffic(&part.total),
             unknown_requests: part.unknown_requests,
             attention: top(Rank::State, &|one| one.state > State::Ok),

@@ -68,7 +68,7 @@ impl InboundLink {
                 now,
                 Arc::clone(&admission.settings.limits),
             )),
-            calls: StreamMap::new(),
+            calls: StreamMap::default(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),

@@ -226,7 +226,7 @@ impl Streams {
 
     /// Forgets all calls in flight.
     pub(super) fn clear(&mut self) {
-        self.open = StreamMap::new();
+        self.open = StreamMap::default();
         self.by_call = HashTable::new();
     }
 

@@ -446,7 +446,9 @@ impl Worker {
                 self.offer_shortcut(tunnel, first, wanted);
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
-            ToWorker::SyncResponse { to, bytes } => self.reply(to, answer::bytes(&bytes)),
+            ToWorker::SyncResponse { to, bytes } => {
+                self.reply(to, answer::ok(b"application/octet-stream", &bytes));
+            }
             ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
             ToWorker::Gather(query, request) => self.gather(query, &request),
             ToWorker::Ready(ready) => {
