@@ -23,7 +23,7 @@ use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::seed::Seed;
 use crate::server::admit::Admission;
-use crate::server::check::{Check, Decision};
+use crate::server::check::Decision;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
 use crate::server::status::{ShortcutKind, TunnelRow};
@@ -258,11 +258,7 @@ impl AgentConnection {
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
                     let owner = Owner::Endpoint(registration.endpoint.clone());
-                    self.actions.push_back(Action::Check(Check::Token(
-                        Port::Upstream,
-                        token,
-                        Some(owner),
-                    )));
+                    self.verify(token, owner);
                 }
             }
             rpc::Action::Paused(paused) => registration.paused = paused,

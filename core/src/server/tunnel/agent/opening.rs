@@ -49,16 +49,16 @@ impl AgentConnection {
             (Ok(admitted), Ok(Some(token))) => {
                 let waiting = Waiting::Token(admitted, token.clone());
                 self.waiting = Some(Box::new(waiting));
-                let owner = Owner::at(self.peer.ip());
-                self.actions.push_back(Action::Check(Check::Token(
-                    Port::Upstream,
-                    token,
-                    Some(owner),
-                )));
+                self.verify(token, Owner::at(self.peer.ip()));
             }
             (Ok(admitted), Err(reason)) => self.refuse_agent(now, reason, &admitted, None, ""),
             (Err(reason), _) => self.refuse(now, reason),
         }
+    }
+
+    /// Requests the verification of a token, from the share of `owner`.
+    pub(super) fn verify(&mut self, token: Token, owner: Owner) {
+        self.actions.push_back(Action::Check(Check::Token(Port::Upstream, token, Some(owner))));
     }
 
     /// Registers an agent, after asking the control plane if any tunnel quota applies.
@@ -78,12 +78,10 @@ impl AgentConnection {
         let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|it| *it) else { return };
         let Err(quota) = ruling else { return self.register(now, admitted) };
         let (port, peer, reason) = (Port::Upstream, self.peer, Reason::QuotaExceeded);
-        if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.reply(now, answer::error_with_message(reason, &quota, ""));
-        }
         let token = admitted.token.as_ref().map(|(token, _)| token);
         self.actions.extend(admitted.refusal(token, reason));
-        self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));
+        let reply = answer::error_with_message(reason, &quota, "");
+        self.refuse_with(now, reply, Note::Refused { port, peer, reason, suppressed: 0 });
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
@@ -148,8 +146,8 @@ impl AgentConnection {
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
-        let (port, peer) = (Port::Upstream, self.peer);
-        self.refuse_with(now, reason, Note::Refused { port, peer, reason, suppressed: 0 });
+        let note = Note::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
+        self.refuse_with(now, answer::error_response(reason, ""), note);
     }
 
     /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
@@ -165,12 +163,12 @@ impl AgentConnection {
         self.actions.extend(admitted.refusal(token, reason));
         let (endpoint, subject, peer) = (admitted.endpoint.to_string(), subject.into(), self.peer);
         let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_with(now, reason, note);
+        self.refuse_with(now, answer::error_response(reason, ""), note);
     }
 
-    fn refuse_with(&mut self, now: Instant, reason: Reason, note: Note) {
+    fn refuse_with(&mut self, now: Instant, reply: answer::Reply, note: Note) {
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.reply(now, answer::error_response(reason, ""));
+            handshake.reply(now, reply);
         }
         self.actions.push_back(Action::note(note));
     }
