@@ -74,10 +74,7 @@ impl AgentConnection {
         admission: Admission,
     ) -> Self {
         Self {
-            stage: Stage::Opening(ServerHandshake::new(
-                now,
-                Arc::clone(&admission.settings.limits),
-            )),
+            stage: Stage::Opening(ServerHandshake::new(now, &admission.settings.limits)),
             waiting: None,
             registration: None,
             streams: Streams::default(),
@@ -244,8 +241,7 @@ impl AgentConnection {
                 registration.serves = true;
                 registration.since = now;
                 registration.agent = Some(agent);
-                let (endpoint, peer) = (registration.key.clone(), self.peer);
-                let note = registration.note(peer);
+                let (endpoint, note) = (registration.key.clone(), registration.note(self.peer));
                 self.actions.push_back(Action::Serves(endpoint, registration.holder));
                 self.actions.push_back(Action::note(note));
                 self.report_opened();

@@ -55,8 +55,8 @@ pub(super) enum Event {
 
 impl ServerHandshake {
     /// Creates the handshake for a newly accepted connection.
-    pub(super) fn new(now: Instant, limits: Arc<Limits>) -> Self {
-        Self::of(now, http1::Machine::new(now, Arc::clone(&limits)), limits)
+    pub(super) fn new(now: Instant, limits: &Arc<Limits>) -> Self {
+        Self::of(now, http1::Machine::new(now, Arc::clone(limits)), Arc::clone(limits))
     }
 
     /// Creates the handshake from the HTTP state machine of an existing connection.

@@ -26,7 +26,6 @@ use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
@@ -64,10 +63,7 @@ impl InboundLink {
         admission: Admission,
     ) -> Self {
         Self {
-            stage: Stage::Opening(ServerHandshake::new(
-                now,
-                Arc::clone(&admission.settings.limits),
-            )),
+            stage: Stage::Opening(ServerHandshake::new(now, &admission.settings.limits)),
             calls: StreamMap::default(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),

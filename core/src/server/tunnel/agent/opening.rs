@@ -85,8 +85,7 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
-        if admitted.shortcut.is_some_and(|shortcut| shortcut.first != self.admission.settings.boot)
-        {
+        if admitted.shortcut.is_some_and(|it| it.first != self.admission.settings.boot) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let Admitted { endpoint, key, answer, token, shortcut, origin } = admitted;
@@ -97,18 +96,17 @@ impl AgentConnection {
         let tunnel =
             handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
-        let (serves, asked_to_move, agent, rtt) = (false, false, None, None);
         self.registration = Some(Box::new(Registration {
             endpoint,
             key,
             holder: shortcut.map(|shortcut| shortcut.holder),
-            serves,
-            asked_to_move,
+            serves: false,
+            asked_to_move: false,
             paused: false,
             reported: ReportedState::default(),
             since: now,
-            agent,
-            rtt,
+            agent: None,
+            rtt: None,
             suspected: None,
             awaited: None,
             lease: token.map(|(token, access)| Box::new((token, Lease::new(now, access)))),
