@@ -67,7 +67,7 @@ pub(super) struct Answer {
     pub(super) outage: Option<(String, Fault)>,
 }
 
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct Name {
     host: String,
     port: u16,
@@ -87,11 +87,12 @@ struct Name {
 }
 
 /// The state of a name's lookups.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 enum Lookup {
     /// The host is an IP address.
     Never,
     /// The next use of the name starts a lookup.
+    #[default]
     OnDemand,
     /// The name is refreshed at this time, if it is still in use.
     Scheduled(Instant),
@@ -113,14 +114,10 @@ impl Names {
         let name = self.all.entry(id).or_insert_with(|| Name {
             host: host.into(),
             port,
-            users: 0,
             addresses: literal.into_iter().map(|ip| SocketAddr::new(ip, port)).collect(),
             stale: literal.is_none(),
-            failing: false,
-            last_used: Instant::ZERO,
             lookup: if literal.is_some() { Lookup::Never } else { Lookup::OnDemand },
-            waiters: Vec::new(),
-            fall_back: None,
+            ..Name::default()
         });
         name.users += 1;
         id

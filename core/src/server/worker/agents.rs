@@ -54,7 +54,6 @@ impl Worker {
     pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, holder: Option<Boot>) {
         self.serving.insert((endpoint.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
-        self.tally.tunnels.serving += 1;
         if let Some(holder) = holder {
             return self.add_substitute(conn, endpoint, holder);
         }
@@ -101,7 +100,6 @@ impl Worker {
 
     /// Records that a tunnel no longer serves `endpoint`, and notifies the control plane.
     pub(super) fn leaves(&mut self, conn: ConnId, endpoint: EndpointId, reason: Reason) {
-        self.tally.tunnels.serving -= 1;
         self.serving.remove(&(endpoint.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let place = Place::Tunnel { worker: self.id, conn };

@@ -122,6 +122,7 @@ impl Worker {
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
+        tally.tunnels.serving = wide(self.serving.len());
         tally.tunnels.shortcuts = wide(self.shortcuts.open.len());
         tally.tunnels.splices = wide(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
