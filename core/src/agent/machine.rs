@@ -553,7 +553,7 @@ impl Host for Agent {
     }
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {
-        self.tunnels.uplinks.get(conn)?.min_rtt()
+        self.tunnels.uplinks.tunnel(conn)?.rpc().min_rtt()
     }
 
     fn is_raw(&self, conn: ConnId) -> bool {

@@ -27,7 +27,6 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The connections to the server. This type runs their protocols, but does not decide when to open
 /// or close one.
@@ -431,12 +430,6 @@ impl Uplinks {
         self.token = Some(token);
         self.token_generation += 1;
         true
-    }
-}
-
-impl Uplink {
-    pub(super) fn min_rtt(&self) -> Option<Duration> {
-        self.stage.min_rtt()
     }
 }
 

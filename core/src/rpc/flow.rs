@@ -97,7 +97,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` on a high-latency link. Uses the minimum RTT, because a nearby peer under
     /// load also responds slowly.
-    fn is_high_latency(&self) -> bool {
+    pub(crate) fn is_high_latency(&self) -> bool {
         self.min_rtt().is_some_and(|rtt| rtt >= HIGH_LATENCY_RTT)
     }
 
@@ -120,7 +120,7 @@ pub(super) fn initial_windows(limits: &Limits) -> usize {
 }
 
 /// The RTT from which a connection counts as a high-latency link.
-pub(crate) const HIGH_LATENCY_RTT: Duration = Duration::from_millis(10);
+const HIGH_LATENCY_RTT: Duration = Duration::from_millis(10);
 /// A receive window is enlarged if it is consumed within this many round trips, because it may be
 /// limiting the sender. One round trip would be enough in theory. The margin covers head-of-line
 /// blocking after packet loss, and windows that have just grown.

@@ -29,7 +29,6 @@ mod stream;
 mod turns;
 mod word;
 
-pub(crate) use flow::HIGH_LATENCY_RTT;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 

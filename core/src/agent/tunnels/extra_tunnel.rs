@@ -20,10 +20,10 @@ impl Tunnels {
     pub(crate) fn mark_busy(&mut self, io: &mut Io, tunnel: ConnId) {
         let now = io.now();
         let Some(at) = self.uplinks.registration(tunnel) else { return };
-        let far = self.uplinks.get_mut(tunnel).is_some_and(|uplink| {
+        if let Some(uplink) = self.uplinks.get_mut(tunnel) {
             uplink.busy = Some(now + BUSY);
-            uplink.min_rtt().is_some_and(|rtt| rtt >= rpc::HIGH_LATENCY_RTT)
-        });
+        }
+        let far = self.uplinks.tunnel(tunnel).is_some_and(|it| it.rpc().is_high_latency());
         let group = self.group(at);
         let is_busy = |one: &Registration| self.busy(one).is_some_and(|until| until > now);
         if !far || !group.is_online() || !group.all().filter(|one| one.is_online()).all(is_busy) {
