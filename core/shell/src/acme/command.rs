@@ -1,11 +1,12 @@
 //! Runs `acme.dns.command`.
 
 use crate::sys::clock::Clock;
+use crate::sys::thread::spawn;
 use pico_core::Instant;
 use std::io::{self, Read};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::channel;
-use std::thread::{self, Builder};
+use std::thread;
 use std::time::Duration;
 
 /// Runs `command` to add or remove the TXT record `name`, and waits for it to exit. An error
@@ -31,7 +32,7 @@ pub(crate) fn run(
     // A process that the command leaves behind can hold the pipe open, so another thread reads it.
     // If that thread cannot start, only the error text is missing.
     let (stderr, (sender, output)) = (child.stderr.take(), channel());
-    _ = Builder::new().name("pico-dns-output".into()).spawn(move || sender.send(stderr.map(tail)));
+    _ = spawn("pico-dns-output", move || _ = sender.send(stderr.map(tail)));
     let why = match wait(&mut child).map_err(failed)? {
         Some(status) if status.success() => return Ok(()),
         Some(status) => format!("{program} failed ({status})"),

@@ -2,11 +2,12 @@
 
 use crate::http_client::{self, Client, Error, Url};
 use crate::sys::platform::Platform;
+use crate::sys::thread::lock;
 use pico_core::host::Fault;
 use pico_core::internal::acme::{Request, Response};
 use pico_core::note::TlsError;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// Sends requests from any number of threads.
@@ -34,20 +35,16 @@ impl Requests {
         if let Some(body) = request.body {
             outgoing = outgoing.header("Content-Type", "application/jose+json")?.body(body);
         }
-        let idle = self.idle().take();
+        let idle = lock(&self.idle).take();
         let mut client = idle.unwrap_or_else(self.new_client);
         (client.timeout, client.redirects_max) = (TIMEOUT, 0);
         client.tls.root_cas.clone_from(&self.root_cas);
         let result = client.send(outgoing);
-        *self.idle() = Some(client);
+        *lock(&self.idle) = Some(client);
         let http_client::Response { head, body } = result.map_err(|error| describe(&error))?;
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let headers = head.fields.iter().map(|(name, value)| (text(name), text(value))).collect();
         Ok(Response { status: head.status.as_u16(), headers, body: body.into() })
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Option<Client>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

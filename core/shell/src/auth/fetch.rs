@@ -7,11 +7,11 @@ use crate::http_client::{Client, Request, Url};
 use crate::log;
 use crate::parse::secret::read_secret_line;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use http::Method;
 use pico_core::internal::server::{Message, ToVerifier};
 use serde_json::Value;
 use std::sync::Arc;
-use std::thread::Builder;
 
 /// A callback that starts fetching a source's keys.
 pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
@@ -31,7 +31,7 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Message>) -> Fetch {
         };
         // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
         // later.
-        if Builder::new().name("pico-keys".into()).spawn(fetch).is_err() {
+        if spawn("pico-keys", fetch).is_err() {
             unfetched.finish_fetch();
         }
     })

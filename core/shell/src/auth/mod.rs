@@ -31,6 +31,7 @@ use crate::parse::cluster_keys::parse_key_file;
 use crate::parse::text::decode;
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloaded, read};
+use crate::sys::thread::lock;
 use keys::KeySet;
 use pico_core::auth::Grant;
 use pico_core::gossip::Ring;
@@ -41,7 +42,7 @@ use rules::Endpoints;
 use source::Source;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// The files that configure which tokens a port accepts.
 #[derive(Clone, Default, Debug)]
@@ -87,7 +88,7 @@ impl AuthPort {
             let (files, last_poll, known) =
                 (files.clone(), Arc::clone(&last_poll), Mutex::default());
             move || {
-                let mut last_poll = last_poll.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut last_poll = lock(&last_poll);
                 let policy = files.load(name, endpoints, last_poll.as_deref(), &known);
                 last_poll.get_or_insert_default();
                 policy.map(Arc::new)
@@ -117,7 +118,7 @@ impl AuthPort {
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();
-        *self.last_poll.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.files.blank());
+        *lock(&self.last_poll) = Some(self.files.blank());
         match &change {
             Some(Change::Applied) => {
                 log::tokens_reloaded(self.name);
@@ -220,7 +221,7 @@ impl Files {
             }
         }
         if let Some(file) = self.rules.as_ref().filter(is_used) {
-            let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut known = lock(known);
             policy.sources = known.iter().filter_map(Weak::upgrade).collect();
             let rules = text(file).map_err(|why| vec![why]).and_then(|text| {
                 rules::parse(file, &text, endpoints, last_poll.is_some(), &mut policy.sources)

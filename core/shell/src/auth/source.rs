@@ -4,11 +4,12 @@ use super::is_blank;
 use super::keys::{KeySet, NO_SIGNING_KEY};
 use crate::log;
 use crate::sys::reload::read;
+use crate::sys::thread::lock;
 use crate::transport::tls::ClientTls;
 use pico_core::Instant;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The keys that a rule verifies signatures with.
@@ -77,7 +78,7 @@ impl Keys {
     pub(super) fn now(&self) -> Option<Arc<KeySet>> {
         match self {
             Self::Fixed(keys) => Some(Arc::clone(keys)),
-            Self::Loaded(source) => source.state().keys.clone(),
+            Self::Loaded(source) => lock(&source.state).keys.clone(),
         }
     }
 
@@ -98,7 +99,7 @@ impl Source {
 
     /// Marks a fetch as started. Returns `false` if one is in progress or the source is not a URL.
     pub(super) fn begin_fetch(&self, now: Instant) -> bool {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.fetching || !matches!(self.at, Location::Url(_)) {
             return false;
         }
@@ -109,30 +110,31 @@ impl Source {
     /// Marks a fetch as started because a token names an unknown key. Anyone can send such a token,
     /// so these fetches are rate limited. Returns whether the caller should fetch.
     pub(super) fn begin_fetch_on_miss(&self, now: Instant) -> bool {
-        let recently = self.state().missed.is_some_and(|missed| now - missed < MISS_INTERVAL);
+        let recently = lock(&self.state).missed.is_some_and(|missed| now - missed < MISS_INTERVAL);
         if recently || !self.begin_fetch(now) {
             return false;
         }
-        self.state().missed = Some(now);
+        lock(&self.state).missed = Some(now);
         true
     }
 
     /// Returns whether the current keys come from a fetch that started at or after `presented`, the
     /// time at which a token arrived.
     pub(super) fn is_newer_than(&self, presented: Instant) -> bool {
-        self.state().fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
+        lock(&self.state).fetch_starts[1].is_some_and(|fetch_starts| fetch_starts >= presented)
     }
 
     /// Lets a token wait for the fetch in progress. Returns `None` if there is no fetch, or if too
     /// many tokens wait for it already.
     pub(super) fn wait_slot(&self) -> Option<WaitSlot> {
-        let may_wait = self.state().fetching && Arc::strong_count(&self.waiters) <= WAITING_MAX;
+        let may_wait =
+            lock(&self.state).fetching && Arc::strong_count(&self.waiters) <= WAITING_MAX;
         may_wait.then(|| WaitSlot { _waiter: Arc::clone(&self.waiters) })
     }
 
     /// Marks the fetch as finished, whether or not it succeeded.
     pub(super) fn finish_fetch(&self) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         // Tokens in use remain accepted until the first fetch finishes, so even its failure counts.
         state.changed |= !state.fetched;
         (state.fetching, state.fetched) = (false, true);
@@ -140,7 +142,7 @@ impl Source {
 
     /// Returns whether the first fetch has yet to finish.
     pub(super) fn is_new(&self) -> bool {
-        !self.state().fetched
+        !lock(&self.state).fetched
     }
 
     /// Reloads the keys if the source is a file, and returns whether they changed. An invalid file
@@ -148,7 +150,7 @@ impl Source {
     pub(super) fn reload(&self) -> Result<bool, String> {
         let Location::File(file) = &self.at else { return Ok(false) };
         let taken = read(file).and_then(|text| self.take(text));
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         match taken {
             Ok(()) => {
                 state.error_reported = false;
@@ -161,13 +163,13 @@ impl Source {
 
     /// Returns whether the key file was invalid at the last reload.
     pub(super) fn is_unusable(&self) -> bool {
-        self.state().error_reported
+        lock(&self.state).error_reported
     }
 
     /// Parses and stores keys that were read or fetched.
     pub(super) fn take(&self, text: Vec<u8>) -> Result<(), String> {
         let (is_same, had_keys, was_invalid) = {
-            let state = self.state();
+            let state = lock(&self.state);
             (state.text == text, state.keys.is_some(), state.error_reported)
         };
         if !(is_same && had_keys) {
@@ -186,21 +188,17 @@ impl Source {
             if !keys.skipped.is_empty() {
                 log::signing_keys_ignored(&self.at.to_string(), &keys.skipped.join("; "));
             }
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             (state.keys, state.text, state.changed) = (Some(Arc::new(keys)), text, true);
         }
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.fetch_starts[1] = state.fetch_starts[0];
         Ok(())
     }
 
     /// Returns whether the keys have changed since the previous call.
     pub(super) fn has_changed(&self) -> bool {
-        std::mem::take(&mut self.state().changed)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut lock(&self.state).changed)
     }
 }
 
@@ -233,7 +231,7 @@ mod tests {
 
     fn fetching() -> Source {
         let source = Source::new(Location::File(PathBuf::new()));
-        source.state().fetching = true;
+        lock(&source.state).fetching = true;
         source
     }
 

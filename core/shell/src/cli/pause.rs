@@ -3,9 +3,10 @@
 use crate::cli::screen::Screen;
 use crate::driver::mail::Post;
 use crate::log;
+use crate::sys::thread::lock;
 use pico_core::internal::agent::Message;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The agent's paused state, and the workers and screen to notify when it changes.
 pub(super) struct Pause {
@@ -34,7 +35,7 @@ impl Pause {
             let handle = move || {
                 signals.forever().for_each(|signal| pause.change(|_| signal == SIGUSR1));
             };
-            std::thread::Builder::new().name("pico-pause".into()).spawn(handle)?;
+            crate::sys::thread::spawn("pico-pause", handle)?;
         }
         Ok(pause)
     }
@@ -50,7 +51,7 @@ impl Pause {
     }
 
     fn change(&self, next: impl FnOnce(bool) -> bool) {
-        let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paused = lock(&self.paused);
         let next = next(*paused);
         if std::mem::replace(&mut *paused, next) != next {
             self.post.send_to_workers(Message::Pause(*paused));

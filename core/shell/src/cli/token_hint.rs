@@ -4,8 +4,9 @@ use crate::auth::token;
 use crate::config::{Agent, read_token};
 use crate::log;
 use crate::sys::clock::Clock;
+use crate::sys::thread::lock;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The token that the agent presents, kept to diagnose authentication failures.
 pub(crate) struct PresentedToken {
@@ -33,9 +34,9 @@ impl PresentedToken {
         let current = Arc::new(Mutex::new(self));
         let shared = Arc::clone(&current);
         log::outage::diagnose_token_with(move |status, endpoint| {
-            shared.lock().unwrap_or_else(PoisonError::into_inner).diagnose(status, endpoint)
+            lock(&shared).diagnose(status, endpoint)
         });
-        move |new| *current.lock().unwrap_or_else(PoisonError::into_inner) = new
+        move |new| *lock(&current) = new
     }
 
     fn now(&self) -> Option<String> {

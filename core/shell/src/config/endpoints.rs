@@ -10,6 +10,7 @@ use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::parse::suggest::one_of;
 use crate::parse::text::decode;
 use crate::sys::reload::{Change, Reloaded, read};
+use crate::sys::thread::lock;
 use http::Method;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
@@ -21,7 +22,7 @@ use serde_saphyr::Spanned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The reloadable file of endpoint rules, and the users files that it names. Each file is reloaded
 /// on its own, so that an error in one holds up no change in another.
@@ -75,7 +76,7 @@ impl EndpointsFile {
 
     /// Returns the current rules.
     pub(crate) fn rules(&self) -> Arc<EndpointRules> {
-        Arc::new(self.parsed.get().with_users(&self.users()))
+        Arc::new(self.parsed.get().with_users(&lock(&self.users)))
     }
 
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
@@ -91,13 +92,13 @@ impl EndpointsFile {
         if let Some(Change::Invalid(why)) = change {
             log::endpoints_unusable(&why);
         }
-        let users: u64 = self.users().values().map(|file| u64::from(file.is_unusable())).sum();
+        let users: u64 = lock(&self.users).values().map(|file| u64::from(file.is_unusable())).sum();
         users + u64::from(self.parsed.is_unusable())
     }
 
     /// Reloads the users files that the current rules name. Returns `true` if any users changed.
     fn reload_users(&self) -> bool {
-        let mut users = self.users();
+        let mut users = lock(&self.users);
         let (mut known, mut changed) = (std::mem::take(&mut *users), false);
         for UsersPath { path, bad_name, .. } in self.parsed.get().users_files.values() {
             users.entry(path.clone()).or_insert_with(|| {
@@ -109,10 +110,6 @@ impl EndpointsFile {
             });
         }
         changed
-    }
-
-    fn users(&self) -> MutexGuard<'_, BTreeMap<PathBuf, UsersFile>> {
-        self.users.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

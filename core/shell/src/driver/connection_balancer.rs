@@ -6,8 +6,9 @@
 //! load requires.
 
 use crate::sys::clock::Clock;
+use crate::sys::thread::lock;
 use pico_core::Instant;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -116,7 +117,7 @@ impl BalancerHandle {
     /// another worker is listening, and this worker is woken when it is needed again.
     pub(crate) fn accepts(&self, now: Instant, connections: usize, full: bool) -> bool {
         self.update(|me| (me.connections, me.full) = (connections, full));
-        self.lock().accepts(self.me, now)
+        lock(&self.balancer).accepts(self.me, now)
     }
 
     /// Reports this worker's current number of connections.
@@ -127,7 +128,7 @@ impl BalancerHandle {
     /// Reports that this worker is closing a port. From now on every worker accepts until it has
     /// closed its own listeners.
     pub(crate) fn drain(&self, now: Instant) {
-        let mut balancer = self.lock();
+        let mut balancer = lock(&self.balancer);
         balancer.draining = true;
         balancer.accepts(usize::MAX, now);
     }
@@ -155,15 +156,12 @@ impl BalancerHandle {
             return None;
         }
         self.saturated = 0;
-        self.lock().workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.at)
+        let balancer = lock(&self.balancer);
+        balancer.workers.iter().any(|worker| worker.load(now) < TARGET_LOAD).then_some(last.at)
     }
 
     fn update(&self, change: impl FnOnce(&mut WorkerLoad)) {
-        self.lock().workers.get_mut(self.me).map(change);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectionBalancer> {
-        self.balancer.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.balancer).workers.get_mut(self.me).map(change);
     }
 }
 
@@ -206,7 +204,7 @@ mod tests {
     }
 
     fn held(handle: &BalancerHandle) -> usize {
-        handle.lock().workers[handle.me].connections
+        lock(&handle.balancer).workers[handle.me].connections
     }
 
     /// Simulates the drivers of a node: a worker that is not listening queries the balancer only

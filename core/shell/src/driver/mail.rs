@@ -4,6 +4,7 @@ use super::connection_balancer::{BalancerHandle, ConnectionBalancer};
 use super::in_process::{Dialer, DriverEnd};
 use super::ready::{Ready, Token};
 use crate::sys::clock::Clock;
+use crate::sys::thread::lock;
 use pico_core::event::Event;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
@@ -13,7 +14,7 @@ use std::fmt::{self, Debug};
 use std::mem;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::Waker;
 
 /// The mailboxes of all state machines in a process.
@@ -191,7 +192,7 @@ impl<L> Post<L> {
     pub fn cut(&self) {
         self.forward.iter().for_each(|forward| forward.cut());
         for mailbox in self.mailboxes.iter() {
-            let mut state = mailbox.lock();
+            let mut state = lock(&mailbox.state);
             state.aborted = true;
             drop(state);
             mailbox.waker.wake_by_ref();
@@ -248,14 +249,14 @@ impl<L> Mailbox<L> {
     /// Takes the queued messages by swapping them with the empty vector `spare`. Returns `false` if
     /// the mailbox's driver must stop immediately.
     pub(crate) fn take_messages(&self, spare: &mut Vec<L>) -> bool {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         mem::swap(&mut state.letters, spare);
         !state.aborted
     }
 
     /// Discards the queued messages and all future ones.
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         state.closed = true;
         let letters = mem::take(&mut state.letters);
         drop(state);
@@ -263,7 +264,7 @@ impl<L> Mailbox<L> {
     }
 
     fn deliver(&self, letters: &mut Vec<L>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if state.closed {
             drop(state);
             return letters.clear();
@@ -278,10 +279,6 @@ impl<L> Mailbox<L> {
         if first {
             self.waker.wake_by_ref();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<L>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,6 +6,7 @@ use super::{Driver, Wiring};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::{Platform, Signals as _};
+use crate::sys::thread::{lock, spawn};
 use crate::transport::wire::Wires;
 use pico_core::host::{Address, Host, Port};
 use pico_core::id::WorkerId;
@@ -16,7 +17,7 @@ use std::pin::Pin;
 use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::{io, mem};
 
 /// A boxed future that runs on the current thread.
@@ -40,7 +41,7 @@ impl<T: Send + 'static> Threads<T> {
     /// start.
     pub(crate) fn spawn<P: Platform, H: Host + 'static>(
         &mut self,
-        name: String,
+        name: &str,
         wiring: Wiring<H::Letter>,
         make: impl FnOnce() -> H + Send + 'static,
         end: fn(&H) -> T,
@@ -57,7 +58,7 @@ impl<T: Send + 'static> Threads<T> {
             (&mut driver).await;
             Ok(end(driver.host()))
         };
-        let thread = Builder::new().name(name).spawn(move || {
+        let thread = spawn(name, move || {
             let _running = running;
             P::block_on(run())?
         })?;
@@ -74,7 +75,7 @@ impl<T: Send + 'static> Threads<T> {
         let running = Arc::downgrade(&mem::take(&mut self.running));
         Box::pin(poll_fn(move |cx| {
             let Some(running) = running.upgrade() else { return Poll::Ready(()) };
-            *running.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
+            *lock(&running.0) = Some(cx.waker().clone());
             Poll::Pending
         }))
     }
@@ -115,7 +116,7 @@ impl<L: Send + 'static> MachineThread<L> {
     ) -> io::Result<Self> {
         let (clock, post, mut threads) = (Clock::start(), Post::new(1), Threads::default());
         let wiring = Wiring { ports, wires, ..Wiring::plain(clock, &post, ME) };
-        threads.spawn::<P, _>(name.into(), wiring, move || make(clock.now()), |_| ())?;
+        threads.spawn::<P, _>(name, wiring, move || make(clock.now()), |_| ())?;
         Ok(Self { post, threads })
     }
 

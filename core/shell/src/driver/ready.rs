@@ -1,9 +1,10 @@
 //! A driver's ready list: wakers add event sources to it, and the driver takes it once per turn.
 
+use crate::sys::thread::lock;
 use pico_core::id::{AskId, ConnId};
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
 /// Identifies the event source that woke a driver.
@@ -55,7 +56,7 @@ impl<T: Send + Sync + 'static> Ready<T> {
     /// Starts a turn of `task` by swapping the ready sources with the empty vector `spare`. Any
     /// source that becomes ready afterwards wakes `task` again.
     pub(crate) fn take(&self, task: &Waker, spare: &mut Vec<Arc<SourceWaker<T>>>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         mem::swap(&mut state.sources, spare);
         state.woken = false;
         match &mut state.task {
@@ -66,14 +67,14 @@ impl<T: Send + Sync + 'static> Ready<T> {
 
     /// Empties the list for good. A queued source refers to its list, so both would otherwise leak.
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         state.closed = true;
         let _unlocked = (mem::take(&mut state.sources), state.task.take());
         drop(state);
     }
 
     fn push(&self, waker: Arc<SourceWaker<T>>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if state.closed {
             return;
         }
@@ -88,10 +89,6 @@ impl<T: Send + Sync + 'static> Ready<T> {
         if let Some(task) = task {
             task.wake();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -152,7 +149,7 @@ impl ChildWaker {
     pub(crate) fn take(&mut self, task: &Waker) -> Option<&Waker> {
         if !self.task.will_wake(task) {
             self.task.clone_from(task);
-            self.child.task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(task);
+            lock(&self.child.task).clone_from(task);
         }
         self.child.woken.swap(false, Ordering::AcqRel).then_some(&self.waker)
     }
@@ -161,6 +158,6 @@ impl ChildWaker {
 impl Wake for Child {
     fn wake(self: Arc<Self>) {
         self.woken.store(true, Ordering::Release);
-        self.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
+        lock(&self.task).wake_by_ref();
     }
 }

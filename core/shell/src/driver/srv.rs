@@ -4,6 +4,7 @@
 //! servers directly, on a blocking thread, and then resolves the SRV targets with the system
 //! resolver.
 
+use crate::sys::thread::spawn;
 use simple_dns::rdata::RData;
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use std::fs;
@@ -12,7 +13,6 @@ use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::sync::mpsc::channel;
 use std::task::{Poll, Waker};
-use std::thread::Builder;
 use std::time::Duration;
 
 /// Returns whether `name` is an SRV name. These start with an underscore, which host names never do
@@ -29,7 +29,7 @@ pub(crate) fn look_up(
 ) -> impl Future<Output = io::Result<Vec<SocketAddr>>> {
     let (sender, found) = channel();
     let failed = sender.clone();
-    let thread = Builder::new().name("pico-srv".into()).spawn(move || {
+    let thread = spawn("pico-srv", move || {
         // The caller may have abandoned the lookup.
         let _ = sender.send(find(&service, &servers()));
         waker.wake();

@@ -10,10 +10,11 @@ use super::{Error, ErrorKind};
 use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Refusal, Warning};
 use crate::driver::in_process::{Listener, Stream};
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -87,7 +88,7 @@ impl Client {
         let (inbox, mailbox) = worker::mailbox();
         let (own, exited, (sender, errors)) = (inbox.clone(), Arc::default(), channel());
         let (exit, (started, starts)) = (Exit(Arc::clone(&exited), sender), channel());
-        let thread = Builder::new().name("pico-client".into()).spawn(move || {
+        let thread = spawn("pico-client", move || {
             let exit = exit;
             let result = P::block_on(async move {
                 _ = started.send(());

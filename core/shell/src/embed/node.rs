@@ -11,6 +11,7 @@ use crate::parse::text;
 use crate::run::server::{Plan, watch_for_exit};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
+use crate::sys::thread::{lock, spawn};
 use crate::transport::wire::Wires;
 use pico_core::host::Port;
 use pico_core::internal::server::{Message, ToNode};
@@ -18,8 +19,8 @@ use pico_core::note::Note;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::catch_unwind;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
-use std::thread::{Builder, JoinHandle};
+use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::{fmt, io};
 
 /// A handle to a running node. Dropping it starts a graceful shutdown.
@@ -52,7 +53,7 @@ impl Node {
         let started = Arc::<Watch<Option<_>>>::default();
         let own = Arc::clone(&started);
         // Loading reads files and resolves names, which must not block the caller's executor.
-        Builder::new().name("pico-start".into()).spawn(move || {
+        spawn("pico-start", move || {
             let node = catch_unwind(|| Self::start_blocking::<P>(file.as_deref(), &settings));
             own.update(|started| *started = Some(node.unwrap_or_else(|_| Err(panicked()))));
         })?;
@@ -85,7 +86,7 @@ impl Node {
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (addresses, post) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
         let exit = Exit(Arc::clone(&status), Err(panicked()));
-        let thread = Builder::new().name("pico-node".into()).spawn(move || {
+        let thread = spawn("pico-node", move || {
             let mut exit = exit;
             exit.1 = plan.run::<P>(false).map_err(Error::from).and_then(|()| {
                 fatal.get().map_or(Ok(()), |why| Err(Error::new(ErrorKind::Config, why)))
@@ -171,7 +172,7 @@ impl Front {
             upstream,
             admin,
         });
-        self.directory.lock().unwrap_or_else(PoisonError::into_inner)[slot] = backend;
+        lock(&self.directory)[slot] = backend;
     }
 }
 

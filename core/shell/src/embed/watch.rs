@@ -1,9 +1,10 @@
 //! A shared value that tasks can wait on.
 
+use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::task::{Poll, Waker};
 
 /// A value that one thread changes while tasks on others wait for a condition.
@@ -22,12 +23,12 @@ struct Waiter<'a, T>(&'a Watch<T>, u64);
 
 impl<T> Watch<T> {
     pub(super) fn read<R>(&self, read: impl FnOnce(&T) -> R) -> R {
-        read(&self.lock().value)
+        read(&lock(&self.0).value)
     }
 
     /// Changes the value, and wakes all waiting tasks.
     pub(super) fn update(&self, change: impl FnOnce(&mut T)) {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         change(&mut state.value);
         let waiters = mem::take(&mut state.waiters);
         drop(state);
@@ -37,7 +38,7 @@ impl<T> Watch<T> {
     /// Waits until `check` returns a result.
     pub(super) async fn wait<R>(&self, mut check: impl FnMut(&mut T) -> Option<R>) -> R {
         let waiter = {
-            let mut state = self.lock();
+            let mut state = lock(&self.0);
             state.last_waiter += 1;
             Waiter(self, state.last_waiter)
         };
@@ -54,21 +55,17 @@ impl<T> Watch<T> {
     }
 
     fn poll<R>(&self, id: u64, waker: &Waker, check: impl FnOnce(&mut T) -> Option<R>) -> Poll<R> {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         if let Some(result) = check(&mut state.value) {
             return Poll::Ready(result);
         }
         state.waiters.insert(id, waker.clone());
         Poll::Pending
     }
-
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<T> Drop for Waiter<'_, T> {
     fn drop(&mut self) {
-        self.0.lock().waiters.remove(&self.1);
+        lock(&self.0.0).waiters.remove(&self.1);
     }
 }

@@ -11,11 +11,11 @@ mod root;
 pub(crate) mod target;
 
 use crate::driver::in_process::Listener;
+use crate::sys::thread;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::thread::Builder;
 
 /// Serves the folder at `path` until the agent that dials `listener` has stopped.
 pub(crate) fn spawn(path: PathBuf, listener: Listener) -> io::Result<()> {
@@ -34,12 +34,12 @@ pub(crate) fn spawn(path: PathBuf, listener: Listener) -> io::Result<()> {
                 let _ = done.send(());
             };
             // Without a thread, the stream is dropped and the agent reports a failed request.
-            if Builder::new().name("pico-folder".into()).spawn(serve).is_err() {
+            if thread::spawn("pico-folder", serve).is_err() {
                 let _ = release.send(());
             }
         }
     };
-    Builder::new().name("pico-folder".into()).spawn(accept).map(drop)
+    thread::spawn("pico-folder", accept).map(drop)
 }
 
 /// The maximum number of connections to one folder. Further connections wait to be accepted.

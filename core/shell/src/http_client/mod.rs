@@ -13,6 +13,7 @@ use crate::driver::names::resolve_blocking;
 use crate::parse::address::format_host_port;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::transport::wire::{ConnectRequest, DialProfile};
@@ -25,7 +26,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::thread::Builder;
 use std::time::Duration;
 
 /// An HTTP client and its settings.
@@ -165,9 +165,7 @@ impl Client {
         }
         // A lookup cannot be canceled, so it runs on a thread that can be abandoned.
         let (resolve, (sender, resolved)) = (self.resolve, channel());
-        Builder::new()
-            .name("pico-lookup".into())
-            .spawn(move || sender.send(resolve(&host, port)))?;
+        spawn("pico-lookup", move || _ = sender.send(resolve(&host, port)))?;
         let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "the DNS lookup timed out");
         Ok(resolved.recv_timeout(timeout).map_err(timed_out)??)
     }

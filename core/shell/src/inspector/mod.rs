@@ -84,12 +84,7 @@ impl Bound {
         let address = Recipient::Inspector.address();
         let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &post, address) };
         let mut threads = Threads::default();
-        threads.spawn::<P, _>(
-            "pico-inspector".into(),
-            wiring,
-            move || Server::new(options),
-            |_| (),
-        )?;
+        threads.spawn::<P, _>("pico-inspector", wiring, move || Server::new(options), |_| ())?;
         Ok(Running { post, address, threads })
     }
 }

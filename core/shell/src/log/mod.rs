@@ -20,6 +20,7 @@ pub(crate) mod tls;
 pub(crate) mod units;
 pub(crate) mod webhook;
 
+use crate::sys::thread::lock;
 pub(crate) use access::AccessFile;
 use escape::{EscapedFields, EscapedJson};
 pub(crate) use escape::{escape, escape_lines};
@@ -34,7 +35,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -163,7 +164,7 @@ pub(crate) fn certificate_name_mismatch(expected: &str, presented: &[String]) {
     let names = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name));
     let names = names.collect::<Vec<_>>().join(", ");
     let mismatch = format!("{expected} {names}");
-    let mut last = LAST_LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last = lock(&LAST_LOGGED);
     if *last != mismatch {
         let hint = "the certificate is not valid for the expected host name; connect to one of its \
             names, or set tls.server-name";

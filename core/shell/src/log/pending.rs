@@ -1,11 +1,11 @@
 //! A bounded output queue with a background writer thread.
 
 use super::is_broken_pipe;
+use crate::sys::thread::{lock, spawn};
 use std::io::{self, Write};
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
-use std::thread::Builder;
+use std::sync::{Condvar, Mutex, Once, PoisonError};
 use std::time::Duration;
 
 /// Queued output. A dedicated thread writes it, so that a slow or stalled reader never blocks a
@@ -58,17 +58,13 @@ impl OutputQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues a line, or drops it if the queue is full.
     pub(super) fn add(&self, line: &str) {
         self.add_all(&[line.as_bytes(), b"\n"]);
     }
 
     fn add_all(&self, parts: &[&[u8]]) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let before = state.text.len();
         state.add(parts);
         if before < WAKE_THRESHOLD && WAKE_THRESHOLD <= state.text.len() {
@@ -80,7 +76,7 @@ impl OutputQueue {
     /// Calls `callback` once when a write finds the pipe closed, or immediately if a write already
     /// did.
     pub(super) fn on_pipe_closed(&self, callback: Box<dyn FnOnce() + Send>) {
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         if state.pipe_closed {
             drop(state);
             return callback();
@@ -91,10 +87,9 @@ impl OutputQueue {
     pub(super) fn flush<W: Write + 'static>(&'static self, to: fn() -> W) {
         if self.dirty.load(Ordering::Relaxed) && self.dirty.swap(false, Ordering::Acquire) {
             self.started.call_once(|| {
-                let writer = Builder::new().name("pico-log".into());
                 // If the thread cannot be spawned, the queue fills up and further lines are
                 // dropped.
-                let _ = writer.spawn(move || self.write_loop(&mut to()));
+                let _ = spawn("pico-log", move || self.write_loop(&mut to()));
             });
             if self.sleeping.swap(false, Ordering::Relaxed) {
                 self.filled.notify_one();
@@ -103,9 +98,9 @@ impl OutputQueue {
     }
 
     /// Runs the writer loop for the lifetime of the process.
-    fn write_loop(&self, to: &mut impl Write) {
+    fn write_loop(&self, to: &mut dyn Write) {
         let mut text = Vec::new();
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         loop {
             while state.text.is_empty() {
                 self.sleeping.store(true, Ordering::Relaxed);
@@ -131,12 +126,12 @@ impl OutputQueue {
                     "lines were dropped, because nobody read them in time"
                 );
             }
-            state = self.lock();
+            state = lock(&self.state);
             state.pipe_closed |= pipe_closed;
             if let Some(callback) = pipe_closed.then(|| state.on_closed.take()).flatten() {
                 drop(state);
                 callback();
-                state = self.lock();
+                state = lock(&self.state);
             }
             if state.text.is_empty() {
                 state.writing = false;
@@ -153,11 +148,11 @@ impl OutputQueue {
     pub(super) fn finish<W: Write + 'static>(&'static self, to: fn() -> W) {
         // Another thread may have cleared `dirty` and still be starting the writer thread. Set the
         // flag again, so that `flush` blocks until the writer has started.
-        if !self.lock().text.is_empty() {
+        if !lock(&self.state).text.is_empty() {
             self.dirty.store(true, Ordering::Relaxed);
         }
         self.flush(to);
-        let mut state = self.lock();
+        let mut state = lock(&self.state);
         let busy = |state: &mut State| state.writing || !state.text.is_empty();
         if self.started.is_completed() {
             state.finishing = true;

@@ -2,10 +2,11 @@
 
 use super::event::{PROCESS, tls_failed};
 use crate::sys::clock::Clock;
+use crate::sys::thread::lock;
 use pico_core::host::Port;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Logs a failed handshake whose cause a `TlsError` cannot express. The caller limits the rate.
 pub(crate) fn inbound_failed(port: Port, peer: SocketAddr, why: &str, suppressed: u64) {
@@ -21,7 +22,7 @@ pub(crate) fn inbound_rejected(port: Port, peer: SocketAddr, why: &str, hint: &s
 /// Logs why the handshake of a dialed connection failed, once a minute for each peer and reason.
 pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str) {
     let now = Clock::milliseconds_since_1970();
-    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recent = lock(&RECENT);
     recent.retain(|logged| logged.at.abs_diff(now) < REPEAT_AFTER_MS);
     let is_repeated = recent.iter().any(|logged| logged.peer == peer && logged.why == why);
     if !is_repeated && recent.len() < RECENT_MAX {
@@ -34,7 +35,7 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
 /// have no log.
 #[cfg(feature = "cli")]
 pub(crate) fn last_outbound_rejection() -> Option<String> {
-    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let recent = lock(&RECENT);
     recent.back().map(|logged| format!("{}: {}", logged.why, logged.hint))
 }
 

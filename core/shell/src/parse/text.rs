@@ -1,10 +1,11 @@
 //! Reads text files in the encodings that editors commonly produce.
 
 use crate::sys::reload::{FILE_MAX, read_all};
+use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// Reads and decodes a text file. Fails if it has more than `max_bytes`.
 pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
@@ -15,19 +16,19 @@ pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once.
 pub(crate) fn read_once(file: &Path) -> Result<String, String> {
-    let mut files = READ.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut files = lock(&READ);
     files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
 
 /// Replaces the result that [`read_once`] returns for `file`.
 pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
-    READ.lock().unwrap_or_else(PoisonError::into_inner).insert(file.to_owned(), contents);
+    lock(&READ).insert(file.to_owned(), contents);
 }
 
 /// Makes the next [`read_once`] read `file` again, unless it is a pipe or a device.
 pub(crate) fn forget_cached(file: &Path) {
     if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
-        READ.lock().unwrap_or_else(PoisonError::into_inner).remove(file);
+        lock(&READ).remove(file);
     }
 }
 

@@ -113,7 +113,7 @@ impl Plan {
         let mut threads = Threads::default();
         for (number, (machine, wiring)) in (1..).zip(workers) {
             let name = format!("pico-worker-{number}");
-            threads.spawn::<P, _>(name, wiring, move || machine, Machine::failed)?;
+            threads.spawn::<P, _>(&name, wiring, move || machine, Machine::failed)?;
         }
         let refused = Cell::new(false);
         P::block_on(async {

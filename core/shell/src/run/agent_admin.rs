@@ -53,7 +53,7 @@ impl Bound {
         let ports = vec![(Port::Admin, self.listener)];
         let wiring = Wiring { ports, ..Wiring::plain(clock, post, Address::Node) };
         let mut threads = Threads::default();
-        threads.spawn::<P, _>("pico-admin".into(), wiring, || AdminPort::new(options), |_| ())?;
+        threads.spawn::<P, _>("pico-admin", wiring, || AdminPort::new(options), |_| ())?;
         Ok(Running { post: post.clone(), address: Address::Node, threads })
     }
 }

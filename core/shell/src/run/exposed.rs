@@ -6,11 +6,12 @@
 
 use crate::config::Agent;
 use crate::sys::clock::Clock;
+use crate::sys::thread::lock;
 use pico_core::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The marks of one agent.
@@ -54,7 +55,7 @@ impl Exposed {
     fn mark(&self, ports: impl Iterator<Item = u16>, now: Instant) {
         let ports = ports.filter(|port| Some(*port) != self.own);
         let ports: BTreeSet<_> = ports.map(|port| (!USUAL_PORTS.contains(&port), port)).collect();
-        let mut marks = self.lock();
+        let mut marks = lock(&self.marks);
         for mark in marks.values_mut() {
             mark.expires.get_or_insert(now + self.linger);
         }
@@ -66,11 +67,7 @@ impl Exposed {
     }
 
     fn remove_expired_at(&self, now: Instant) {
-        self.lock().retain(|_, mark| mark.expires.is_none_or(|at| at > now));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u16, Mark>> {
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.marks).retain(|_, mark| mark.expires.is_none_or(|at| at > now));
     }
 }
 

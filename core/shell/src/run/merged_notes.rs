@@ -1,8 +1,9 @@
 //! Merges the shutdown events of an agent's workers, so that each is reported once per process.
 
 use crate::driver::Notes;
+use crate::sys::thread::lock;
 use pico_core::note::Note;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// Returns one event sink per worker, each forwarding to `notes`. Dropping a sink marks its worker
 /// as exited.
@@ -34,7 +35,7 @@ struct Total {
 
 impl Total {
     fn add(&self, count: usize) {
-        *self.sum.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(0) += count;
+        *lock(&self.sum).get_or_insert(0) += count;
     }
 }
 
@@ -56,7 +57,7 @@ struct WorkerNotes {
 impl WorkerNotes {
     fn forward(&self, note: Note) {
         if let Note::Draining { calls } = note {
-            let total = self.draining.lock().unwrap_or_else(PoisonError::into_inner).take();
+            let total = lock(&self.draining).take();
             total.inspect(|total| total.add(calls));
         } else if let Note::Drained { cut } = note {
             self.drained.add(cut);

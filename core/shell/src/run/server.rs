@@ -253,12 +253,8 @@ impl Plan {
             // drains gracefully.
             let signals = drain.is_some().then(P::signals).transpose()?;
             for (id, (worker, wiring)) in (1..).zip(workers) {
-                threads.spawn::<P, _>(
-                    format!("pico-worker-{id}"),
-                    wiring,
-                    move || worker,
-                    |_| (),
-                )?;
+                let name = format!("pico-worker-{id}");
+                threads.spawn::<P, _>(&name, wiring, move || worker, |_| ())?;
             }
             let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
             let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
@@ -315,7 +311,7 @@ impl Plan {
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
             let make = move || Verifier::new(clock.now(), ports, workers, fetch);
-            threads.spawn::<P, _>("pico-tokens".into(), wiring, make, |_| ())?;
+            threads.spawn::<P, _>("pico-tokens", wiring, make, |_| ())?;
         }
         Ok(threads)
     }

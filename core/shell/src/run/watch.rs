@@ -1,9 +1,9 @@
 //! The thread that polls a node's or an agent's files for changes.
 
 use crate::log;
+use crate::sys::thread::spawn;
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::Builder;
 use std::time::Duration;
 
 /// A thread that polls files. The thread exits when all clones of this handle are dropped.
@@ -24,7 +24,7 @@ impl Watcher {
         mut poll: impl FnMut() -> Duration + Send + 'static,
     ) -> io::Result<Self> {
         let (trigger, triggers) = channel();
-        Builder::new().name("pico-files".into()).spawn(move || {
+        spawn("pico-files", move || {
             loop {
                 match triggers.recv_timeout(delay) {
                     // An invalid file is reported only after two polls have seen the same contents.

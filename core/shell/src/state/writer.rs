@@ -2,10 +2,11 @@
 
 use super::{RevocationsFile, StateDir};
 use crate::log;
+use crate::sys::thread::spawn;
 use pico_core::internal::records::Batch;
 use std::io;
 use std::sync::mpsc::{self, Sender};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 /// The thread that writes to the state directory and the revocations file. Dropping it waits for
 /// the pending writes.
@@ -27,7 +28,7 @@ impl Writer {
         report: impl Fn(bool) + Send + 'static,
     ) -> io::Result<Self> {
         let (sender, batches) = mpsc::channel();
-        let thread = thread::Builder::new().name("pico-state".into()).spawn(move || {
+        let thread = spawn("pico-state", move || {
             let mut failing = false;
             while let Ok(Some(batch)) = batches.recv() {
                 let in_dir = dir.as_mut().map_or(Ok(()), |dir| dir.write(&batch));

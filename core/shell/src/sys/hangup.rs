@@ -1,5 +1,6 @@
 //! SIGHUP handling for a process that has files to reload.
 
+use crate::sys::thread::spawn;
 use signal_hook::consts::{SIGHUP, SIGTERM};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
@@ -7,7 +8,6 @@ use signal_hook::low_level::raise;
 use signal_hook::low_level::siginfo::Origin;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::Builder;
 
 /// Installs a handler that calls `reload` whenever a process sends SIGHUP. If the kernel sends
 /// SIGHUP because the terminal was closed, the process shuts down as on SIGTERM.
@@ -28,7 +28,7 @@ pub(crate) fn take_over(reload: impl Fn() + Send + 'static) -> io::Result<()> {
             }
         }
     };
-    Builder::new().name("pico-hangup".into()).spawn(handle_signals).map(|_| ())
+    spawn("pico-hangup", handle_signals).map(|_| ())
 }
 
 /// Returns whether a process, rather than the kernel, sent the signal. On Linux, a sender PID of 0

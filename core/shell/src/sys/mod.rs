@@ -1,4 +1,4 @@
-//! The operating system and the async runtime: clocks, sockets, signals and files.
+//! The operating system and the async runtime: clocks, sockets, signals, threads and files.
 
 pub mod clock;
 #[cfg(unix)]
@@ -7,3 +7,4 @@ pub mod listen;
 pub(crate) mod notsent_lowat;
 pub mod platform;
 pub(crate) mod reload;
+pub(crate) mod thread;

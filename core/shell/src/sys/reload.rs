@@ -3,12 +3,13 @@
 //! Changes are detected by polling. File system watches would miss Kubernetes volume updates, which
 //! swap a symlink in a parent directory.
 
+use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// A value loaded from one or more files, which is reloaded when they change.
@@ -69,7 +70,7 @@ impl<T: Clone> Reloaded<T> {
 
     /// Reloads the value if the files have changed. Each change is reported only once.
     pub(crate) fn reload_if_changed(&self) -> Option<Change> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let hash = hash(&self.files);
         if hash == state.loaded {
             // The files again have the contents that the current value was loaded from. If a load
@@ -99,11 +100,7 @@ impl<T: Clone> Reloaded<T> {
 
     /// Returns whether the files failed to load at the last poll.
     pub(crate) fn is_unusable(&self) -> bool {
-        self.state().unusable.is_some()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state).unusable.is_some()
     }
 }
 
@@ -114,7 +111,7 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
         return read_uncached(file);
     }
-    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut pipes = lock(&PIPES);
     pipes.entry(file.to_owned()).or_insert_with(|| read_uncached(file)).clone()
 }
 

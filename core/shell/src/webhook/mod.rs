@@ -6,6 +6,7 @@ use crate::log;
 use crate::parse::secret::read_secret_line;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::thread::{lock, spawn};
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use aws_lc_rs::hmac;
 use data_encoding::{BASE64, BASE64_NOPAD};
@@ -15,8 +16,7 @@ use pico_core::routing::EndpointId;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::thread::Builder;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// The server that receives the webhook.
@@ -66,9 +66,8 @@ impl Receiver {
         for _ in 0..Delivery::CONCURRENCY {
             let (receiver, report) = (self.clone(), report.clone());
             let deliveries = Arc::clone(&deliveries);
-            let next =
-                move || deliveries.lock().unwrap_or_else(PoisonError::into_inner).recv().ok();
-            Builder::new().name("pico-webhook".into()).spawn(move || {
+            let next = move || lock(&deliveries).recv().ok();
+            spawn("pico-webhook", move || {
                 let mut client = Client::new::<P>();
                 (client.tls, client.redirects_max) = (receiver.tls.clone(), 0);
                 client.connect_timeout = CONNECT_TIMEOUT;

@@ -5,10 +5,10 @@ mod queue;
 
 use crate::log;
 use crate::sys::clock::Clock;
+use crate::sys::thread::{lock, spawn};
 use pico_core::internal::passwords::{PasswordCheck, PasswordHash, PasswordResult, Scheme};
 use queue::Queue;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::Builder;
+use std::sync::{Arc, Mutex};
 
 /// A thread pool for password checks. Threads exist only while there is work.
 ///
@@ -37,11 +37,11 @@ impl Hasher {
 
     /// Queues a check. If no thread can be started, the check times out in its worker.
     pub(crate) fn submit(self: &Arc<Self>, check: PasswordCheck) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let has_work = state.queue.push(self.clock.now(), check) || state.threads == 0;
         if has_work && state.threads < THREADS_MAX {
             let pool = Arc::clone(self);
-            match Builder::new().name("pico-passwords".into()).spawn(move || pool.work()) {
+            match spawn("pico-passwords", move || pool.work()) {
                 Ok(_) => state.threads += 1,
                 Err(error) => log::no_password_thread(&error),
             }
@@ -53,20 +53,16 @@ impl Hasher {
         // any priority, so a failure is ignored.
         #[cfg(target_os = "linux")]
         let _ = rustix::process::nice(NICENESS);
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         while let Some(check) = state.queue.start(self.clock.now()) {
             drop(state);
             let result = check.result(verify(&check.password, &check.hash));
             // Finish first: a check that joined this one after the reply would get no answer.
-            self.state().queue.finish(&check);
+            lock(&self.state).queue.finish(&check);
             (self.reply)(result);
-            state = self.state();
+            state = lock(&self.state);
         }
         state.threads -= 1;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

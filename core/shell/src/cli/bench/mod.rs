@@ -15,6 +15,7 @@ use crate::log;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use crate::transport::wire::{DialProfile, Wires};
 use clap::{ArgMatches, Command};
 pub use load::{Late, Load, Report, Share, Word};
@@ -24,7 +25,6 @@ pub use plan::Plan;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::thread::Builder;
 pub use tally::Tally;
 
 /// Defines `pico bench` and its subcommands.
@@ -59,13 +59,11 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let wires = Wires::plain().dialling(Arc::clone(&profiles));
         let me = Address::Worker(WorkerId(worker));
         let wiring = Wiring { wires, ..Wiring::plain(clock, &post, me) };
-        threads.spawn::<P, _>(format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
+        threads.spawn::<P, _>(&format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
     }
     drop(sender);
     let theirs = Arc::clone(&plan);
-    let gathering = Builder::new()
-        .name("pico-report".into())
-        .spawn(move || report::gather(&reports, clock, &theirs))?;
+    let gathering = spawn("pico-report", move || report::gather(&reports, clock, &theirs))?;
     post.send_to_workers(Word::Start);
     P::block_on(async {
         let stop = (P::signals()?, || post.send_to_workers(Word::Stop));

@@ -12,12 +12,12 @@ use crate::log::{self, Logs};
 use crate::run::{Failure, server};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use commands::{Command, HELP};
 use node::Node;
 use std::io::{self, BufRead as _, IsTerminal as _};
 use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::thread;
 use std::time::Duration;
 
 /// Defines `pico cluster` and its flags.
@@ -128,7 +128,7 @@ impl Supervisor<'_> {
         let Some(node) = self.nodes.get_mut(at) else { return Ok(()) };
         let (generation, log) = node.start(&join, self.settings)?;
         let sender = self.sender.clone();
-        thread::Builder::new().name(format!("pico-log-{at}")).spawn(move || {
+        spawn(&format!("pico-log-{at}"), move || {
             for text in io::BufReader::new(log).lines().map_while(Result::ok) {
                 // The receiver is dropped only when the cluster is exiting, so ignore send errors.
                 let _ = sender.send(Event::Line { node: at, generation, text });
@@ -242,7 +242,7 @@ fn announce(nodes: usize, clients: (SocketAddr, bool), agents: (SocketAddr, bool
 /// Spawns the threads that read commands from standard input and wait for a shutdown signal.
 fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
     let typed = sender.clone();
-    thread::Builder::new().name("pico-input".into()).spawn(move || {
+    spawn("pico-input", move || {
         for line in io::stdin().lines().map_while(Result::ok) {
             if typed.send(Event::Typed(line)).is_err() {
                 return;
@@ -251,7 +251,7 @@ fn spawn_input_threads<P: Platform>(sender: &Sender<Event>) -> io::Result<()> {
         let _ = typed.send(Event::Stop);
     })?;
     let signalled = sender.clone();
-    thread::Builder::new().name("pico-signals".into()).spawn(move || {
+    spawn("pico-signals", move || {
         let _ = P::block_on(process::signal::<P>());
         let _ = signalled.send(Event::Stop);
     })?;

@@ -9,6 +9,7 @@ use crate::embed::load_balancer::{Backend, BalancerThread};
 use crate::run::{Failure, agent};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use crate::transport::wire::Wires;
 use crate::{config, embed, log};
 use pico_core::agent::HostHeader;
@@ -18,7 +19,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 /// The running demo: three nodes behind a load balancer, five agents and three services.
@@ -194,7 +195,7 @@ impl Agent {
         let plan = agent::Plan::new(settings, notes)?;
         let drain = Box::new(plan.drain());
         let run = move || plan.run::<P>(false).map(|_| ());
-        let thread = thread::Builder::new().name(name.into()).spawn(run)?;
+        let thread = spawn(name, run)?;
         Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: events, drain }, thread))
     }
 

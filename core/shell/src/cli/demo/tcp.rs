@@ -3,9 +3,10 @@
 use crate::cli::forward::Ports;
 use crate::config::{Forward, tcp_endpoint};
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::thread::{self, Builder, JoinHandle};
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 /// The ID of the demo's TCP endpoint.
@@ -27,7 +28,7 @@ impl Forwarder {
         config.listeners.push((endpoint, (Ipv4Addr::LOCALHOST, 0).into()));
         let ports = Ports::bind(config)?;
         let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain()));
-        let thread = Builder::new().name("demo-forward".into()).spawn(|| ports.run::<P>(false))?;
+        let thread = spawn("demo-forward", || ports.run::<P>(false))?;
         Ok(Self { address, drain, thread })
     }
 
@@ -48,7 +49,7 @@ pub(super) fn serve() -> io::Result<SocketAddr> {
         (&socket).take(ECHO_MAX).read_to_end(&mut data)?;
         socket.write_all(&data)
     };
-    Builder::new().name("demo-tcp".into()).spawn(move || {
+    spawn("demo-tcp", move || {
         for socket in listener.incoming().flatten() {
             thread::spawn(move || echo(socket));
         }

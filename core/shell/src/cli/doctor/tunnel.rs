@@ -12,13 +12,13 @@ use crate::parse::address::{format_host_port, split_tls};
 use crate::run::Failure;
 use crate::run::agent::Plan;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use pico_core::agent::HostHeader;
 use pico_core::note::{Note, Why};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::thread::Builder;
 use std::time::Duration;
 
 /// An endpoint whose service responds with a random text. Dropping it closes the tunnel.
@@ -101,7 +101,7 @@ impl TestTunnel {
         let sink: Notes = Arc::new(move |note| drop(sender.send(note)));
         let plan = Plan::new(agent, sink)?;
         let drain = plan.drain();
-        Builder::new().name("doctor-agent".into()).spawn(move || plan.run::<P>(false))?;
+        spawn("doctor-agent", move || plan.run::<P>(false))?;
         let stop = Box::new(move || {
             drain();
             service.send(());

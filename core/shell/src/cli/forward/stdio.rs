@@ -10,19 +10,19 @@ use crate::embed::connection::{self, NO_ADDRESS};
 use crate::log;
 use crate::run::Failure;
 use crate::sys::platform::{Platform, READ_MAX};
+use crate::sys::thread::spawn;
 use pico_core::internal::forward;
 use pico_core::routing::EndpointId;
 use std::io::{self, IsTerminal as _, Read, Write};
 use std::sync::Arc;
-use std::thread::Builder;
 
 /// Forwards the connection, and returns an error unless both directions end cleanly.
 pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Result<(), Failure> {
     let (end, stream) = in_process::pair(NO_ADDRESS);
     let output = Arc::new(stream);
     let input = Arc::clone(&output);
-    Builder::new().name("pico-stdin".into()).spawn(move || send_stdin(&input))?;
-    let writer = Builder::new().name("pico-stdout".into()).spawn(move || fill_stdout(&output))?;
+    spawn("pico-stdin", move || send_stdin(&input))?;
+    let writer = spawn("pico-stdout", move || fill_stdout(&output))?;
     let result = P::block_on(async {
         let driver = connection::forwarder::<P>(config, endpoint, (&Post::new(1), 0), None)?;
         io::Result::Ok(connection::run(driver, end, || ()).await)

@@ -6,6 +6,7 @@ pub(super) use unix::{restore, spawn_listener};
 #[cfg(unix)]
 mod unix {
     use crate::cli::screen::is_foreground;
+    use crate::sys::thread::{lock, spawn};
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     use rustix::io::{Errno, read};
     use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -14,8 +15,7 @@ mod unix {
     use signal_hook::low_level::emulate_default_handler;
     use std::io::{IsTerminal as _, stdin};
     use std::panic;
-    use std::sync::{Mutex, MutexGuard, PoisonError};
-    use std::thread::Builder;
+    use std::sync::Mutex;
 
     /// Tracks whether the terminal modes must be restored on exit.
     enum Modes {
@@ -29,16 +29,12 @@ mod unix {
 
     static MODES: Mutex<Modes> = Mutex::new(Modes::Untouched);
 
-    fn modes() -> MutexGuard<'static, Modes> {
-        MODES.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Calls `pressed` for each key press, on a dedicated thread, until the terminal is closed.
     pub(in crate::cli::screen) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
         if stdin().is_terminal() {
             restore_on_abnormal_exit();
             // If the thread cannot be spawned, the agent runs without keyboard input.
-            let _ = Builder::new().name("pico-keys".into()).spawn(move || listen(&pressed));
+            let _ = spawn("pico-keys", move || listen(&pressed));
         }
     }
 
@@ -58,7 +54,7 @@ mod unix {
                 let _ = emulate_default_handler(signal);
             }
         };
-        let _ = Builder::new().name("pico-quit".into()).spawn(handle_quit);
+        let _ = spawn("pico-quit", handle_quit);
     }
 
     fn listen(pressed: &impl Fn(char)) {
@@ -88,7 +84,7 @@ mod unix {
     /// Disables line buffering and echo. Keys such as Ctrl-C still send signals. This is called
     /// repeatedly, because another foreground program may have reset the modes.
     fn disable_line_mode() {
-        let (mut modes, stdin) = (modes(), stdin());
+        let (mut modes, stdin) = (lock(&MODES), stdin());
         let lines = LocalModes::ICANON | LocalModes::ECHO;
         if let Ok(mut now) = tcgetattr(&stdin)
             && now.local_modes.intersects(lines)
@@ -104,7 +100,7 @@ mod unix {
 
     /// Restores the original terminal modes.
     pub(in crate::cli::screen) fn restore() {
-        let before = std::mem::replace(&mut *modes(), Modes::Restored);
+        let before = std::mem::replace(&mut *lock(&MODES), Modes::Restored);
         if let Modes::Changed(before) = before
             && is_foreground()
         {
@@ -127,7 +123,7 @@ pub(super) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
         }
     };
     // If the thread cannot be spawned, the agent runs without keyboard input.
-    let _ = std::thread::Builder::new().name("pico-keys".into()).spawn(listen);
+    let _ = crate::sys::thread::spawn("pico-keys", listen);
 }
 
 /// Does nothing: terminal modes are changed only on Unix.

@@ -5,13 +5,13 @@ use super::block::{Block, Viewport};
 use super::{Listed, is_foreground, keys};
 use crate::log::escape;
 use crate::sys::clock::Clock;
+use crate::sys::thread::spawn;
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::note::Note;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
-use std::thread::Builder;
 use std::time::Duration;
 
 /// A handle for sending updates to the drawing thread.
@@ -49,7 +49,7 @@ impl Live {
             drawn: Vec::new(),
             dropped: Arc::clone(&dropped),
         };
-        Builder::new().name("pico-screen".into()).spawn(move || painter.run(&inbox))?;
+        spawn("pico-screen", move || painter.run(&inbox))?;
         // Only the first screen in a process receives log lines.
         let live = Self { events, dropped };
         let _ = SCREEN.set(live.clone());

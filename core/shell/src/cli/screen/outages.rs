@@ -1,9 +1,10 @@
 //! Deduplicates "offline" lines. An agent retries quickly at the start of an outage, and those
 //! attempts should produce one line.
 
+use crate::sys::thread::lock;
 use pico_core::note::{Note, Why};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The most recent failure of each offline listener, by endpoint and service.
@@ -14,7 +15,7 @@ impl Outages {
     /// Returns whether to print an event. A repeated "offline" event is printed only if its cause
     /// changed or the retry delay is long.
     pub(super) fn should_print(&self, note: &Note) -> bool {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = lock(&self.0);
         if let Note::Offline { endpoint, service, why, retry, .. } = note {
             let before = last.insert((endpoint.clone(), service.clone()), *why);
             return before != Some(*why) || *retry >= LONG_RETRY_DELAY;

@@ -10,10 +10,11 @@ mod tests;
 pub(crate) use pipe::DriverEnd;
 pub use pipe::Stream;
 
+use crate::sys::thread::lock;
 use std::collections::VecDeque;
 use std::mem;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 
@@ -102,10 +103,6 @@ impl Drop for Dialer {
 fn close(backlog: &Mutex<Backlog>) {
     let old = mem::replace(&mut *lock(backlog), Backlog { closed: true, ..Backlog::default() });
     old.acceptor.into_iter().for_each(Waker::wake);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Parks the thread until `poll` is ready.

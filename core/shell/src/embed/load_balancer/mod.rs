@@ -6,13 +6,14 @@
 mod relay;
 mod runner;
 
+use crate::sys::thread::lock;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Held, Input, Io, Raw};
 use pico_core::id::ConnId;
 use relay::{Key, Kind};
 pub(crate) use runner::BalancerThread;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// A layer 4 load balancer that forwards connections to the nodes that are ready.
@@ -117,7 +118,7 @@ impl Balancer {
     fn choose(&mut self, tried: &[usize]) -> Option<usize> {
         if let Some(directory) = &self.directory {
             let ready = |&backend| Node { backend, ready: true, until: Instant::ZERO, probe: None };
-            let directory = directory.lock().unwrap_or_else(PoisonError::into_inner);
+            let directory = lock(directory);
             self.nodes = directory.iter().flatten().map(ready).collect();
         }
         let count = self.nodes.len();

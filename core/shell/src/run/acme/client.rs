@@ -10,6 +10,7 @@ use crate::log;
 use crate::run::watch::Watcher;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
 use pico_core::internal::acme::{ExternalAccount, Input, Manager, Options};
 use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
@@ -19,7 +20,6 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
-use std::thread::Builder;
 use std::time::Duration;
 
 /// An input to the event loop.
@@ -145,7 +145,7 @@ impl Client {
     ) {
         let events = self.outputs.events.clone();
         let run = move || _ = events.send(Event::Finished(finish(work())));
-        if let Err(error) = Builder::new().name("pico-acme-io".into()).spawn(run) {
+        if let Err(error) = spawn("pico-acme-io", run) {
             self.handle(finish(Err(format!("cannot start a thread: {error}"))));
         }
     }

@@ -26,7 +26,7 @@ impl DnsServer {
         // The responder has one listener, so the kind of port does not matter.
         let (ports, datagrams) = (vec![(Port::Proxy, listener)], Some(datagrams));
         let wiring = Wiring { ports, datagrams, ..Wiring::plain(clock, &post, Address::Node) };
-        thread.spawn::<P, _>("pico-dns".into(), wiring, DnsResponder::default, |_| ())?;
+        thread.spawn::<P, _>("pico-dns", wiring, DnsResponder::default, |_| ())?;
         Ok(Self { post, thread })
     }
 

@@ -12,6 +12,7 @@ use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
+use crate::sys::thread::spawn;
 use client::{Client, Event};
 use dns::DnsServer;
 use pico_core::Seed;
@@ -21,7 +22,7 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, PoisonError};
-use std::thread::{Builder, JoinHandle};
+use std::thread::JoinHandle;
 
 /// An ACME client whose port is bound and that is ready to run.
 pub(super) struct Plan {
@@ -81,8 +82,7 @@ impl Plan {
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
         let outputs = client::Outputs { post, watcher, dns, events: events.clone() };
         let client = Client::new::<P>(server, (clock, seed), outputs, node);
-        let thread =
-            Builder::new().name("pico-acme".into()).spawn(move || client.run(&receiver))?;
+        let thread = spawn("pico-acme", move || client.run(&receiver))?;
         Ok(Running { events, thread: Some(thread) })
     }
 }
