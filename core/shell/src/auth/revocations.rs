@@ -2,10 +2,10 @@
 
 use super::keys::Claims;
 use super::policy::{Refusal, date};
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{Revoked, RevokedName};
 use pico_core::internal::revocations::Index;
-use rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
 use serde_json::Value;
 
 /// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].
@@ -48,8 +48,7 @@ pub(crate) fn token_id(claims: &Claims, token: &[u8]) -> String {
 /// can compute a second valid form for some algorithms.
 fn fingerprint(token: &[u8]) -> String {
     let signed = token.rsplitn(2, |byte| *byte == b'.').last().unwrap_or_default();
-    let suite = TLS13_AES_128_GCM_SHA256.tls13().expect("the suite belongs to TLS 1.3");
-    let hash = suite.common.hash_provider.hash(signed);
+    let hash = digest(&SHA256, signed);
     format!("sha256-{}", HEXLOWER.encode(&hash.as_ref()[..16]))
 }
 

@@ -57,7 +57,7 @@ pub(super) fn login(matches: &ArgMatches) -> Result<(), Failure> {
     let profiles = Profiles::of_user().map_err(Refusal)?;
     let invite = read_invite(matches).map_err(Refusal)?;
     let profile = &invite.profile;
-    if let Some(at) = expiry(profile).filter(|at| *at <= now()) {
+    if let Some(at) = expiry(profile).filter(|at| *at <= Clock::unix_now()) {
         let (at, fix) = (Clock::utc(at).unwrap_or_default(), "ask for a new invite");
         return Err(Refusal(format!("the token expired at {at}; {fix}")).into());
     }
@@ -188,7 +188,7 @@ pub(super) fn describe_token(profile: &Profile) -> String {
     let patterns = patterns(profile.token.as_deref());
     let names: Vec<_> = patterns.iter().map(pico_core::auth::EndpointPattern::as_str).collect();
     let names = if names.is_empty() { String::new() } else { format!(" for {}", names.join(", ")) };
-    match expiry(profile).and_then(|at| Some((at <= now(), Clock::utc(at)?))) {
+    match expiry(profile).and_then(|at| Some((at <= Clock::unix_now(), Clock::utc(at)?))) {
         Some((true, at)) => format!("the token{names} expired at {at}"),
         Some((false, at)) => format!("the token{names} expires at {at}"),
         None => format!("the token{names} has no known expiration time"),
@@ -221,10 +221,6 @@ fn subject(profile: &Profile) -> Option<String> {
 /// Returns when a profile's token expires, in Unix seconds, if the token reveals that.
 fn expiry(profile: &Profile) -> Option<u64> {
     auth::date(&token::claims(profile.token.as_ref()?)?, "exp")
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 const INVITE: &str = "invite";

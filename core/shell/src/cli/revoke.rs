@@ -140,8 +140,8 @@ impl<'a> Target<'a> {
 
     /// Returns the number of seconds until the token is no longer accepted, if that is known.
     fn remaining(&self) -> Option<u64> {
-        let expires = auth::date(self.claims.as_ref()?, "exp")?;
-        Some(expires.saturating_add(CLOCK_SKEW).saturating_sub(now()).min(u32::MAX.into()))
+        let expires = auth::date(self.claims.as_ref()?, "exp")?.saturating_add(CLOCK_SKEW);
+        Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
 
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
@@ -214,7 +214,7 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
          Expires: {until}; a token that outlasts the revocation becomes valid again.\n",
         describe(&revocation)
     ))?;
-    if u64::from(revocation.at) > now() {
+    if u64::from(revocation.at) > Clock::unix_now() {
         let at = Clock::utc(revocation.at.into()).unwrap_or_default();
         warn(&format!("a clock is ahead, so tokens with an issue time up to {at} are revoked too"));
     }
@@ -283,10 +283,6 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
 /// Percent-encodes the value of a query parameter.
 fn encode(value: &str) -> String {
     utf8_percent_encode(value, RESERVED).to_string()
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 const NAME: &str = "name";

@@ -2,7 +2,7 @@
 //! spelling, `--connect.tls.*`.
 
 use crate::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
-use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::tls::Profile;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 
@@ -44,9 +44,5 @@ pub(crate) fn profile(
         let lines = wrong.into_iter().map(|why| format!("--tls.{why}"));
         Refusal(lines.collect::<Vec<_>>().join("\n"))
     };
-    let profile = |tls: ClientTls| {
-        let name = tls.name(host).map_err(|why| vec![why])?;
-        Ok(Profile { config: ReloadedConfig::open(&tls)?, name })
-    };
-    profile(tls).map(Some).map_err(refuse)
+    Profile::open(&tls, host).map(Some).map_err(refuse)
 }

@@ -56,7 +56,7 @@ impl PresentedToken {
             };
             return hint.into();
         };
-        let now = Clock::milliseconds_since_1970() / 1_000;
+        let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
             let unknown =
                 if status == 401 { UNKNOWN } else { "the token does not allow this endpoint" };

@@ -12,7 +12,7 @@ use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::parse::yaml::LISTENERS;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
-use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
+use crate::transport::tls::{ClientTls, Profile};
 use crate::transport::wire::{ConnectRequest, DialProfile};
 use pico_core::Limits;
 use pico_core::agent::{Proxy, Server};
@@ -129,7 +129,7 @@ impl Forward {
     fn select_transport(&mut self) -> Result<(), Vec<String>> {
         let Server { host, port, .. } = &self.server;
         self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::variable);
-        let tls = self.secure.then(|| profile(&self.tls, host)).transpose()?;
+        let tls = self.secure.then(|| Profile::open(&self.tls, host)).transpose()?;
         self.profile = match &self.proxy {
             ProxyChoice::By(proxy, _) => {
                 let target = format_host_port(host, *port);
@@ -137,7 +137,7 @@ impl Forward {
                 if proxy.tls {
                     let root_cas = self.tls.root_cas.clone();
                     let roots = ClientTls { root_cas, ..ClientTls::default() };
-                    request = request.by_tls(profile(&roots, &proxy.host)?);
+                    request = request.by_tls(Profile::open(&roots, &proxy.host)?);
                 }
                 Some(DialProfile::Connect(request))
             }
@@ -181,11 +181,6 @@ pub(crate) fn local_address(text: &str) -> Result<SocketAddr, String> {
     }
     let wrong = |_| format!("expected a port or an address like 127.0.0.1:15432, not {text:?}");
     Ok((Ipv4Addr::LOCALHOST, text.parse().map_err(wrong)?).into())
-}
-
-fn profile(tls: &ClientTls, host: &str) -> Result<Profile, Vec<String>> {
-    let name = tls.name(host).map_err(|why| vec![why])?;
-    Ok(Profile { config: ReloadedConfig::open(tls)?, name })
 }
 
 /// Parses one item of the `listeners` list.

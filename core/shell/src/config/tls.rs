@@ -27,7 +27,7 @@ impl Tls {
 
     /// Reports every expired certificate as an error, even if the TLS files have other errors.
     pub(super) fn refuse_expired(&self, errors: &mut ConfigErrors) {
-        let now = Clock::milliseconds_since_1970() / 1_000;
+        let now = Clock::unix_now();
         for (name, _, files) in self.ports() {
             for file in files.expired(now) {
                 let why = "the certificate has expired; renew it";

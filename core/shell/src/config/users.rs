@@ -3,7 +3,7 @@
 use crate::log;
 use crate::parse::list::FileErrors;
 use crate::parse::text::decode;
-use crate::sys::reload::read;
+use crate::sys::reload::{is_special, read};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -183,11 +183,6 @@ fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
         users.add(line);
     }
     Ok(())
-}
-
-/// Returns `true` for a pipe, a socket or a device.
-fn is_special(path: &Path) -> bool {
-    path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
 }
 
 #[cfg(test)]

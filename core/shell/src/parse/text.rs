@@ -1,6 +1,6 @@
 //! Reads text files in the encodings that editors commonly produce.
 
-use crate::sys::reload::{FILE_MAX, read_all};
+use crate::sys::reload::{FILE_MAX, is_special, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,7 +27,7 @@ pub(crate) fn replace_cached(file: &Path, contents: Result<String, String>) {
 
 /// Makes the next [`read_once`] read `file` again, unless it is a pipe or a device.
 pub(crate) fn forget_cached(file: &Path) {
-    if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
+    if !is_special(file) {
         lock(&READ).remove(file);
     }
 }

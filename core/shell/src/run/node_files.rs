@@ -122,7 +122,7 @@ impl ExpiryMonitor {
             post.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
         }
         // A daily warning alone could miss the last hours of a short-lived certificate.
-        let now = Clock::milliseconds_since_1970() / 1_000;
+        let now = Clock::unix_now();
         let urgencies = certificates.iter().map(|(_, file)| file.expiry.urgency(now)).collect();
         if replace(&mut self.checked, (now / DAY, urgencies)) == self.checked {
             return;

@@ -130,7 +130,7 @@ impl Plan {
         // the first revocation.
         if let Some(file) = &mut server.revocations {
             let records = state.as_ref().map_or(&[][..], |(_, records)| records);
-            let written = file.start(records, Clock::milliseconds_since_1970() / 1_000);
+            let written = file.start(records, Clock::unix_now());
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {

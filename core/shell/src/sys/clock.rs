@@ -36,11 +36,15 @@ impl Clock {
         now.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
     }
 
+    /// Returns the wall-clock time in Unix seconds.
+    pub(crate) fn unix_now() -> u64 {
+        Self::milliseconds_since_1970() / 1_000
+    }
+
     /// Returns the wall-clock time in whole seconds.
     #[doc(alias = "unix_time")]
     pub fn wall() -> Wall {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        Wall::from_unix(now.map_or(0, |since| since.as_secs()))
+        Wall::from_unix(Self::unix_now())
     }
 
     /// Returns the local time formatted as `HH:MM:SS`.

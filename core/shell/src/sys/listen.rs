@@ -146,7 +146,7 @@ fn choose_ip(v4: io::Result<IpAddr>, v6: Option<IpAddr>) -> io::Result<IpAddr> {
 }
 
 /// Looks up the source address of the route to `to`, without sending a packet.
-fn source_ip(any: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
+pub(crate) fn source_ip(any: IpAddr, to: IpAddr) -> io::Result<IpAddr> {
     let socket = UdpSocket::bind((any, 0))?;
     socket.connect((to, 9))?;
     Ok(socket.local_addr()?.ip())

@@ -108,11 +108,16 @@ impl<T: Clone> Reloaded<T> {
 /// for the life of the process.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
-    if !file.metadata().is_ok_and(|is| !is.is_file() && !is.is_dir()) {
+    if !is_special(file) {
         return read_uncached(file);
     }
     let mut pipes = lock(&PIPES);
     pipes.entry(file.to_owned()).or_insert_with(|| read_uncached(file)).clone()
+}
+
+/// Returns whether the path is a pipe or a device, which may be readable only once.
+pub(crate) fn is_special(path: &Path) -> bool {
+    path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
 }
 
 fn read_uncached(file: &Path) -> Result<Vec<u8>, String> {

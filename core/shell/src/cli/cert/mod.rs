@@ -108,7 +108,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
     let authority = authority(&dir, &mut output)?;
     let days = matches.get_one::<u64>(DAYS).copied().unwrap_or(365);
-    let issued = authority.issue(&subject, now(), Duration::from_secs(days * 24 * 60 * 60));
+    let issued =
+        authority.issue(&subject, Clock::unix_now(), Duration::from_secs(days * 24 * 60 * 60));
     let issued = issued.map_err(io::Error::other)?;
     list_file(
         &mut output,
@@ -165,7 +166,7 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
 fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
     let (cert, key) = (dir.join(CA_CERT), dir.join(CA_KEY));
     if !cert.exists() && !key.exists() {
-        let (authority, issued) = Authority::new(now()).map_err(io::Error::other)?;
+        let (authority, issued) = Authority::new(Clock::unix_now()).map_err(io::Error::other)?;
         let until = day(issued.expires);
         list_file(
             output,
@@ -177,7 +178,7 @@ fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
         return Ok(authority);
     }
     let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
-    Authority::read(&read(&cert)?, &read(&key)?, now()).map_err(|wrong| {
+    Authority::read(&read(&cert)?, &read(&key)?, Clock::unix_now()).map_err(|wrong| {
         let (file, why) = match wrong {
             InvalidFile::Cert(why) => (&cert, why),
             InvalidFile::Key(why) => (&key, why),
@@ -197,10 +198,6 @@ fn file_error(file: &Path, error: &io::Error) -> io::Error {
 
 fn list_file(output: &mut String, file: &Path, what: &str) {
     let _ = writeln!(output, "{:<24} {what}", file.display().to_string());
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 /// Formats a Unix time as a UTC date.

@@ -269,7 +269,7 @@ impl<P: Platform> Checks<P> {
             }
             (TlsError::Expired, _) => format!(
                 "check this machine's clock, which shows {}; if it is right, {}",
-                Clock::utc(now()).unwrap_or_default(),
+                Clock::utc(Clock::unix_now()).unwrap_or_default(),
                 self.subject.for_operator("renew the certificate")
             ),
             (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED), _) => {
@@ -303,7 +303,7 @@ impl<P: Platform> Checks<P> {
         let Some(theirs) = date.and_then(|date| u64::try_from(date.as_second()).ok()) else {
             return Ok(Outcome::Skipped(format!("{peer} sends no Date header")));
         };
-        let (ours, skew) = (now(), now().abs_diff(theirs));
+        let (ours, skew) = (Clock::unix_now(), Clock::unix_now().abs_diff(theirs));
         if skew > SKEW_MAX {
             let direction = if ours > theirs { "ahead of" } else { "behind" };
             return Err(Problem::new(
@@ -489,10 +489,6 @@ pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
 
 pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 const DNS_ADDRESS: &str = "acme.dns.bind-addr";

@@ -11,6 +11,7 @@ use crate::driver::process;
 use crate::http_client::Url;
 use crate::log;
 use crate::run::Failure;
+use crate::sys::listen::source_ip;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
@@ -18,7 +19,7 @@ use pico_core::internal::acme::{certificate_name, is_private};
 use plan::{CLUSTER_KEYS, Plan, TOKEN_KEYS};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{self, Path, PathBuf};
 
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
@@ -210,9 +211,7 @@ fn dns_address() -> String {
 /// Returns the IPv4 address of the interface that has the default route. Connecting a UDP socket
 /// only consults the routing table, and sends nothing.
 fn own_address() -> Option<Ipv4Addr> {
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
-    match socket.local_addr().ok()?.ip() {
+    match source_ip(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into()).ok()? {
         IpAddr::V4(ip) => Some(ip),
         IpAddr::V6(_) => None,
     }

@@ -145,7 +145,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
 
 /// Signs a token that has `claims`, a new ID, and the given lifetime from now.
 pub(super) fn issue_token(key: &Key, mut claims: Value, lifetime: Duration) -> io::Result<String> {
-    let now = now();
+    let now = Clock::unix_now();
     claims["iat"] = json!(now);
     claims["exp"] = json!(now + lifetime.as_secs());
     claims["jti"] = json!(HEXLOWER.encode(process::random()?.get(..16).unwrap_or_default()));
@@ -162,10 +162,6 @@ pub(super) fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {
     let span = long_duration(text)?;
     if span.as_secs() == 0 { Err("expected at least 1s".into()) } else { Ok(span) }
-}
-
-fn now() -> u64 {
-    Clock::milliseconds_since_1970() / 1_000
 }
 
 const ENDPOINT: &str = "endpoint";

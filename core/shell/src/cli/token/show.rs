@@ -1,6 +1,6 @@
 //! `pico token show`: prints a token's claims and optionally verifies the token.
 
-use super::{FILE, KEYS_FILE, RULES_FILE, now};
+use super::{FILE, KEYS_FILE, RULES_FILE};
 use crate::auth::{self, Claims, date, token};
 use crate::config::Refusal;
 use crate::log::{self, escape};
@@ -31,7 +31,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     })?;
     let mut output = format_claims(&claims, &auth::token_id(&claims, text.as_bytes()));
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
-        let found = auth::explain::<P>(rules, text, now());
+        let found = auth::explain::<P>(rules, text, Clock::unix_now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
         let taken = by_rules(&mut output, &found);
         log::write_stdout(&output)?;
@@ -45,10 +45,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let signer = token::signer(&keys, text);
     let flaw = match signer {
         None => Some("it was not signed with any key in --keys-file".into()),
-        Some(_) => token::rejection_reason(&claims, now()),
+        Some(_) => token::rejection_reason(&claims, Clock::unix_now()),
     };
     if let (Some(number), None) = (signer, &flaw) {
-        let over = date(&claims, "exp").is_some_and(|expires| expires <= now());
+        let over = date(&claims, "exp").is_some_and(|at| at <= Clock::unix_now());
         let yes = if over { "expired, but within the allowed clock skew" } else { "yes" };
         row(&mut output, "Valid", &format!("{yes}, signed with key {} in the file", number + 1));
     }
@@ -99,7 +99,7 @@ fn format_claims(claims: &Claims, id: &str) -> String {
             row(&mut output, label, id);
         } else if let Some(value) = claims.get(name) {
             let mut text = time(claims, name).unwrap_or_else(|| format_value(value));
-            if name == "exp" && date(claims, name).is_some_and(|expires| expires <= now()) {
+            if name == "exp" && date(claims, name).is_some_and(|at| at <= Clock::unix_now()) {
                 text += " (expired)";
             }
             row(&mut output, label, &text);

@@ -46,7 +46,14 @@ pub struct Profile {
 impl Profile {
     /// Creates a profile from an existing rustls configuration and a server name.
     pub fn ready(config: Arc<ClientConfig>, name: ServerName<'static>) -> Self {
-        Self { config: ReloadedConfig::fixed(config), name }
+        let config = ReloadedConfig::new(ClientTls::default(), None, Reloaded::fixed(config));
+        Self { config, name }
+    }
+
+    /// Loads the files that `tls` names, for connections to `host`.
+    pub(crate) fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
+        let name = tls.name(host).map_err(|why| vec![why])?;
+        Ok(Self { config: ReloadedConfig::open(tls)?, name })
     }
 
     /// Creates the client side of a new TLS connection.
@@ -91,11 +98,6 @@ impl ReloadedConfig {
         let (own, name) = (tls.clone(), alias.clone());
         let config = Reloaded::open(files, move || own.open_with_alias(name.clone()))?;
         Ok(Self::new(tls.clone(), alias, config))
-    }
-
-    /// Wraps a configuration that is never reloaded.
-    fn fixed(config: Arc<ClientConfig>) -> Arc<Self> {
-        Self::new(ClientTls::default(), None, Reloaded::fixed(config))
     }
 
     fn new(
