@@ -1,7 +1,7 @@
 //! The HTTP client that commands use to call a node's admin API.
 
 use super::admin_target::{self, AdminTarget, Credentials, Source, no_admin_access};
-use super::tls;
+use super::{option, tls};
 use crate::config::Refusal;
 use crate::http_client::{Client, Error, Request, Url};
 use crate::log::tls::last_outbound_rejection;
@@ -20,20 +20,13 @@ use std::time::Duration;
 
 /// Returns the flags for the admin URL, the token file and TLS.
 pub(super) fn arguments() -> impl Iterator<Item = Arg> {
-    let url = Arg::new(URL)
-        .long(URL)
-        .visible_alias("url")
-        .value_name("URL")
-        .env("PICO_ADMIN_URL")
-        .hide_env_values(true)
-        .help("URL of the admin port [default: from the profile or pico.yaml, or 127.0.0.1:8003]");
-    let token = Arg::new(TOKEN_FILE)
-        .long(TOKEN_FILE)
-        .value_name("FILE")
+    let help = "URL of the admin port [default: from the profile or pico.yaml, or 127.0.0.1:8003]";
+    let url =
+        option(URL, "URL", help).visible_alias("url").env("PICO_ADMIN_URL").hide_env_values(true);
+    let token = option(TOKEN_FILE, "FILE", "File with the admin token, if the port requires one")
         .value_hint(ValueHint::FilePath)
         .env("PICO_ADMIN_TOKEN_FILE")
-        .hide_env_values(true)
-        .help("File with the admin token, if the port requires one");
+        .hide_env_values(true);
     [url, token].into_iter().chain(admin_target::arguments()).chain(tls::arguments())
 }
 

@@ -1,6 +1,6 @@
 //! `pico config`: validates a configuration, prints its effective values, or prints the reference.
 
-use super::{flag, one_of};
+use super::{flag, one_of, option};
 use crate::cli::table::Table;
 use crate::config::{Kind, Refusal, Setting, reference};
 use crate::log;
@@ -18,12 +18,10 @@ pub(super) fn command() -> Command {
         .help("YAML configuration file to check")
         .required_unless_present(CONFIG);
     let config = Arg::new(CONFIG).long(CONFIG).value_name("FILE").value_hint(ValueHint::FilePath);
-    let kind = Arg::new(FOR)
-        .long(FOR)
-        .value_name("KIND")
-        .value_parser(names())
-        .ignore_case(true)
-        .help("Command that the file configures [default: detected from its keys]");
+    let kind =
+        option(FOR, "KIND", "Command that the file configures [default: detected from its keys]")
+            .value_parser(names())
+            .ignore_case(true);
     let json = flag(JSON, "Print JSON");
     let show = Kind::ALL.iter().map(|kind| {
         Command::new(kind.name())

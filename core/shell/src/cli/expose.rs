@@ -3,7 +3,7 @@
 
 use super::screen::Show;
 use super::watch::Watch;
-use super::{agent, endpoint_name, flag};
+use super::{agent, endpoint_name, flag, option};
 use crate::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
 use crate::log::{self, Part};
 use crate::run::Failure;
@@ -14,7 +14,7 @@ use std::io::{self, IsTerminal as _};
 
 /// How a command line names its endpoint.
 #[derive(Clone, Copy)]
-enum Form {
+pub(super) enum Form {
     /// `pico agent`: an optional argument, or else a random name.
     Long,
     /// `pico http` and `pico tcp`: `--name`, or else a name that is the same in every run.
@@ -94,13 +94,10 @@ fn single(protocol: &'static str, form: Form) -> Command {
     } else {
         "A port, HOST:PORT, an http:// or https:// URL, or a folder such as ./public"
     });
-    let basic_auth = Arg::new(BASIC_AUTH)
-        .long(BASIC_AUTH)
-        .value_name("USER:PASSWORD")
+    let basic_auth = option(BASIC_AUTH, "USER:PASSWORD", "Require HTTP Basic authentication")
         .action(ArgAction::Append)
         .env("PICO_BASIC_AUTH")
-        .hide_env_values(true)
-        .help("Require HTTP Basic authentication");
+        .hide_env_values(true);
     Command::new(protocol)
         .allow_missing_positional(true)
         .args([endpoint, service])
@@ -137,12 +134,11 @@ pub(super) fn run_agent<P: Platform>(matches: &ArgMatches) -> Result<(), Failure
     run::<P>(name, Form::Long, matches)
 }
 
-/// Runs `pico http` or `pico tcp`.
-pub(super) fn run_short<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), Failure> {
-    run::<P>(name, Form::Short, matches)
-}
-
-fn run<P: Platform>(name: &str, form: Form, matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(
+    name: &str,
+    form: Form,
+    matches: &ArgMatches,
+) -> Result<(), Failure> {
     let (mut agent, show) = settings(name, form, matches)?;
     if let (HTTP, Form::Short) = (name, form) {
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());

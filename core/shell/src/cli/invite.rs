@@ -1,10 +1,10 @@
 //! `pico invite`: prints the line with which a user logs in to this server.
 
-use super::flag;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
 use super::token::{issue_token, lifetime, pattern};
+use super::{flag, option};
 use crate::auth::token::{ADMIN, audience};
 use crate::config::Refusal;
 use crate::log;
@@ -16,9 +16,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let option = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
     let name = Arg::new(NAME).value_name("NAME").required(true).value_parser(user_name);
     Command::new("invite")
         .about("Print the line with which a user logs in to this server")

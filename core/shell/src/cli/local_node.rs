@@ -1,5 +1,6 @@
 //! The configuration of the node on this machine, for commands that the operator runs next to it.
 
+use super::option;
 use crate::config::{Profile, Refusal, SERVER_KEYS, Server, Setting};
 use crate::parse::address::format_host_port;
 use crate::parse::cluster_keys::read_key_file;
@@ -18,12 +19,8 @@ pub(super) struct LocalNode {
 
 /// Defines the flag that names the node's configuration file.
 pub(super) fn argument() -> Arg {
-    Arg::new(CONFIG)
-        .long(CONFIG)
-        .value_name("FILE")
-        .value_hint(ValueHint::FilePath)
-        .value_parser(super::path_parser())
-        .help("The node's configuration file [default: pico.yaml, here or in /etc/pico]")
+    let help = "The node's configuration file [default: pico.yaml, here or in /etc/pico]";
+    option(CONFIG, "FILE", help).value_hint(ValueHint::FilePath).value_parser(super::path_parser())
 }
 
 impl LocalNode {

@@ -2,6 +2,7 @@
 
 use super::endpoint_name::patterns;
 use super::invite_format::{Invite, check_url, read_certificates};
+use super::option;
 use super::table::Table;
 use crate::auth::{self, token};
 use crate::config::{PROFILE_NAME_MAX, Profile, Profiles, Refusal, Selection};
@@ -29,12 +30,9 @@ pub(super) fn commands() -> [Command; 3] {
             .num_args(1..)
             .help("The line from pico invite [default: read from standard input]"),
         name("Name of the profile [default: USER@HOST]").long(Selection::FLAG),
-        Arg::new(URL)
-            .long(URL)
-            .value_name("URL")
+        option(URL, "URL", "Log in without an invite: the URL at which agents connect")
             .value_parser(check_url)
-            .conflicts_with(INVITE)
-            .help("Log in without an invite: the URL at which agents connect"),
+            .conflicts_with(INVITE),
         file(TOKEN_FILE, "File with the token for --url").requires(URL).conflicts_with(INVITE),
         file(ROOT_CAS, "CA certificates to trust for this server"),
     ]);

@@ -42,6 +42,7 @@ use clap::builder::styling::Styles;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use expose::Form;
 use pico_core::gossip::Key;
 use std::error::Error as _;
 use std::ffi::OsString;
@@ -92,7 +93,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         #[cfg(unix)]
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
         Some(("agent", matches)) => expose::run_agent::<P>(matches),
-        Some((name @ ("http" | "tcp"), matches)) => expose::run_short::<P>(name, matches),
+        Some((name @ ("http" | "tcp"), matches)) => expose::run::<P>(name, Form::Short, matches),
         Some(("init", matches)) => init::run(matches),
         Some(("invite", matches)) => invite::run(matches),
         Some(("login", matches)) => login::login(matches),
@@ -176,6 +177,11 @@ fn notes_in_long_help(command: Command) -> Command {
 /// Defines a boolean flag that takes no value.
 pub(crate) fn flag(name: &'static str, help: &'static str) -> Arg {
     Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+/// Creates a flag that takes a value.
+fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value).help(help)
 }
 
 /// Converts a clap error into a one-line usage error.

@@ -1,6 +1,7 @@
 //! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::admin::{self, Session};
+use super::option;
 use crate::admin::json::{Endpoint, Revocation};
 use crate::admin::receipt::{Ended, Extent, Removed};
 use crate::auth::{self, Claims, token};
@@ -21,10 +22,9 @@ use std::thread;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let lasts =
-        Arg::new(LASTS).long(LASTS).value_name("DURATION").value_parser(long_duration).help(
-            "How long to keep the revocation; must outlast the affected tokens [default: 10 years]",
-        );
+    let help =
+        "How long to keep the revocation; must outlast the affected tokens [default: 10 years]";
+    let lasts = option(LASTS, "DURATION", help).value_parser(long_duration);
     let revoke = subcommands([
         "Revoke one token",
         "Revoke all tokens issued so far to a subject (sub)",
@@ -49,11 +49,8 @@ pub(super) fn command() -> Command {
 
 /// Defines the subcommands `token`, `subject` and `endpoint`, with these descriptions.
 fn subcommands([token, subject, endpoint]: [&'static str; 3]) -> [Command; 3] {
-    let issuer = Arg::new(ISSUER)
-        .long(ISSUER)
-        .value_name("ISSUER")
-        .value_parser(NonEmptyStringValueParser::new())
-        .help("Only tokens with this issuer (iss); - for tokens without one, '*' for all issuers");
+    let help = "Only tokens with this issuer (iss); - for tokens without one, '*' for all issuers";
+    let issuer = option(ISSUER, "ISSUER", help).value_parser(NonEmptyStringValueParser::new());
     let command =
         |of: &'static str, shown: &'static str, help: &'static str, about: &'static str| {
             let name = Arg::new(NAME).value_name(shown).required(true).help(help);

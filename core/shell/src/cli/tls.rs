@@ -10,12 +10,14 @@ use clap::{Arg, ArgMatches};
 pub(crate) const HTTP2: &str = "http2";
 
 pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
-    CLIENT_TLS_KEYS.flags().map(|flag| {
-        let of_agent = AGENT_KEYS
-            .names()
-            .find(|name| name.strip_prefix("connect.").is_some_and(|short| flag.get_id() == short));
-        flag.alias(of_agent)
-    })
+    CLIENT_TLS_KEYS.flags().map(with_agent_alias)
+}
+
+/// Makes a flag also accept the name of the agent's corresponding `connect` key.
+pub(super) fn with_agent_alias(flag: Arg) -> Arg {
+    let is_same = |name: &&str| name.strip_prefix("connect.") == Some(flag.get_id().as_str());
+    let of_agent = AGENT_KEYS.names().find(is_same);
+    flag.alias(of_agent)
 }
 
 /// Builds the TLS profile for connecting to `host`, or returns `None` if the URL does not use TLS.

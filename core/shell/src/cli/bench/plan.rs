@@ -1,6 +1,6 @@
 //! The command-line options of `pico bench http`.
 
-use crate::cli::{flag, tls};
+use crate::cli::{flag, option, tls};
 use crate::config::{Refusal, count, positive, size};
 use crate::parse::address::{format_host_port, split_tls};
 use crate::transport::tls::Profile;
@@ -157,9 +157,6 @@ fn field(text: &str) -> Result<(String, String), String> {
 
 /// Defines `pico bench http` and its flags.
 pub(super) fn command() -> Command {
-    let word = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
     Command::new("http")
         .about("Send HTTP requests and measure latency and throughput")
         .after_help(EXAMPLES)
@@ -171,21 +168,21 @@ pub(super) fn command() -> Command {
                 .help("URL to send requests to"),
         )
         .args([
-            word(ENDPOINT, "NAME", "Endpoint, or a range such as 'shop-{1..100}'; repeatable")
+            option(ENDPOINT, "NAME", "Endpoint, or a range such as 'shop-{1..100}'; repeatable")
                 .action(ArgAction::Append),
-            word(CONNECTIONS, "NUMBER", "Number of connections").default_value("64"),
+            option(CONNECTIONS, "NUMBER", "Number of connections").default_value("64"),
             flag(tls::HTTP2, "Use HTTP/2"),
-            word(STREAMS, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
+            option(STREAMS, "NUMBER", "Concurrent requests per HTTP/2 connection [default: 1]")
                 .requires(tls::HTTP2),
-            word(RATE, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
-            word(DURATION, "DURATION", "How long to send requests").default_value("10s"),
-            word(METHOD, "METHOD", "HTTP method [default: GET, or POST with a body]"),
-            word(BODY, "SIZE", "Size of each request body").default_value("0"),
-            word(HEADER, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
+            option(RATE, "NUMBER", "Fixed rate in requests per second [default: unlimited]"),
+            option(DURATION, "DURATION", "How long to send requests").default_value("10s"),
+            option(METHOD, "METHOD", "HTTP method [default: GET, or POST with a body]"),
+            option(BODY, "SIZE", "Size of each request body").default_value("0"),
+            option(HEADER, "HEADER", "Extra request header, as NAME: VALUE; repeatable")
                 .action(ArgAction::Append),
-            word(TIMEOUT, "DURATION", "Maximum time to wait for response headers")
+            option(TIMEOUT, "DURATION", "Maximum time to wait for response headers")
                 .default_value("30s"),
-            word(WORKERS, "NUMBER", "Number of worker threads").default_value("1"),
+            option(WORKERS, "NUMBER", "Number of worker threads").default_value("1"),
             flag(JSON, "Print the result as JSON"),
         ])
         .args(tls::arguments())

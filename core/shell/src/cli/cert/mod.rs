@@ -4,7 +4,7 @@ mod authority;
 mod files;
 mod subject;
 
-use super::flag;
+use super::{flag, option};
 use crate::config::Refusal;
 use crate::log;
 use crate::parse::address::format_host_port;
@@ -22,19 +22,13 @@ use std::time::Duration;
 use subject::{Name, Subject};
 
 pub(super) fn command() -> Command {
-    let dir = Arg::new(DIR)
-        .long(DIR)
-        .value_name("DIR")
+    let dir = option(DIR, "DIR", "Directory for the CA, certificate and key files")
         .value_hint(ValueHint::DirPath)
         .default_value(CURRENT_DIR)
-        .value_parser(super::path_parser())
-        .help("Directory for the CA, certificate and key files");
-    let days = Arg::new(DAYS)
-        .long(DAYS)
-        .value_name("NUMBER")
+        .value_parser(super::path_parser());
+    let days = option(DAYS, "NUMBER", "Validity period in days")
         .default_value("365")
-        .value_parser(value_parser!(u64).range(1..=825))
-        .help("Validity period in days");
+        .value_parser(value_parser!(u64).range(1..=825));
     let issue = [
         dir.clone(),
         days,
@@ -46,29 +40,24 @@ pub(super) fn command() -> Command {
         .required(true)
         .help("Host name, wildcard such as *.example.com, or IP address");
     let name = Arg::new(NAME).value_name("NAME").required(true).help("Name of the client");
+    let sub =
+        |name: &'static str, about: &'static str| Command::new(name).about(about).after_help(HELP);
     Command::new("cert")
         .about("Create TLS certificates from a local CA, for testing and private networks")
         .after_help(HELP)
         .subcommand_required(true)
         .subcommand(
-            Command::new(SERVER)
-                .about("Create a server certificate for the given names")
-                .after_help(HELP)
+            sub(SERVER, "Create a server certificate for the given names")
                 .arg(names)
                 .args(issue.clone()),
         )
         .subcommand(
-            Command::new(CLIENT)
-                .about("Create a client certificate (mTLS) for an agent or another client")
-                .after_help(HELP)
+            sub(CLIENT, "Create a client certificate (mTLS) for an agent or another client")
                 .arg(name)
                 .args(issue),
         )
         .subcommand(
-            Command::new(CA)
-                .about("Create only the CA (the other commands create it if it is missing)")
-                .after_help(HELP)
-                .arg(dir),
+            sub(CA, "Create only the CA (the other commands create it if it is missing)").arg(dir),
         )
 }
 

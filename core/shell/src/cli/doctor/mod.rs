@@ -10,13 +10,13 @@ mod origin;
 mod subject;
 mod tunnel;
 
-use super::local_node;
+use super::{local_node, option};
 use crate::config::Selection;
 use crate::log::{self, escape};
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use checks::Checks;
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use dns::Resolver;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -45,17 +45,14 @@ impl Problem {
 }
 
 pub(super) fn command() -> Command {
+    let help = "Resolve all names with this DNS server [default: the system's]";
     Command::new("doctor")
         .about("Check DNS, ports, certificate, clock, cluster and a tunnel")
         .after_help(HELP)
         .args([
             local_node::argument().conflicts_with(Selection::FLAG),
             Selection::argument(),
-            Arg::new(DNS_SERVER)
-                .long(DNS_SERVER)
-                .value_name("IP[:PORT]")
-                .value_parser(dns_server)
-                .help("Resolve all names with this DNS server [default: the system's]"),
+            option(DNS_SERVER, "IP[:PORT]", help).value_parser(dns_server),
         ])
 }
 

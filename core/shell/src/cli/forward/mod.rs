@@ -6,7 +6,7 @@ mod stdio;
 pub(super) use ports::Ports;
 
 use super::flag;
-use crate::config::{AGENT_KEYS, FORWARD_KEYS, Forward, Refusal, Warning};
+use crate::config::{FORWARD_KEYS, Forward, Refusal, Warning};
 use crate::config::{local_address, tcp_endpoint};
 use crate::driver::process;
 use crate::log;
@@ -16,11 +16,7 @@ use clap::{Arg, ArgMatches, Command};
 
 /// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
 pub(super) fn command() -> Command {
-    let keys = FORWARD_KEYS.arguments().into_iter().map(|flag| {
-        let is_same = |name: &&str| name.strip_prefix("connect.") == Some(flag.get_id().as_str());
-        let of_agent = AGENT_KEYS.names().find(is_same);
-        flag.alias(of_agent)
-    });
+    let keys = FORWARD_KEYS.arguments().into_iter().map(super::tls::with_agent_alias);
     let addr = "Local port on the loopback interface, or HOST:PORT to listen on";
     let stdio = "Forward one connection over standard input and output";
     Command::new("forward")

@@ -3,9 +3,9 @@
 mod files;
 mod plan;
 
-use super::flag;
 use super::invite_format::{read_certificates, to_pem};
 use super::local_node::{CA_FILE_NAME, FILE_NAME};
+use super::{flag, option};
 use crate::config::{Refusal, SERVER_KEYS};
 use crate::driver::process;
 use crate::http_client::Url;
@@ -39,9 +39,6 @@ const KEY_FLAGS: [(&str, &str, &str); 11] = [
 ];
 
 pub(super) fn command() -> Command {
-    let option = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
     let domain = Arg::new(DOMAIN).value_name("DOMAIN").required(true).value_parser(domain);
     Command::new("init")
         .about("Write the configuration and keys of a new server with automatic HTTPS")

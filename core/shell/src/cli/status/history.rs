@@ -3,8 +3,8 @@
 use super::view::read;
 use super::{PAGE_MAX, missing};
 use crate::cli::admin::Session;
-use crate::cli::flag;
 use crate::cli::table::Table;
+use crate::cli::{flag, option};
 use crate::config::{Refusal, long_duration};
 use crate::log::escape;
 use crate::log::units::span;
@@ -34,10 +34,6 @@ enum View {
     Unattributed,
     Offline,
     Agents,
-}
-
-fn option(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name(value).help(help)
 }
 
 fn since() -> Arg {

@@ -10,7 +10,7 @@ mod units;
 mod view;
 
 use super::admin::{self, Session};
-use super::flag;
+use super::{flag, option};
 use crate::cli::table::width;
 use crate::config::Refusal;
 use crate::log;
@@ -33,15 +33,12 @@ struct Query {
 }
 
 pub(super) fn command() -> Command {
-    let word = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
     let shared = [
-        word("node", "ID", "Query this cluster node through the node at --url"),
+        option("node", "ID", "Query this cluster node through the node at --url"),
         flag("json", "Print the raw JSON response"),
         flag("watch", "Refresh every two seconds until Ctrl-C"),
     ];
-    let limit = word("limit", "NUMBER", "Maximum number of rows [default: 100]");
+    let limit = option("limit", "NUMBER", "Maximum number of rows [default: 100]");
     let named =
         Arg::new("endpoint").value_name("ENDPOINT").help("List the nodes that serve this endpoint");
     let sub = |name: &'static str, about: &'static str| {

@@ -3,6 +3,7 @@
 use super::units::{age, latency, percent, rate, size};
 use super::{is_name_byte, missing, view};
 use crate::cli::admin::Session;
+use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
 use crate::config::{Refusal, count, positive};
 
@@ -40,19 +41,17 @@ pub(super) type Problems = BTreeMap<(String, String), String>;
 
 /// Adds the arguments and the help of `pico status top`.
 pub(super) fn top(command: Command) -> Command {
-    let word = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
     let orders = ["name", "state", "requests", "errors", "latency", "bytes"];
     command.after_help(TOP_HELP).args([
         Arg::new("endpoint")
             .value_name("ENDPOINT")
             .help("Show the details of this endpoint")
             .conflicts_with_all(["sort", "search", "limit"]),
-        word("since", "DURATION", "Period to cover, from 10s to 15m [default: 5m]"),
-        word("sort", "ORDER", "Show one list of all endpoints in this order").value_parser(orders),
-        word("search", "TEXT", "List the endpoints whose ID contains this text"),
-        word("limit", "NUMBER", "Maximum number of rows [default: 5, or 100 in one list]"),
+        option("since", "DURATION", "Period to cover, from 10s to 15m [default: 5m]"),
+        option("sort", "ORDER", "Show one list of all endpoints in this order")
+            .value_parser(orders),
+        option("search", "TEXT", "List the endpoints whose ID contains this text"),
+        option("limit", "NUMBER", "Maximum number of rows [default: 5, or 100 in one list]"),
     ])
 }
 
@@ -61,7 +60,7 @@ pub(super) fn failures(command: Command) -> Command {
     let limit = "Maximum number of rows, up to 100 [default: 20]";
     command.after_help(FAILURES_HELP).args([
         Arg::new("endpoint").value_name("ENDPOINT").help("List only this endpoint's requests"),
-        Arg::new("limit").long("limit").value_name("NUMBER").help(limit),
+        option("limit", "NUMBER", limit),
     ])
 }
 

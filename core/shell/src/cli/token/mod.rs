@@ -2,6 +2,7 @@
 
 mod show;
 
+use super::option;
 use crate::auth::token::{self, ADMIN, PORTS};
 use crate::config::{Refusal, long_duration};
 use crate::driver::process;
@@ -25,77 +26,39 @@ pub(super) fn command() -> Command {
         let file = Arg::new(name).value_name("FILE").value_hint(ValueHint::FilePath);
         file.value_parser(super::path_parser()).help(help)
     };
-    let option = |name: &'static str, shown: &'static str, help: &'static str| {
-        Arg::new(name).long(name).value_name(shown).help(help)
-    };
+    let port = "Port that accepts the token: upstream for agents, proxy for clients, admin for \
+                operators";
+    let create = Command::new("create").about("Create a token and print it").args([
+        Arg::new(ENDPOINT)
+            .value_name("ENDPOINT")
+            .num_args(0..)
+            .value_parser(pattern)
+            .help("Endpoint that the token grants access to; * matches any characters"),
+        file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
+            .long(KEYS_FILE)
+            .required(true),
+        option(PORT, "PORT", port)
+            .value_parser(PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()))
+            .ignore_case(true)
+            .default_value("upstream"),
+        option(LIFETIME, "DURATION", "Time until the token expires")
+            .value_parser(lifetime)
+            .default_value("90d"),
+        option(SUBJECT, "NAME", "Subject (sub) that identifies the token's holder in logs")
+            .value_parser(NonEmptyStringValueParser::new()),
+    ]);
+    let show = Command::new("show").about("Print a token's claims and expiration time").args([
+        file(FILE, "File that contains the token, or - for standard input").required(true),
+        file(KEYS_FILE, "Also verify the token with the keys in this file").long(KEYS_FILE),
+        file(RULES_FILE, "Also check the token against each rule in this auth.rules-file")
+            .long(RULES_FILE)
+            .conflicts_with(KEYS_FILE),
+    ]);
     Command::new("token")
         .about("Create and inspect tokens for agents, clients and operators")
         .after_help(HELP)
         .subcommand_required(true)
-        .subcommand(
-            Command::new("create")
-                .about("Create a token and print it")
-                .after_help(HELP)
-                .arg(
-                    Arg::new(ENDPOINT)
-                        .value_name("ENDPOINT")
-                        .num_args(0..)
-                        .value_parser(pattern)
-                        .help("Endpoint that the token grants access to; * matches any characters"),
-                )
-                .arg(
-                    file(KEYS_FILE, "The port's auth.keys-file; its first key signs the token")
-                        .long(KEYS_FILE)
-                        .required(true),
-                )
-                .arg(
-                    option(
-                        PORT,
-                        "PORT",
-                        "Port that accepts the token: upstream for agents, proxy for clients, \
-                         admin for operators",
-                    )
-                    .value_parser(
-                        PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()),
-                    )
-                    .ignore_case(true)
-                    .default_value("upstream"),
-                )
-                .arg(
-                    option(LIFETIME, "DURATION", "Time until the token expires")
-                        .value_parser(lifetime)
-                        .default_value("90d"),
-                )
-                .arg(
-                    option(
-                        SUBJECT,
-                        "NAME",
-                        "Subject (sub) that identifies the token's holder in logs",
-                    )
-                    .value_parser(NonEmptyStringValueParser::new()),
-                ),
-        )
-        .subcommand(
-            Command::new("show")
-                .about("Print a token's claims and expiration time")
-                .after_help(HELP)
-                .arg(
-                    file(FILE, "File that contains the token, or - for standard input")
-                        .required(true),
-                )
-                .arg(
-                    file(KEYS_FILE, "Also verify the token with the keys in this file")
-                        .long(KEYS_FILE),
-                )
-                .arg(
-                    file(
-                        RULES_FILE,
-                        "Also check the token against each rule in this auth.rules-file",
-                    )
-                    .long(RULES_FILE)
-                    .conflicts_with(KEYS_FILE),
-                ),
-        )
+        .subcommands([create, show].map(|command| command.after_help(HELP)))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
