@@ -102,6 +102,10 @@ pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
+pub(crate) fn micros(span: Duration) -> u64 {
+    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+}
+
 type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
 static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
 

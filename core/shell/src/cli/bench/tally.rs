@@ -1,5 +1,6 @@
 //! Counters and latency histograms for a benchmark.
 
+use crate::log::outage::micros;
 use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,10 +107,6 @@ impl Tally {
     pub fn failures(&self) -> u64 {
         self.errors.values().sum()
     }
-}
-
-fn micros(span: Duration) -> u64 {
-    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The largest latency that the histograms distinguish, in microseconds: one hour.

@@ -37,23 +37,12 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
         let clock = Clock::start();
         let seen = (check.run)(&mut caller, &mut setup);
         let took = millis(clock.now() - Instant::ZERO);
-        match seen {
-            Ok(seen) => {
-                let ok = style("ok").green();
-                log::print_unescaped(&format!(
-                    "  {ok}      {:<width$}{gap}{seen}  ({took} ms)",
-                    check.name
-                ));
-            }
-            Err(why) => {
-                wrong += 1;
-                let failed = style("FAILED").red();
-                log::print_unescaped(&format!(
-                    "  {failed}  {:<width$}{gap}{why}  ({took} ms)",
-                    check.name
-                ));
-            }
-        }
+        wrong += usize::from(seen.is_err());
+        let (mark, text) = match seen {
+            Ok(seen) => (format!("{}    ", style("ok").green()), seen),
+            Err(why) => (style("FAILED").red().to_string(), why),
+        };
+        log::print_unescaped(&format!("  {mark}  {:<width$}{gap}{text}  ({took} ms)", check.name));
         log::flush();
     }
     drop(caller);

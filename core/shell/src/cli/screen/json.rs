@@ -1,15 +1,11 @@
 //! JSON output, with one object per event.
 
 use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
+use crate::log::outage::micros;
 use crate::run::agent_reload::Change;
 use crate::sys::clock::Clock;
 use pico_core::note::{Note, Request};
 use serde_json::{Value, json};
-
-/// Formats the `endpoint` event, which announces a listener.
-pub(super) fn listed(listed: &Listed) -> String {
-    changed(Change::Added, listed)
-}
 
 /// Formats the event for a listener that was added, changed or removed.
 pub(super) fn changed(change: Change, Listed { endpoint, service }: &Listed) -> String {
@@ -45,80 +41,61 @@ pub(super) fn paused(paused: bool) -> String {
 pub(super) fn line(note: &Note) -> Option<String> {
     Some(stamped(match note {
         Note::Request(request) => self::request(request),
-        Note::Online { endpoint, service, node, rtt } => json!({
-            "event": "online",
-            "endpoint": endpoint,
-            "service": url(service),
-            "node": node,
-            "rtt_us": u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX),
-        }),
-        Note::Moving { endpoint, service, node } => json!({
-            "event": "moving",
-            "endpoint": endpoint,
-            "service": url(service),
-            "node": node,
-        }),
-        Note::Offline { endpoint, service, server, why, retry } => json!({
-            "event": "offline",
-            "endpoint": endpoint,
-            "service": url(service),
-            "server": server,
-            "why": describe_outage(*why, endpoint),
-            "retry_ms": millis(*retry),
-        }),
-        Note::TunnelUp { endpoint, service, node, rtt } => json!({
-            "event": "tunnel_up",
-            "endpoint": endpoint,
-            "service": url(service),
-            "node": node,
-            "rtt_us": u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX),
-        }),
-        Note::TunnelDown { endpoint, service, node, server, why, retry } => json!({
-            "event": "tunnel_down",
-            "endpoint": endpoint,
-            "service": url(service),
-            "node": node,
-            "server": server,
-            "why": describe_outage(*why, endpoint),
-            "retry_ms": millis(*retry),
-        }),
-        Note::PublicUrls { endpoint, service, urls } => json!({
-            "event": "public",
-            "endpoint": endpoint,
-            "service": url(service),
-            "urls": urls,
-        }),
-        Note::Rejected { endpoint, service, status, code } => json!({
-            "event": "refused",
-            "endpoint": endpoint,
-            "service": url(service),
-            "status": status,
-            "code": code,
-            "why": refusal(*status, code, endpoint),
-        }),
-        Note::ServiceUnreachable { endpoint, service, fault } => json!({
-            "event": "service_unreachable",
-            "endpoint": endpoint,
-            "service": url(service),
-            "why": fault.to_string(),
-        }),
-        Note::BadResponse { endpoint, service, defect } => json!({
-            "event": "bad_response",
-            "endpoint": endpoint,
-            "service": url(service),
-            "why": defect.to_string(),
-        }),
+        Note::Online { endpoint, service, node, rtt } => {
+            let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
+            of_listener("online", endpoint, service, fields)
+        }
+        Note::Moving { endpoint, service, node } => {
+            of_listener("moving", endpoint, service, json!({ "node": node }))
+        }
+        Note::Offline { endpoint, service, server, why, retry } => {
+            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let fields = json!({ "server": server, "why": why, "retry_ms": retry });
+            of_listener("offline", endpoint, service, fields)
+        }
+        Note::TunnelUp { endpoint, service, node, rtt } => {
+            let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
+            of_listener("tunnel_up", endpoint, service, fields)
+        }
+        Note::TunnelDown { endpoint, service, node, server, why, retry } => {
+            let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
+            let fields = json!({ "node": node, "server": server, "why": why, "retry_ms": retry });
+            of_listener("tunnel_down", endpoint, service, fields)
+        }
+        Note::PublicUrls { endpoint, service, urls } => {
+            of_listener("public", endpoint, service, json!({ "urls": urls }))
+        }
+        Note::Rejected { endpoint, service, status, code } => {
+            let why = refusal(*status, code, endpoint);
+            let fields = json!({ "status": status, "code": code, "why": why });
+            of_listener("refused", endpoint, service, fields)
+        }
+        Note::ServiceUnreachable { endpoint, service, fault } => {
+            let fields = json!({ "why": fault.to_string() });
+            of_listener("service_unreachable", endpoint, service, fields)
+        }
+        Note::BadResponse { endpoint, service, defect } => {
+            of_listener("bad_response", endpoint, service, json!({ "why": defect.to_string() }))
+        }
         Note::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
         Note::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
         node_only_notes!() => return None,
     }))
 }
 
+/// Completes an event with its name and the listener that it concerns.
+fn of_listener(event: &str, endpoint: &str, service: &str, mut fields: Value) -> Value {
+    fields["event"] = event.into();
+    fields["endpoint"] = endpoint.into();
+    fields["service"] = url(service).into();
+    fields
+}
+
 /// Builds the `request` event, or the `connection` event for a TCP connection.
 pub(super) fn request(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
     let Request { bytes_in, bytes_out, took, .. } = request;
-    let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+    let took_us = micros(*took);
     if super::is_tcp(request) {
         return json!({
             "event": "connection",

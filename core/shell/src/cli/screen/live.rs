@@ -22,7 +22,7 @@ pub(crate) struct Live {
 }
 
 /// A message to the drawing thread.
-enum Event {
+pub(super) enum Event {
     /// An event from the agent.
     Note(Box<Note>),
     /// The agent was paused (`true`) or resumed (`false`).
@@ -56,26 +56,6 @@ impl Live {
         Ok(live)
     }
 
-    /// Displays an event.
-    pub(super) fn show(&self, note: &Note) {
-        self.send(Event::Note(Box::new(note.clone())));
-    }
-
-    /// Shows that the agent was paused or resumed.
-    pub(super) fn paused(&self, paused: bool) {
-        self.send(Event::Paused(paused));
-    }
-
-    /// Keeps a line in the status block, below the listeners.
-    pub(super) fn set_footer(&self, line: String) {
-        self.send(Event::Footer(line));
-    }
-
-    /// Replaces the listeners in the status block.
-    pub(super) fn set_listeners(&self, listed: Vec<Listed>) {
-        self.send(Event::Listeners(listed));
-    }
-
     /// Prints a timestamped line above the status block.
     pub(super) fn print_line(&self, line: &str) {
         self.send(Event::Line(format!("  {}   {}", Clock::time_of_day(), escape(line))));
@@ -83,7 +63,7 @@ impl Live {
 
     /// Queues a message for the drawing thread. If the queue is full, the message is dropped and
     /// counted, and the screen shows the count.
-    fn send(&self, event: Event) {
+    pub(super) fn send(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
         }

@@ -12,7 +12,7 @@ use crate::log;
 use crate::log::outage::{describe_fault, describe_outage, millis, refusal};
 use crate::run::agent_reload::Change;
 use crate::sys::clock::Clock;
-use live::Live;
+use live::{Event, Live};
 use outages::Outages;
 use pico_core::Reason;
 use pico_core::internal::agent::ListenerOptions;
@@ -95,7 +95,7 @@ impl Screen {
                 Self::Plain(RwLock::new(Shared::of(&listed)), Outages::default())
             }
             Show::Json => {
-                print(listed.iter().map(json::listed));
+                print(listed.iter().map(|one| json::changed(Change::Added, one)));
                 Self::Json
             }
             Show::Nothing => Self::Nothing,
@@ -122,12 +122,9 @@ impl Screen {
     /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
     /// it.
     pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {
-        let line = format!("Proxy      {proxy} (from {from})");
-        match self {
-            Self::Live(live) => live.print_line(&line),
-            Self::Plain(..) => log::print(&stamped(&line)),
-            Self::Json => log::print(&json::using_proxy(proxy, from)),
-            Self::Nothing => {}
+        self.hint(&format!("Proxy      {proxy} (from {from})"));
+        if let Self::Json = self {
+            log::print(&json::using_proxy(proxy, from));
         }
     }
 
@@ -135,7 +132,7 @@ impl Screen {
     pub(crate) fn inspector(&self, url: &str) {
         let line = format!("Inspector  {url}");
         match self {
-            Self::Live(live) => live.set_footer(line),
+            Self::Live(live) => live.send(Event::Footer(line)),
             Self::Plain(..) => print(std::iter::once(stamped(&line))),
             Self::Json => print(std::iter::once(json::inspector(url))),
             Self::Nothing => {}
@@ -152,7 +149,7 @@ impl Screen {
         let changes = changes.iter().map(|(change, listener)| (*change, Listed::new(listener)));
         match self {
             Self::Live(live) => {
-                live.set_listeners(listed);
+                live.send(Event::Listeners(listed));
                 changes.for_each(|(change, one)| live.print_line(&plain::changed(change, &one)));
             }
             Self::Plain(shared, _) => {
@@ -176,7 +173,7 @@ impl Screen {
     pub(crate) fn paused(&self, paused: bool) {
         let words = if paused { "Paused     clients receive 503" } else { "Resumed" };
         match self {
-            Self::Live(live) => live.paused(paused),
+            Self::Live(live) => live.send(Event::Paused(paused)),
             Self::Plain(..) => log::print(&stamped(words)),
             Self::Json => log::print(&json::paused(paused)),
             Self::Nothing => {}
@@ -186,7 +183,7 @@ impl Screen {
     /// Displays an event.
     pub(crate) fn show(&self, note: &Note) {
         match self {
-            Self::Live(live) => live.show(note),
+            Self::Live(live) => live.send(Event::Note(Box::new(note.clone()))),
             Self::Plain(shared, outages) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
                 if let Note::Request(request) = note {

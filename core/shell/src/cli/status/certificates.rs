@@ -1,5 +1,6 @@
 //! Formats the output of `pico status certificates`.
 
+use super::units::and_more;
 use super::view::{Fetch, read};
 use super::{PAGE_MAX, missing};
 use crate::cli::table::{Table, wrapped};
@@ -50,10 +51,9 @@ fn cells(Entry { row, nodes, nodes_total }: Entry, now: u64) -> [String; 7] {
         (None, Some(_)) => "due".into(),
         (None, None) => String::new(),
     };
-    let more = |count: usize| if count > 0 { format!(" and {count} more") } else { String::new() };
-    let unnamed = more(nodes_total.saturating_sub(nodes.len()));
+    let unnamed = and_more(nodes_total.saturating_sub(nodes.len()));
     [
-        row.name + &more(row.names.len().saturating_sub(1)),
+        row.name + &and_more(row.names.len().saturating_sub(1)),
         row.state,
         row.not_after.and_then(Clock::utc).unwrap_or_default(),
         next,

@@ -1,5 +1,6 @@
 //! `pico status history`, `pico status agents` and `pico status endpoints --offline`.
 
+use super::units::and_more;
 use super::view::read;
 use super::{PAGE_MAX, missing};
 use crate::cli::admin::Session;
@@ -320,10 +321,7 @@ fn hints<'a>(all: impl IntoIterator<Item = (&'a Text, &'a Text)>) -> Vec<String>
 
 fn endpoints(names: &[String], total: usize) -> String {
     let shown = names[..names.len().min(ENDPOINTS_SHOWN)].join(", ");
-    match total.saturating_sub(ENDPOINTS_SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
+    shown + &and_more(total.saturating_sub(ENDPOINTS_SHOWN))
 }
 
 fn is_unverified(item: &Item) -> bool {

@@ -31,3 +31,8 @@ pub(super) fn age(millis: f64) -> String {
     let age = Duration::try_from_secs_f64(millis / 1e3);
     units::span(age.unwrap_or_default().as_secs())
 }
+
+/// Formats the end of a list from which `count` items are omitted.
+pub(super) fn and_more(count: usize) -> String {
+    if count > 0 { format!(" and {count} more") } else { String::new() }
+}

@@ -2,6 +2,7 @@
 
 use super::PAGE_MAX;
 use super::traffic::Problems;
+use super::units::and_more;
 use crate::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
@@ -60,8 +61,7 @@ pub(super) fn endpoints(
     let table = Table::new(&["ENDPOINT", "UPSTREAMS>", "NODES"]);
     list(fetch, limit, width, table, |table, found: Endpoints| {
         for row in found.endpoints {
-            let more = row.nodes_total.saturating_sub(row.nodes.len());
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            let more = and_more(row.nodes_total.saturating_sub(row.nodes.len()));
             let nodes = row.nodes.join(", ") + &more;
             let problem = problem(problems, &row.endpoint, row.protocol.as_deref());
             let problem = problem.map(|state| format!(" ({state})")).unwrap_or_default();
@@ -115,35 +115,29 @@ pub(super) fn tunnels(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::Resul
     let heads =
         &["ENDPOINT", "TUNNEL", "AGENT", "SOFTWARE", "FROM", "SUBJECT", "CALLS>", "RTT>", "AGE>"];
     let spare = &["SOFTWARE", "TUNNEL", "RTT", "SUBJECT", "FROM", "AGENT"];
-    list(
-        fetch,
-        limit,
-        width,
-        Table::new(heads).with_optional_columns(spare),
-        |table, found: Tunnels| {
-            for tunnel in found.tunnels {
-                // Older nodes report only whether a tunnel is paused.
-                let state =
-                    tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
-                let state = state.filter(|one| one != "available").map(|one| format!(" ({one})"));
-                let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
-                table.row([
-                    with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
-                        + &shortcut.unwrap_or_default()
-                        + &state.unwrap_or_default(),
-                    tunnel.id,
-                    tunnel.agent.id,
-                    tunnel.agent.software,
-                    tunnel.peer,
-                    tunnel.subject.unwrap_or_default(),
-                    tunnel.calls.to_string(),
-                    tunnel.rtt_ms.map(latency).unwrap_or_default(),
-                    span(tunnel.age_seconds),
-                ]);
-            }
-            Page { total: found.total, next: found.next, complete: found.complete }
-        },
-    )
+    let table = Table::new(heads).with_optional_columns(spare);
+    list(fetch, limit, width, table, |table, found: Tunnels| {
+        for tunnel in found.tunnels {
+            // Older nodes report only whether a tunnel is paused.
+            let state = tunnel.state.or(tunnel.paused.and_then(|is| is.then(|| "paused".into())));
+            let state = state.filter(|one| one != "available").map(|one| format!(" ({one})"));
+            let shortcut = tunnel.shortcut.map(|kind| format!(" ({kind} shortcut)"));
+            table.row([
+                with_protocol(tunnel.endpoint, tunnel.protocol.as_deref())
+                    + &shortcut.unwrap_or_default()
+                    + &state.unwrap_or_default(),
+                tunnel.id,
+                tunnel.agent.id,
+                tunnel.agent.software,
+                tunnel.peer,
+                tunnel.subject.unwrap_or_default(),
+                tunnel.calls.to_string(),
+                tunnel.rtt_ms.map(latency).unwrap_or_default(),
+                span(tunnel.age_seconds),
+            ]);
+        }
+        Page { total: found.total, next: found.next, complete: found.complete }
+    })
 }
 
 /// Fetches pages until the list ends or `limit` rows are reached, and formats them as one table.
