@@ -37,9 +37,10 @@ pub(crate) fn parent() -> clap::Arg {
 /// An input to the main loop of `pico cluster`.
 enum Event {
     /// A node's process wrote a log line.
-    Line { node: usize, generation: u64, text: String },
+    Line { node: usize, text: String },
     /// A node's process exited.
-    Exited { node: usize, generation: u64 },
+    /// This is the last event of a process, so it never overlaps with a restarted one.
+    Exited { node: usize },
     /// The user typed a line.
     Typed(String),
     /// The cluster should stop: standard input or output was closed, or a signal arrived.
@@ -72,8 +73,8 @@ pub(crate) fn run<P: Platform>(settings: &Cluster) -> Result<(), Failure> {
     });
     for event in &events {
         match event {
-            Event::Line { node, generation, text } => supervisor.line(node, generation, &text),
-            Event::Exited { node, generation } => supervisor.ended(node, generation),
+            Event::Line { node, text } => supervisor.line(node, &text),
+            Event::Exited { node } => supervisor.ended(node),
             Event::Typed(line) => {
                 if supervisor.execute_line(&line) {
                     break;
@@ -105,8 +106,8 @@ impl Supervisor<'_> {
             while !self.nodes.iter().all(Node::has_been_ready) {
                 let late = |_| io::Error::other(format!("node-{} did not become ready", at + 1));
                 match events.recv_timeout(START_TIMEOUT).map_err(late)? {
-                    Event::Line { node, generation, text } => self.line(node, generation, &text),
-                    Event::Exited { node, .. } => {
+                    Event::Line { node, text } => self.line(node, &text),
+                    Event::Exited { node } => {
                         let why = format!(
                             "node-{} exited before it was ready; see its log above",
                             node + 1
@@ -126,28 +127,28 @@ impl Supervisor<'_> {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != at);
         let join: Vec<String> = others.filter_map(|(_, node)| node.gossip()).collect();
         let Some(node) = self.nodes.get_mut(at) else { return Ok(()) };
-        let (generation, log) = node.start(&join, self.settings)?;
+        let log = node.start(&join, self.settings)?;
         let sender = self.sender.clone();
         spawn(&format!("pico-log-{at}"), move || {
             for text in io::BufReader::new(log).lines().map_while(Result::ok) {
                 // The receiver is dropped only when the cluster is exiting, so ignore send errors.
-                let _ = sender.send(Event::Line { node: at, generation, text });
+                let _ = sender.send(Event::Line { node: at, text });
             }
-            let _ = sender.send(Event::Exited { node: at, generation });
+            let _ = sender.send(Event::Exited { node: at });
         })?;
         Ok(())
     }
 
-    fn line(&mut self, at: usize, generation: u64, text: &str) {
+    fn line(&mut self, at: usize, text: &str) {
         let Some(node) = self.nodes.get_mut(at) else { return };
-        if let Some(summary) = node.handle_log_line(generation, text) {
+        if let Some(summary) = node.handle_log_line(text) {
             report(at, &summary);
         }
     }
 
-    fn ended(&mut self, at: usize, generation: u64) {
+    fn ended(&mut self, at: usize) {
         let Some(node) = self.nodes.get_mut(at) else { return };
-        let Some(again) = node.ended(generation) else { return };
+        let Some(again) = node.ended() else { return };
         report(at, node.state());
         if again {
             self.start_and_report(at);

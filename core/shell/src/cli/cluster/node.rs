@@ -15,7 +15,6 @@ use std::time::Duration;
 /// A node of the local cluster. Dropping it kills its process.
 pub(super) struct Node {
     name: String,
-    generation: u64,
     /// The running process, or a description of how the previous one exited.
     process: Result<Process, String>,
     /// The node's addresses, in the order of [`PORTS`]. They are read from the first process's log
@@ -66,7 +65,6 @@ impl Node {
         let (name, process) = (format!("node-{}", at + 1), Err("not started".into()));
         Self {
             name,
-            generation: 0,
             process,
             ports: [None; 4],
             reserved: Vec::new(),
@@ -76,13 +74,8 @@ impl Node {
     }
 
     /// Starts a new process for this node, which joins the nodes at the addresses in `join`.
-    /// Returns a generation number, which distinguishes the process from the node's earlier ones,
-    /// and the process's log stream.
-    pub(super) fn start(
-        &mut self,
-        join: &[String],
-        settings: &Cluster,
-    ) -> io::Result<(u64, ChildStderr)> {
+    /// Returns the process's log stream.
+    pub(super) fn start(&mut self, join: &[String], settings: &Cluster) -> io::Result<ChildStderr> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("server").args(["--parent", &std::process::id().to_string()]);
         for (port, address) in PORTS.iter().zip(self.ports) {
@@ -106,9 +99,8 @@ impl Node {
             .stderr
             .take()
             .ok_or_else(|| io::Error::other("cannot capture the node's standard error"))?;
-        self.generation += 1;
         self.process = Ok(Process { child, state: State::Running });
-        Ok((self.generation, log))
+        Ok(log)
     }
 
     /// Reserves a port that is free for both TCP and UDP. If this fails, the node picks its own
@@ -123,10 +115,7 @@ impl Node {
 
     /// Processes a line of the node's log, recording any listening address. Returns the text to
     /// show to the user, if any.
-    pub(super) fn handle_log_line(&mut self, generation: u64, text: &str) -> Option<String> {
-        if generation != self.generation {
-            return None;
-        }
+    pub(super) fn handle_log_line(&mut self, text: &str) -> Option<String> {
         let Ok(line) = serde_json::from_str::<Line>(text) else {
             // Pass through output that is not JSON, such as a fatal error message.
             return Some(text.to_owned());
@@ -150,11 +139,8 @@ impl Node {
     }
 
     /// Handles the exit of the node's process. Returns whether to restart the node, or `None` if
-    /// `generation` does not refer to the running process.
-    pub(super) fn ended(&mut self, generation: u64) -> Option<bool> {
-        if generation != self.generation {
-            return None;
-        }
+    /// no process was running.
+    pub(super) fn ended(&mut self) -> Option<bool> {
         let mut process = std::mem::replace(&mut self.process, Err(String::new())).ok()?;
         let how = match process.child.wait() {
             Ok(status) => {
