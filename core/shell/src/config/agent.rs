@@ -324,12 +324,16 @@ pub(crate) fn read_token(file: &Path) -> Result<String, String> {
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
 /// a URL. The flag in the result is true if the service uses TLS.
 pub(crate) fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
-    let endpoint = endpoint_id(endpoint).map_err(|why| format!("ENDPOINT: {why}"));
-    let service = service(addr).map_err(|why| format!("SERVICE: {}", Folder::suggest(addr, why)));
-    match (endpoint, service) {
-        (Ok(endpoint), Ok((service, tls))) => {
-            Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))
-        }
+    let service = service(addr).map_err(|why| Folder::suggest(addr, why));
+    let (endpoint, (service, tls)) = arguments(endpoint_id(endpoint), service)?;
+    Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))
+}
+
+/// Returns the parsed `ENDPOINT` and `SERVICE` arguments, or the errors of both.
+fn arguments<E, S>(id: Result<E, String>, service: Result<S, String>) -> Result<(E, S), Refusal> {
+    let id = id.map_err(|why| format!("ENDPOINT: {why}"));
+    match (id, service.map_err(|why| format!("SERVICE: {why}"))) {
+        (Ok(id), Ok(service)) => Ok((id, service)),
         (Err(one), Err(other)) => Err(Refusal(format!("{one}\n{other}"))),
         (Err(one), Ok(_)) | (Ok(_), Err(one)) => Err(Refusal(one)),
     }

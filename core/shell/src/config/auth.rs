@@ -24,14 +24,8 @@ impl Auth {
         ];
         let mut opened = Vec::new();
         for (name, port, files) in ports {
-            match AuthPort::open(name, port, files) {
-                Ok(found) => opened.extend(found),
-                Err(wrong) => {
-                    for why in wrong {
-                        errors.add(format!("{name}.auth.{why}"));
-                    }
-                }
-            }
+            let port = AuthPort::open(name, port, files);
+            opened.extend(errors.take_all(&format!("{name}.auth."), port).flatten());
         }
         opened
     }

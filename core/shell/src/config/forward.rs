@@ -64,9 +64,7 @@ impl Forward {
             forward.listeners.push((endpoint, addr));
         }
         errors.take(forward.read_token());
-        for why in forward.select_transport().err().unwrap_or_default() {
-            errors.add(format!("tls.{why}"));
-        }
+        errors.take_all("tls.", forward.select_transport());
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
         let mut settings = KEYS.settings(&layers);
         let is_explicit = |row: &&Setting| {

@@ -77,6 +77,11 @@ impl ConfigErrors {
         result.map_err(|error| self.add(error)).ok()
     }
 
+    /// Like [`Self::take`], for a result with several errors. Each error gets the prefix.
+    fn take_all<T>(&mut self, prefix: &str, result: Result<T, Vec<String>>) -> Option<T> {
+        result.map_err(|all| self.0.extend(all.iter().map(|why| format!("{prefix}{why}")))).ok()
+    }
+
     /// Returns whether any recorded error mentions `key`, which may be a key name or a prefix.
     fn mentions(&self, key: &str) -> bool {
         self.0.iter().any(|error| error.contains(key))

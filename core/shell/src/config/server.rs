@@ -219,14 +219,8 @@ impl Server {
         }
         if let Some(file) = self.endpoints_file.take() {
             let requires_tokens = self.node.tokens.contains(&Port::Proxy);
-            match EndpointsFile::open(file, requires_tokens) {
-                Ok(found) => self.endpoints = Some(found),
-                Err(wrong) => {
-                    for why in wrong {
-                        errors.add(format!("proxy.endpoints-file: {why}"));
-                    }
-                }
-            }
+            let opened = EndpointsFile::open(file, requires_tokens);
+            self.endpoints = errors.take_all("proxy.endpoints-file: ", opened);
             self.node.endpoints =
                 self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
         }

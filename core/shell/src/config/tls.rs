@@ -43,14 +43,8 @@ impl Tls {
         for (name, port, files) in self.ports() {
             let acme = acme.filter(|acme| acme.ports.contains(&port));
             let managed = acme.map(|acme| Arc::clone(&acme.certificates));
-            match TlsPort::open_with_managed(name, port, files, managed) {
-                Ok(port) => found.extend(port),
-                Err(wrong) => {
-                    for why in wrong {
-                        errors.add(format!("{name}.tls.{why}"));
-                    }
-                }
-            }
+            let port = TlsPort::open_with_managed(name, port, files, managed);
+            found.extend(errors.take_all(&format!("{name}.tls."), port).flatten());
         }
         found
     }

@@ -2,10 +2,10 @@
 
 use super::Agent;
 use crate::config::endpoints::{add_method, path, unrestricted};
+use crate::config::listener_item::ListenerItem;
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
 use crate::config::value::networks;
-use crate::parse::yaml::Entry;
 use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
@@ -58,18 +58,14 @@ impl ServiceAccess {
         Ok(())
     }
 
-    /// Applies a listener's own `access` keys, each of which replaces the agent-wide value. On
-    /// failure, returns the invalid entry and the reason.
-    pub(super) fn apply_listener<'a>(
-        &mut self,
-        entries: &'a [Entry],
-    ) -> Result<(), (&'a Entry, String)> {
+    /// Applies a listener's own `access` keys, each of which replaces the agent-wide value.
+    pub(super) fn apply_listener(&mut self, item: &ListenerItem) -> Result<(), String> {
         let mut before = BTreeSet::new();
-        for entry in entries {
+        for entry in &item.entries {
             let Some(key) = entry.name.strip_prefix("access.") else { continue };
             let first = before.insert(key).then_some("");
             for text in first.into_iter().chain([&*entry.text]) {
-                self.set(key, text).map_err(|why| (entry, why))?;
+                self.set(key, text).map_err(|why| item.error(entry, why))?;
             }
         }
         Ok(())

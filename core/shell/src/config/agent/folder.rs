@@ -101,8 +101,7 @@ impl Agent {
         let id = item.parse(item.require("endpoint", errors)?, errors, super::endpoint_id)?;
         let folder = folder?;
         let mut access = self.access.clone();
-        errors
-            .take(access.apply_listener(&item.entries).map_err(|(one, why)| item.error(one, why)));
+        errors.take(access.apply_listener(item));
         let rule = access.rule(&id, &mut self.users);
         let rule =
             errors.take(rule.map_err(|why| format!("{}: access.{why}", item.location(item.at))))?;

@@ -2,8 +2,8 @@
 
 use super::Agent;
 use crate::config::key::Key;
+use crate::config::listener_item::ListenerItem;
 use crate::config::value::{count, positive};
-use crate::parse::yaml::Entry;
 use pico_core::internal::agent::{HealthCheck, HealthProbe};
 
 /// The configured health check of a service. Its timing can be set while it is off, because a
@@ -57,20 +57,21 @@ impl ServiceHealth {
 
 impl Agent {
     /// Sets the health check of the listener that is added next, from the agent-wide keys and the
-    /// listener's `entries`. A `tcp` listener inherits an HTTP check as a TCP check.
-    pub(super) fn add_health_check<'a>(
+    /// listener's own. A `tcp` listener inherits an HTTP check as a TCP check.
+    pub(super) fn add_health_check(
         &mut self,
-        entries: &'a [Entry],
+        item: &ListenerItem,
         tcp: bool,
-    ) -> Result<(), (&'a Entry, String)> {
+    ) -> Result<(), String> {
         let mut health = self.health.clone();
         if tcp {
             health.check.probe = HealthProbe::Tcp;
         }
-        for entry in entries.iter().filter(|one| !one.unset && ServiceHealth::has_key(&one.name)) {
-            health.set(&entry.name, &entry.text).map_err(|why| (entry, why))?;
+        let entries = item.entries.iter().filter(|entry| !entry.unset);
+        for entry in entries.filter(|entry| ServiceHealth::has_key(&entry.name)) {
+            health.set(&entry.name, &entry.text).map_err(|why| item.error(entry, why))?;
             if tcp && health.is_http() {
-                return Err((entry, NOT_FOR_TCP.into()));
+                return Err(item.error(entry, NOT_FOR_TCP));
             }
         }
         let index = self.settings.listeners.len();

@@ -46,13 +46,9 @@ impl Agent {
             let Some((listener, tls, http_version)) = found else { continue };
             by_tls |= tls.is_some();
             let mut access = self.access.clone();
-            if let Err((entry, why)) = access.apply_listener(&item.entries) {
-                errors.add(item.error(entry, why));
-            }
+            errors.take(access.apply_listener(item));
             errors.take(check_duplicate(item, &listener));
-            self.add_health_check(&item.entries, false).unwrap_or_else(|(entry, why)| {
-                errors.add(item.error(entry, why));
-            });
+            errors.take(self.add_health_check(item, false));
             match access.rule(&listener.endpoint, &mut self.users) {
                 Ok(rule) => self.settings.service_rules.push(rule),
                 Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
@@ -99,18 +95,17 @@ fn item_listener(
             "endpoint" | "addr" | "access.methods" | "access.paths" | "access.networks"
             | "access.users-file" => {}
             "proxy-protocol" => errors.add(item.error(entry, tcp::ONLY_TCP)),
-            "protocol" => match HttpVersion::parse(&entry.text) {
-                Ok(found) => http_version = found,
-                Err(why) => errors.add(item.error(entry, why)),
-            },
+            "protocol" => {
+                http_version =
+                    item.parse(entry, errors, HttpVersion::parse).unwrap_or(http_version);
+            }
             "tls.root-cas" => drop(file(&mut tls.root_cas, &entry.text)),
             "tls.cert" => drop(file(&mut tls.cert, &entry.text)),
             "tls.key" => drop(file(&mut tls.key, &entry.text)),
             "tls.server-name" => drop(name(&mut tls.server_name, &entry.text)),
-            "tls.insecure-skip-verify" => match flag(&entry.text) {
-                Ok(found) => tls.insecure = found,
-                Err(why) => errors.add(item.error(entry, why)),
-            },
+            "tls.insecure-skip-verify" => {
+                tls.insecure = item.parse(entry, errors, flag).unwrap_or(tls.insecure);
+            }
             name if ServiceHealth::has_key(name) => {}
             _ => errors.add(item.unknown_key(entry, KEYS.listener)),
         }

@@ -69,13 +69,8 @@ impl Agent {
     pub(super) fn check_server(&mut self, errors: &mut ConfigErrors) {
         let Server { host, port, .. } = self.settings.server.clone();
         self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::variable);
-        let mut report = |wrong: Vec<String>| {
-            for why in wrong {
-                errors.add(format!("connect.tls.{why}"));
-            }
-        };
-        let tls = self.secure.then(|| self.profile(&self.tls, &host).map_err(&mut report).ok());
-        let tls = tls.flatten();
+        let mut open = |profile| errors.take_all("connect.tls.", profile);
+        let tls = self.secure.then(|| self.profile(&self.tls, &host)).and_then(&mut open);
         if let Some(profile) = tls.clone() {
             self.settings.wire = self.add(DialProfile::Tls(profile));
         }
@@ -87,7 +82,7 @@ impl Agent {
                 ConnectRequest::new(&format_host_port(&host, port), proxy.user.as_deref(), tls);
             if proxy.tls {
                 used |= self.tls == roots;
-                if let Ok(profile) = self.profile(&roots, &proxy.host).map_err(report) {
+                if let Some(profile) = open(self.profile(&roots, &proxy.host)) {
                     request = request.by_tls(profile);
                 }
             }

@@ -92,10 +92,9 @@ impl Agent {
                 "retry-for" => {
                     item.parse(entry, errors, |text| forwarding.set_retry_for(text));
                 }
-                "proxy-protocol" => match proxy_protocol(&entry.text) {
-                    Ok(found) => version = found,
-                    Err(why) => errors.add(item.error(entry, why)),
-                },
+                "proxy-protocol" => {
+                    version = item.parse(entry, errors, proxy_protocol).unwrap_or(version);
+                }
                 "endpoint" | "addr" | "protocol" | "access.networks" => {}
                 other if ServiceHealth::has_key(other) => {}
                 other if KEYS.is_listener_key(other) => errors.add(item.error(entry, ONLY_HTTP)),
@@ -108,12 +107,9 @@ impl Agent {
         let service = item.parse(addr, errors, tcp_service);
         let listener = Listener { endpoint: id?, service: service?, host_header: HostHeader::Keep };
         let mut access = self.access.clone();
-        errors
-            .take(access.apply_listener(&item.entries).map_err(|(one, why)| item.error(one, why)));
+        errors.take(access.apply_listener(item));
         self.listener_forwarding.insert(self.settings.listeners.len(), forwarding);
-        errors.take(
-            self.add_health_check(&item.entries, true).map_err(|(one, why)| item.error(one, why)),
-        );
+        errors.take(self.add_health_check(item, true));
         let added = self.serve_tcp(listener.clone(), &access, version);
         // The listener's own HTTP restrictions were reported above.
         if self.access.http_key().is_some() {
@@ -147,14 +143,8 @@ impl Agent {
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
 pub(crate) fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
-    let endpoint = tcp_endpoint(endpoint).map_err(|why| format!("ENDPOINT: {why}"));
-    match (endpoint, tcp_service(addr).map_err(|why| format!("SERVICE: {why}"))) {
-        (Ok(endpoint), Ok(service)) => {
-            Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
-        }
-        (Err(one), Err(other)) => Err(Refusal(format!("{one}\n{other}"))),
-        (Err(one), Ok(_)) | (Ok(_), Err(one)) => Err(Refusal(one)),
-    }
+    let (endpoint, service) = super::arguments(tcp_endpoint(endpoint), tcp_service(addr))?;
+    Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
 
 /// Parses a `proxy-protocol` value.

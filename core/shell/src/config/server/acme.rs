@@ -309,9 +309,7 @@ impl Unchecked {
         }
         if self.root_cas.is_some() {
             let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
-            for why in tls.open().err().into_iter().flatten() {
-                errors.add(format!("acme.{why}"));
-            }
+            errors.take_all("acme.", tls.open());
         }
     }
 
