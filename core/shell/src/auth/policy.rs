@@ -11,7 +11,6 @@ use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
 use pico_core::internal::revocations::{CLOCK_SKEW, Index};
 use serde_json::Value;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,39 +43,63 @@ impl Occasion {
 }
 
 /// The reason why a token is refused.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     /// The token is not a signed JWT.
+    #[error("the token is not a signed JWT")]
     Malformed,
     /// No cluster key signed the token, and no rule matches its issuer.
+    #[error(
+        "the token is not signed by any of this port's keys, and no rule matches its issuer (iss)"
+    )]
     Unknown,
     /// The token's signature is invalid.
+    #[error("the token's signature is invalid")]
     Signature,
     /// The named rule does not allow the token's signature algorithm.
+    #[error("rule {0:?} does not allow the token's signing algorithm (alg)")]
     Algorithm(String),
     /// The token's audience is missing or wrong. Holds the expected audience.
+    #[error("the token's audience (aud) does not include {0}")]
     Audience(String),
     /// The token has expired or has no `exp` claim. Holds the token's subject.
+    #[error("the token{} has expired or has no expiration time (exp)", for_subject(.0))]
     Expired(String),
     /// The token is not valid yet (`nbf`).
+    #[error("the token is not valid yet (nbf)")]
     NotYetValid,
     /// The token's issue time (`iat`) is in the future, so revocations could not apply to it.
+    #[error(
+        "the token's issue time (iat) is more than a minute in the future; check the clocks of \
+         the issuer and the node"
+    )]
     NotYetIssued,
     /// The named claim, `sub` or `jti`, is neither a string nor an integer.
+    #[error("the token's claim {0} must be a string or a 64-bit integer")]
     Identifier(&'static str),
     /// An operator revoked the token or its subject.
+    #[error("{}", if *.0 == Revoked::Token {
+        "this token was revoked (jti)"
+    } else {
+        "the tokens of this subject were revoked (sub)"
+    })]
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
+    #[error("the token's claim {1:?} does not match rule {0:?}")]
     Rule(String, String),
     /// None of the issuer's keys matches the token. Fetching the keys again would not help, because
     /// they are local or were already fetched after the token arrived.
+    #[error("the issuer has no key that matches the token (kid)")]
     NoSuchKey,
     /// None of the issuer's cached keys matches the token, but fetching the keys again may find
     /// one.
+    #[error("the issuer's cached keys include none that matches the token (kid); retry later")]
     Keys(Arc<Source>),
     /// The issuer's keys have never been fetched successfully.
+    #[error("the issuer's keys (JWKS) could not be fetched")]
     NoKeys(Arc<Source>),
     /// The token is in use, and the only rule that could still accept it has failed to get its keys.
+    #[error("the issuer's keys (JWKS) could not be fetched")]
     Unconfirmed,
 }
 
@@ -106,54 +129,8 @@ impl Refusal {
     }
 }
 
-/// Describes the refusal for the log and for `pico token show`.
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "the token is not a signed JWT",
-            Self::Unknown => {
-                "the token is not signed by any of this port's keys, and no rule matches its \
-                 issuer (iss)"
-            }
-            Self::Signature => "the token's signature is invalid",
-            Self::Algorithm(rule) => {
-                return write!(
-                    f,
-                    "rule {rule:?} does not allow the token's signing algorithm (alg)"
-                );
-            }
-            Self::Audience(wanted) => {
-                return write!(f, "the token's audience (aud) does not include {wanted}");
-            }
-            Self::Expired(subject) if subject.is_empty() => {
-                "the token has expired or has no expiration time (exp)"
-            }
-            Self::Expired(subject) => {
-                return write!(
-                    f,
-                    "the token for {subject:?} has expired or has no expiration time (exp)"
-                );
-            }
-            Self::NotYetValid => "the token is not valid yet (nbf)",
-            Self::NotYetIssued => {
-                "the token's issue time (iat) is more than a minute in the future; check the clocks \
-                 of the issuer and the node"
-            }
-            Self::Identifier(claim) => {
-                return write!(f, "the token's claim {claim} must be a string or a 64-bit integer");
-            }
-            Self::Revoked(Revoked::Token) => "this token was revoked (jti)",
-            Self::Revoked(_) => "the tokens of this subject were revoked (sub)",
-            Self::Rule(name, claim) => {
-                return write!(f, "the token's claim {claim:?} does not match rule {name:?}");
-            }
-            Self::NoSuchKey => "the issuer has no key that matches the token (kid)",
-            Self::Keys(_) => {
-                "the issuer's cached keys include none that matches the token (kid); retry later"
-            }
-            Self::NoKeys(_) | Self::Unconfirmed => "the issuer's keys (JWKS) could not be fetched",
-        })
-    }
+fn for_subject(subject: &str) -> String {
+    if subject.is_empty() { String::new() } else { format!(" for {subject:?}") }
 }
 
 impl Policy {

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 ///
 /// Unlike other files, an invalid users file does not keep its previous contents in effect, because
 /// a typo in one line would then keep a removed password valid.
+#[derive(Default)]
 pub(crate) struct UsersFile {
     path: PathBuf,
     users: Users,
@@ -49,30 +50,12 @@ pub(crate) fn read_users_file(file: &Path) -> Result<Users, String> {
 impl UsersFile {
     /// Tracks a file from which `users` were read at startup.
     pub(crate) fn loaded(path: PathBuf, users: Users) -> Self {
-        let fixed = is_special(&path);
-        Self {
-            path,
-            users,
-            applied: None,
-            invalid: false,
-            unconfirmed: false,
-            fixed,
-            bad_name: None,
-        }
+        Self { fixed: is_special(&path), path, users, ..Self::default() }
     }
 
     /// Reads a file that a reloaded rule has introduced. Errors are logged.
     pub(crate) fn added(path: PathBuf, bad_name: Option<String>) -> Self {
-        let users = Users::default();
-        let mut file = Self {
-            path,
-            users,
-            applied: None,
-            invalid: true,
-            unconfirmed: true,
-            fixed: false,
-            bad_name,
-        };
+        let mut file = Self { path, invalid: true, unconfirmed: true, bad_name, ..Self::default() };
         file.reload_if_changed();
         file
     }

@@ -1,22 +1,31 @@
 //! Warnings about a configuration that is valid, but unsafe or probably a mistake.
 
 use crate::log;
-use std::fmt;
 
 /// A warning that a process logs at startup and that `pico config` prints.
 ///
 /// New warnings use `Setting`. The other variants have log messages that are a stable interface.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Warning {
     /// A message that names the setting, the risk and the remedy.
+    #[error("{0}")]
     Setting(String),
     /// The TLS port with this name also accepts plain HTTP.
+    #[error("{0}.tls.accept-plain: the port also accepts plain HTTP")]
     AcceptsPlain(&'static str),
     /// A port requires tokens, but the gossip port is open to anyone.
+    #[error(
+        "cluster.insecure: anyone who can reach the gossip port can bypass token authentication; \
+         set cluster.keys on all nodes"
+    )]
     TokensWithoutKeys,
     /// The certificate of this service is not verified.
+    #[error(
+        "tls.insecure-skip-verify: the certificate of {0} is not verified; use tls.root-cas instead"
+    )]
     VerificationDisabled(String),
     /// The proxy in this environment variable is ignored, for this reason.
+    #[error("{0}: {1}; the agent connects without a proxy")]
     ProxyUnusable(String, String),
 }
 
@@ -35,28 +44,5 @@ impl Warning {
     /// Writes the warning to standard error, for a command that has no log.
     pub(crate) fn print(&self) {
         log::write_stderr(&format!("warning: {self}"));
-    }
-}
-
-impl fmt::Display for Warning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Setting(what) => f.write_str(what),
-            Self::AcceptsPlain(port) => {
-                write!(f, "{port}.tls.accept-plain: the port also accepts plain HTTP")
-            }
-            Self::TokensWithoutKeys => f.write_str(
-                "cluster.insecure: anyone who can reach the gossip port can bypass token \
-                 authentication; set cluster.keys on all nodes",
-            ),
-            Self::VerificationDisabled(service) => write!(
-                f,
-                "tls.insecure-skip-verify: the certificate of {service} is not verified; use \
-                 tls.root-cas instead"
-            ),
-            Self::ProxyUnusable(variable, why) => {
-                write!(f, "{variable}: {why}; the agent connects without a proxy")
-            }
-        }
     }
 }

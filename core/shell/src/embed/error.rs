@@ -7,13 +7,14 @@ use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::forward;
 use pico_core::note::{ProxyError, Why};
-use std::{fmt, io};
+use std::io;
 
 /// An error from a client or a server.
 ///
 /// Use [`kind`](Self::kind) to decide what to do. The message is meant for people, never contains a
 /// token, and can change between versions.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: String,
@@ -129,14 +130,6 @@ fn token_hint(kind: ErrorKind) -> &'static str {
         ""
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {

@@ -18,14 +18,17 @@ pub type TokenCallback = Box<dyn Fn() -> TokenFuture + Send + Sync>;
 pub type TokenFuture = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
 
 /// Where new tokens come from.
+#[derive(Default)]
 pub(super) enum Source {
     /// The token, if there is one, never changes.
+    #[default]
     Fixed,
     File(PathBuf),
     Callback(TokenCallback),
 }
 
 /// A client's current token, and the schedule of its renewal.
+#[derive(Default)]
 pub(super) struct Tokens {
     source: Source,
     current: Option<String>,
@@ -53,15 +56,7 @@ pub(super) enum Step {
 impl Tokens {
     pub(super) fn new(source: Source, current: Option<String>) -> Self {
         let due = matches!(source, Source::File(_)).then_some(Instant::ZERO + POLL_INTERVAL);
-        Self {
-            source,
-            current,
-            due,
-            running_until: None,
-            renewed: None,
-            pause: PAUSE_MIN,
-            is_retry: false,
-        }
+        Self { source, current, due, pause: PAUSE_MIN, ..Self::default() }
     }
 
     pub(super) fn current(&self) -> Option<&str> {
