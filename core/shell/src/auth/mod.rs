@@ -28,7 +28,7 @@ pub use crate::compat::verifier::Verifier;
 use crate::driver::mail::Post;
 use crate::log;
 use crate::parse::cluster_keys::parse_key_file;
-use crate::parse::text::decode;
+use crate::parse::text::read_reloadable;
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloaded, read};
 use crate::sys::thread::lock;
@@ -205,14 +205,10 @@ impl Files {
         known: &Mutex<Vec<Weak<Source>>>,
     ) -> Result<Policy, Vec<String>> {
         let (mut policy, mut wrong) = (Policy::default(), Vec::new());
-        let text = |file: &PathBuf| {
-            let text = read(file).and_then(|text| decode(&text));
-            text.map_err(|why| format!("{}: {why}", file.display()))
-        };
         let was_blank = last_poll.unwrap_or_default();
         let is_used = |file: &&PathBuf| !(was_blank.contains(file) && is_blank_file(file));
         if let Some(file) = self.keys.as_ref().filter(is_used) {
-            match text(file).and_then(|text| parse_key_file(file, &text)) {
+            match read_reloadable(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Ring = keys.into_iter().collect();
                     policy.own = Some((KeySet::own(&keys), token::audience(name)));
@@ -223,7 +219,7 @@ impl Files {
         if let Some(file) = self.rules.as_ref().filter(is_used) {
             let mut known = lock(known);
             policy.sources = known.iter().filter_map(Weak::upgrade).collect();
-            let rules = text(file).map_err(|why| vec![why]).and_then(|text| {
+            let rules = read_reloadable(file).map_err(|why| vec![why]).and_then(|text| {
                 rules::parse(file, &text, endpoints, last_poll.is_some(), &mut policy.sources)
             });
             match rules {

@@ -82,7 +82,7 @@ fn check(matches: &ArgMatches) -> Result<String, Refusal> {
 }
 
 /// Returns the command line of `kind` that names only the configuration file.
-fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
+pub(super) fn file_flag(kind: Kind, file: &str) -> Result<ArgMatches, Refusal> {
     let flags = Command::new(CHECK).args(kind.arguments());
     let given = flags.try_get_matches_from([CHECK, &format!("--config={file}")]);
     given.map_err(|error| Refusal(error.to_string()))

@@ -1,10 +1,10 @@
 //! The configuration of the node on this machine, for commands that the operator runs next to it.
 
 use super::option;
-use crate::config::{Profile, Refusal, SERVER_KEYS, Server, Setting};
+use crate::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sources};
 use crate::parse::address::format_host_port;
 use crate::parse::cluster_keys::read_key_file;
-use clap::{Arg, ArgMatches, Command, ValueHint};
+use clap::{Arg, ArgMatches, ValueHint};
 use pico_core::gossip::Key;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -39,13 +39,13 @@ impl LocalNode {
 
     /// Reads a file. Environment variables override it, as they do for `pico server`.
     fn read(path: &Path) -> Result<Self, Refusal> {
-        let (server, settings) = SERVER_KEYS.parse(SERVER_KEYS.sources(&file_flag(path)?))?;
+        let (server, settings) = SERVER_KEYS.parse(sources(path)?)?;
         Ok(Self { path: path.to_owned(), server, settings })
     }
 
     /// Validates the configuration and opens the files that it names, as `pico config check` does.
     pub(super) fn load(&self) -> Result<Server, Refusal> {
-        Ok(Server::load(SERVER_KEYS.sources(&file_flag(&self.path)?), true)?.0)
+        Ok(Server::load(sources(&self.path)?, true)?.0)
     }
 
     /// Returns the value of a key as the operator wrote it, or `None` if the key is not set.
@@ -129,11 +129,8 @@ impl LocalNode {
     }
 }
 
-/// Returns the command line of `pico server` that names only the configuration file.
-fn file_flag(path: &Path) -> Result<ArgMatches, Refusal> {
-    let flags = Command::new("server").args(SERVER_KEYS.arguments());
-    let matches = flags.try_get_matches_from(["", &format!("--config={}", path.display())]);
-    matches.map_err(|error| Refusal(error.to_string()))
+fn sources(path: &Path) -> Result<Sources, Refusal> {
+    Ok(SERVER_KEYS.sources(&super::config::file_flag(Kind::Server, &path.to_string_lossy())?))
 }
 
 /// Returns the address at which this machine reaches a socket that listens on `bound`.

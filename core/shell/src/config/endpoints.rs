@@ -8,8 +8,8 @@ use crate::log;
 use crate::parse::file_name;
 use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::parse::suggest::one_of;
-use crate::parse::text::decode;
-use crate::sys::reload::{Change, Reloaded, read};
+use crate::parse::text::read_reloadable;
+use crate::sys::reload::{Change, Reloaded};
 use crate::sys::thread::lock;
 use http::Method;
 use pico_core::auth::EndpointPattern;
@@ -57,7 +57,7 @@ impl EndpointsFile {
     pub(crate) fn open(file: PathBuf, requires_tokens: bool) -> Result<Arc<Self>, Vec<String>> {
         let path = file.clone();
         let make = move || {
-            let text = text_of(&file).map_err(|why| vec![why])?;
+            let text = read_reloadable(&file).map_err(|why| vec![why])?;
             parse(&file, &text, requires_tokens).map(Arc::new)
         };
         let parsed = Reloaded::open(vec![path.clone()], make)?;
@@ -336,11 +336,6 @@ fn each<T>(
         flaws.add(given.referenced.line(), why);
     }
     parse_each(key, given, flaws, read)
-}
-
-fn text_of(file: &Path) -> Result<String, String> {
-    let text = read(file).and_then(|text| decode(&text));
-    text.map_err(|why| format!("{}: {why}", file.display()))
 }
 
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,

@@ -1,6 +1,6 @@
 //! Reads text files in the encodings that editors commonly produce.
 
-use crate::sys::reload::{FILE_MAX, is_special, read_all};
+use crate::sys::reload::{self, FILE_MAX, is_special, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,6 +11,12 @@ use std::sync::Mutex;
 pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
     let bytes = File::open(file).and_then(|opened| read_all(opened, max_bytes));
     decode(&bytes.map_err(|error| error.to_string())?)
+}
+
+/// Reads a text file that is polled for changes. The error names the file.
+pub(crate) fn read_reloadable(file: &Path) -> Result<String, String> {
+    let text = reload::read(file).and_then(|bytes| decode(&bytes));
+    text.map_err(|why| format!("{}: {why}", file.display()))
 }
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can

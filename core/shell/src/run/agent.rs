@@ -161,8 +161,7 @@ impl Plan {
     ) -> io::Result<Vec<Watcher>> {
         let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
-            let watch = |token| token_file::watch(agent.token_file.clone(), token, post.clone());
-            let token = agent.settings.token.clone().map(watch).transpose()?.flatten();
+            let token = token_file::watch(agent, post.clone())?;
             return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
         };
         let workers = (post, self.wires.clone(), workers);

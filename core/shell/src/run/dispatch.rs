@@ -1,5 +1,6 @@
 //! Delivers the messages of state machines to the threads that perform slow work for them.
 
+use super::acme;
 use crate::auth::passwords::Hasher;
 use crate::driver::mail::Post;
 use crate::state::Storage;
@@ -16,7 +17,7 @@ use std::sync::mpsc::Sender;
 /// The recipients of a node's [`ToDriver`] messages. A node sends nothing to those that it lacks.
 pub(super) struct Recipients {
     pub(super) storage: Option<Storage>,
-    pub(super) acme: Option<super::acme::Inbox>,
+    pub(super) acme: Option<Sender<acme::Event>>,
     pub(super) webhook: Option<Sender<Delivery>>,
     pub(super) passthrough: Arc<Passthrough>,
 }
@@ -31,7 +32,10 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
         let Message::Driver(message) = message else { return message.misaddressed() };
         match (message, &to) {
             (ToDriver::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
-            (ToDriver::Acme(message), Recipients { acme: Some(to), .. }) => to.send(message),
+            (ToDriver::Acme(message), Recipients { acme: Some(to), .. }) => {
+                // Sending fails only after the client has stopped.
+                _ = to.send(acme::Event::Node(message));
+            }
             (ToDriver::Webhook(delivery), Recipients { webhook: Some(to), .. }) => {
                 // Sending fails only if all of the webhook's threads have panicked.
                 _ = to.send(*delivery);

@@ -1,22 +1,20 @@
 //! Reloads the agent's token file and warns before the token expires.
 
 use super::watch::Watcher;
-use crate::config::read_token;
+use crate::config::{Agent, read_token};
 use crate::driver::mail::Post;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
 use pico_core::internal::agent::{Message, Token};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-/// Sends each new token in `file` to the workers, and logs a warning if the current token is about
-/// to expire.
-pub(super) fn watch(
-    file: Option<PathBuf>,
-    mut current: String,
-    post: Post<Message>,
-) -> io::Result<Option<Watcher>> {
+/// Sends each new token in the agent's token file to the workers, and logs a warning if the current
+/// token is about to expire.
+pub(super) fn watch(agent: &Agent, post: Post<Message>) -> io::Result<Option<Watcher>> {
+    let Some(mut current) = agent.settings.token.clone() else { return Ok(None) };
+    let file = agent.token_file.clone();
     let mut end = Expiry::of(&current);
     end.warn_if_due(file.as_deref());
     if file.is_none() && end.0.is_none() {

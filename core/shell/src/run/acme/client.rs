@@ -23,7 +23,7 @@ use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
 /// An input to the event loop.
-pub(super) enum Event {
+pub(crate) enum Event {
     Node(ToAcme),
     /// A request or a command has finished.
     Finished(Input),

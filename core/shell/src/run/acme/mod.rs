@@ -13,10 +13,10 @@ use crate::sys::clock::Clock;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
-use client::{Client, Event};
+use client::Client;
+pub(super) use client::Event;
 use dns::DnsServer;
 use pico_core::Seed;
-use pico_core::internal::certificates::ToAcme;
 use pico_core::internal::server::{Message, Node};
 use std::io;
 use std::net::{TcpListener, UdpSocket};
@@ -33,9 +33,6 @@ pub(super) struct Plan {
     receiver: Mutex<Receiver<Event>>,
     dns: Option<(TcpListener, UdpSocket)>,
 }
-
-/// The queue of the control plane's messages to the client.
-pub(super) struct Inbox(Sender<Event>);
 
 /// A running ACME client. Dropping it stops the client.
 pub(super) struct Running {
@@ -57,8 +54,8 @@ impl Plan {
         Ok(Some(Self { events, receiver: Mutex::new(receiver), dns: dns.transpose()? }))
     }
 
-    pub(super) fn inbox(&self) -> Inbox {
-        Inbox(self.events.clone())
+    pub(super) fn inbox(&self) -> Sender<Event> {
+        self.events.clone()
     }
 
     pub(super) fn log_port(&self) -> io::Result<()> {
@@ -84,13 +81,6 @@ impl Plan {
         let client = Client::new::<P>(server, (clock, seed), outputs, node);
         let thread = spawn("pico-acme", move || client.run(&receiver))?;
         Ok(Running { events, thread: Some(thread) })
-    }
-}
-
-impl Inbox {
-    pub(super) fn send(&self, message: ToAcme) {
-        // Sending fails only after the client has stopped.
-        _ = self.0.send(Event::Node(message));
     }
 }
 

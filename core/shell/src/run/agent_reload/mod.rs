@@ -152,9 +152,7 @@ impl Reloader {
 impl TokenSource {
     fn watch(agent: &Agent, post: &Post<Message>) -> io::Result<Self> {
         let (token, file) = (agent.settings.token.clone(), agent.token_file.clone());
-        let watch = |token| token_file::watch(file.clone(), token, post.clone());
-        let watcher = token.clone().map(watch).transpose()?.flatten();
-        Ok(Self { token, file, _watcher: watcher })
+        Ok(Self { token, file, _watcher: token_file::watch(agent, post.clone())? })
     }
 
     /// Returns whether `agent` has another source. A token file's watcher follows its contents.
