@@ -22,7 +22,7 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Message>) -> Fetch {
         let Location::Url(remote) = source.at.clone() else { return };
         let (unfetched, source, post) = (source, Arc::clone(source), post.clone());
         let fetch = move || {
-            if let Err(why) = keys::<P>(&remote).and_then(|text| source.take(text)) {
+            if let Err(why) = keys(Client::new::<P>(), &remote).and_then(|text| source.take(text)) {
                 log::keys_unavailable(&remote.url, &why);
                 log::flush();
             }
@@ -40,14 +40,15 @@ pub(crate) fn fetcher<P: Platform>(post: Post<Message>) -> Fetch {
 /// Fetches a source's keys synchronously. Does nothing for a file source.
 pub(super) fn fetch_now<P: Platform>(source: &Source) -> Result<(), String> {
     match &source.at {
-        Location::Url(remote) => keys::<P>(remote).and_then(|text| source.take(text)),
+        Location::Url(remote) => {
+            keys(Client::new::<P>(), remote).and_then(|text| source.take(text))
+        }
         Location::File(_) => Ok(()),
     }
 }
 
 /// Downloads the JWKS, using OIDC discovery first if configured.
-fn keys<P: Platform>(remote: &Remote) -> Result<Vec<u8>, String> {
-    let mut client = Client::new::<P>();
+fn keys(mut client: Client, remote: &Remote) -> Result<Vec<u8>, String> {
     client.tls = remote.tls.clone();
     if !remote.discover {
         return get(&mut client, &remote.url, remote);

@@ -191,7 +191,7 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
     }
     let answer = Session::open::<P>(matches)?.post(&path)?;
     let Ended { revocation, tunnels, extent } =
-        serde_json::from_str(&answer).map_err(io::Error::other)?;
+        serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(why) = target.ineffective(extent.as_ref()) {
         let error = format!("the revocation was recorded, but is not in effect: {why}");
         return Err(io::Error::other(error).into());
@@ -221,7 +221,8 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
 
 fn remove<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {
     let answer = Session::open::<P>(matches)?.delete(&target.path())?;
-    let Removed { removed, extent } = serde_json::from_str(&answer).map_err(io::Error::other)?;
+    let Removed { removed, extent } =
+        serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(revocation) = removed.first() {
         log::write_stdout(&format!("Removed the revocation of {}.\n", describe(revocation)))?;
     }
@@ -268,7 +269,7 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
             error
         }
     })?;
-    let found: Endpoint = serde_json::from_str(&found).map_err(io::Error::other)?;
+    let found: Endpoint = serde_json::from_slice(found.as_bytes()).map_err(io::Error::other)?;
     session.post(&format!("/disconnect?endpoint={endpoint}"))?;
     let places = found.places.iter().map(|place| format!("{} on {}", place.upstreams, place.node));
     let places = places.collect::<Vec<_>>().join(", ");

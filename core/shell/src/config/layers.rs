@@ -286,7 +286,7 @@ impl<S> Keys<S> {
                 layers.blank.push((name, location(at)));
             }
         }
-        wrong.sort_by_key(|(at, _)| *at);
+        sort_by_position(&mut wrong);
         for (at, why) in wrong {
             errors.add(format!("{}: {why}", location(at)));
         }
@@ -333,6 +333,11 @@ impl<S> Keys<S> {
         }
         all
     }
+}
+
+/// Sorts errors. Inside `Keys`, the sort would be compiled for each type of settings.
+fn sort_by_position(errors: &mut [(yaml::Position, String)]) {
+    errors.sort_by_key(|(at, _)| *at);
 }
 
 /// Returns an error if a file entry is a duplicate, or a list for a key that takes a single value.

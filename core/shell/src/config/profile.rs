@@ -139,7 +139,7 @@ impl Profiles {
             check_name(&name).is_ok().then_some(name)
         });
         let mut names: Vec<_> = names.collect();
-        names.sort();
+        names.sort_unstable();
         names
     }
 
@@ -151,7 +151,8 @@ impl Profiles {
             let fix = format!("log in again, or remove it with pico logout {name}");
             format!("{} is not a valid profile; {fix}", file.display())
         };
-        let value: serde_json::Value = serde_json::from_str(&text).map_err(|_| damaged())?;
+        let value: serde_json::Value =
+            serde_json::from_slice(text.as_bytes()).map_err(|_| damaged())?;
         if value["version"].as_u64().ok_or_else(damaged)? > VERSION {
             return Err(format!("{} is from a newer version of Pico; upgrade", file.display()));
         }

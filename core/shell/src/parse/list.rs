@@ -1,10 +1,10 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
 use super::suggest::unknown;
+use super::yaml::Node;
 use super::{yaml, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
-use serde_json::Value;
 use serde_saphyr::{DuplicateKeyPolicy, Error, Location, Spanned};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -34,7 +34,7 @@ pub(crate) fn list<T: DeserializeOwned>(
             Err(error) => error,
         };
         let line = error.location().map_or(1, |at| at.line());
-        if read::<BTreeMap<String, Value>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
+        if read::<BTreeMap<String, Spanned<Node>>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
             let why =
                 format!("expected a list of rules, each starting with a dash, such as: - {first}");
             flaws.add(line, why);

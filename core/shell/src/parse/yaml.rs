@@ -356,7 +356,7 @@ pub(crate) const LISTENERS: &str = "listeners";
 const FIXED_PORTS: &str = "proxy.tcp";
 
 /// A YAML value.
-enum Node {
+pub(super) enum Node {
     Null,
     /// A number or boolean. The source text is used, not the value that YAML would convert it to.
     Plain,

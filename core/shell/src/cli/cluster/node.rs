@@ -116,7 +116,7 @@ impl Node {
     /// Processes a line of the node's log, recording any listening address. Returns the text to
     /// show to the user, if any.
     pub(super) fn handle_log_line(&mut self, text: &str) -> Option<String> {
-        let Ok(line) = serde_json::from_str::<Line>(text) else {
+        let Ok(line) = serde_json::from_slice::<Line>(text.as_bytes()) else {
             // Pass through output that is not JSON, such as a fatal error message.
             return Some(text.to_owned());
         };

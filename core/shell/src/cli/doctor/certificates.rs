@@ -8,7 +8,7 @@ use pico_core::internal::certificates::{Page, Row};
 /// Returns the node's certificates, or none if the admin port does not list them.
 pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
     let text = admin.get("/status/certificates?limit=1000").unwrap_or_default();
-    let page: Page = serde_json::from_str(&text).unwrap_or_default();
+    let page: Page = serde_json::from_slice(text.as_bytes()).unwrap_or_default();
     page.certificates.into_iter().map(|entry| entry.row).collect()
 }
 

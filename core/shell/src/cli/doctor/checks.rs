@@ -22,13 +22,12 @@ use pico_core::internal::certificates::Row;
 use pico_core::internal::passthrough;
 use pico_core::note::TlsError;
 use std::collections::BTreeSet;
-use std::marker::PhantomData;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 use std::{io, thread};
 
 /// The state that the checks share.
-pub(super) struct Checks<P> {
+pub(super) struct Checks {
     subject: Subject,
     resolver: Resolver,
     admin: Option<Session>,
@@ -40,11 +39,12 @@ pub(super) struct Checks<P> {
     /// Each delegated challenge zone, with the addresses of its servers if they are known.
     zones: Vec<(String, Vec<IpAddr>)>,
     custom: Domains,
-    platform: PhantomData<P>,
+    new_client: fn() -> Client,
+    open_tunnel: fn(&Subject, &str, Option<IpAddr>) -> Result<TestTunnel, Problem>,
 }
 
-impl<P: Platform> Checks<P> {
-    pub(super) fn new(subject: Subject, resolver: Resolver) -> Result<Self, Failure> {
+impl Checks {
+    pub(super) fn new<P: Platform>(subject: Subject, resolver: Resolver) -> Result<Self, Failure> {
         let profile = &subject.profile;
         let endpoint = endpoint_name::temporary(profile.token.as_deref())?;
         let mut origins = vec![Origin::parse(&profile.url)?];
@@ -60,7 +60,6 @@ impl<P: Platform> Checks<P> {
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
         client.tls.root_cas.clone_from(&profile.root_cas);
-        let zones = Vec::new();
         Ok(Self {
             subject,
             resolver,
@@ -68,9 +67,10 @@ impl<P: Platform> Checks<P> {
             client,
             endpoint,
             origins,
-            zones,
+            zones: Vec::new(),
             custom: Domains::default(),
-            platform: PhantomData,
+            new_client: Client::new::<P>,
+            open_tunnel: TestTunnel::open::<P>,
         })
     }
 
@@ -323,7 +323,7 @@ impl<P: Platform> Checks<P> {
             let fix = "allow outbound HTTPS, and check acme.directory and acme.root-cas";
             Problem::new(format!("cannot get the time from the CA at {url}: {why}"), fix)
         };
-        let mut client = Client::new::<P>();
+        let mut client = (self.new_client)();
         client.redirects_max = 0;
         client.tls.root_cas = get("acme.root-cas").map(Into::into);
         if !self.resolver.is_system() {
@@ -357,7 +357,7 @@ impl<P: Platform> Checks<P> {
         }
         let server = &self.origins[0];
         let address = server.addresses.first().filter(|_| !self.resolver.is_system());
-        let tunnel = TestTunnel::open::<P>(&self.subject, &endpoint, address.copied())?;
+        let tunnel = (self.open_tunnel)(&self.subject, &endpoint, address.copied())?;
         let profile = &self.subject.profile;
         let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
         let mut headers = Vec::new();

@@ -58,7 +58,7 @@ pub(super) fn blame_join(
 
 fn members(admin: &mut Session) -> io::Result<Vec<Node>> {
     let text = admin.get("/status/nodes?limit=1000")?;
-    Ok(serde_json::from_str::<Nodes>(&text).map_err(io::Error::other)?.nodes)
+    Ok(serde_json::from_slice::<Nodes>(text.as_bytes()).map_err(io::Error::other)?.nodes)
 }
 
 /// Returns whether no other node is alive, although `seeds` name one.

@@ -36,7 +36,7 @@ struct Problem {
     fix: String,
 }
 
-type Check<P> = fn(&mut Checks<P>) -> Result<Outcome, Problem>;
+type Check = fn(&mut Checks) -> Result<Outcome, Problem>;
 
 impl Problem {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -60,8 +60,8 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let subject = Subject::select(matches)?;
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
-    let mut checks = Checks::<P>::new(subject, resolver)?;
-    let all: [(&str, Check<P>); 8] = [
+    let mut checks = Checks::new::<P>(subject, resolver)?;
+    let all: [(&str, Check); 8] = [
         ("Config", Checks::config),
         ("DNS", Checks::dns),
         ("Ports", Checks::ports),

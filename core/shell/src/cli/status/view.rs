@@ -246,7 +246,7 @@ pub(super) fn read<T: DeserializeOwned>(text: &str) -> io::Result<T> {
             "invalid response: {error}; check that --url points to an admin port"
         ))
     };
-    serde_json::from_str(text).map_err(strange)
+    serde_json::from_slice(text.as_bytes()).map_err(strange)
 }
 
 /// Formats labeled counts as in `2 up, 1 dialing`, omitting zeros.
