@@ -1,9 +1,10 @@
 //! `pico config`: validates a configuration, prints its effective values, or prints the reference.
 
-use super::{flag, one_of, option};
+use super::{flag, option};
 use crate::cli::table::Table;
 use crate::config::{Kind, Refusal, Setting, reference};
 use crate::log;
+use crate::parse::suggest::alternatives;
 use crate::run::Failure;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, ValueHint};
@@ -96,8 +97,8 @@ fn show(matches: &ArgMatches) -> Result<String, Refusal> {
         let kind = Kind::of(file);
         (kind.settings(&file_flag(kind, file)?, false)?, matches)
     } else {
-        let names: Vec<_> = Kind::ALL.iter().map(|kind| kind.name().to_owned()).collect();
-        return Err(Refusal(format!("expected {}; see pico config show --help", one_of(&names))));
+        let names = alternatives(Kind::ALL.iter().map(|kind| kind.name()));
+        return Err(Refusal(format!("expected {names}; see pico config show --help")));
     };
     if matches.get_flag(JSON) {
         let all = settings.iter().map(|Setting { key, value, from }| {

@@ -36,6 +36,7 @@ use crate::driver::process;
 use crate::log::{self, Logs};
 use crate::parse::address::place;
 use crate::parse::file_name::{self, looks_secret};
+use crate::parse::suggest::alternatives;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::builder::styling::Styles;
@@ -204,7 +205,8 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
         }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
-            return Refusal(format!("unknown flag {argument}; did you mean {}?", one_of(&meant)));
+            let meant = alternatives(meant);
+            return Refusal(format!("unknown flag {argument}; did you mean {meant}?"));
         }
     }
     let text = error.to_string();
@@ -272,13 +274,6 @@ fn typed_command<'a>(flag: &str, pico: &'a Command) -> &'a Command {
     words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
-fn one_of(names: &[String]) -> String {
-    match names {
-        [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
-        all => all.concat(),
-    }
-}
-
 /// Returns the error message for a missing command or subcommand.
 fn missing_command(error: &clap::Error) -> String {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand)
@@ -286,8 +281,8 @@ fn missing_command(error: &clap::Error) -> String {
         && let Some((_, below)) = command.split_once(' ')
         && let Some(ContextValue::Strings(known)) = error.get(ContextKind::ValidSubcommand)
     {
-        let known: Vec<_> = known.iter().filter(|name| *name != "help").cloned().collect();
-        return format!("expected {}; see pico {below} --help", one_of(&known));
+        let known = known.iter().filter(|name| *name != "help");
+        return format!("expected {}; see pico {below} --help", alternatives(known));
     }
     "expected a command; see pico --help".into()
 }

@@ -1,29 +1,19 @@
 //! Token authentication keys, shared by the proxy, upstream and admin ports.
 
 use super::ConfigErrors;
+use super::tls::PerPort;
 use crate::auth::{AuthPort, Files};
-use pico_core::host::Port;
 use std::sync::Arc;
 
 /// The authentication key and rules files of each port.
-#[derive(Clone, Default, Debug)]
-pub(super) struct Auth {
-    pub(super) proxy: Files,
-    pub(super) upstream: Files,
-    pub(super) admin: Files,
-}
+pub(super) type Auth = PerPort<Files>;
 
 impl Auth {
     /// Loads the authentication files and returns the ports that require tokens. Files that cannot
     /// be loaded are reported as configuration errors.
     pub(super) fn open(&self, errors: &mut ConfigErrors) -> Vec<Arc<AuthPort>> {
-        let ports = [
-            ("proxy", Port::Proxy, &self.proxy),
-            ("upstream", Port::Upstream, &self.upstream),
-            ("admin", Port::Admin, &self.admin),
-        ];
         let mut opened = Vec::new();
-        for (name, port, files) in ports {
+        for (name, port, files) in self.ports() {
             let port = AuthPort::open(name, port, files);
             opened.extend(errors.take_all(&format!("{name}.auth."), port).flatten());
         }

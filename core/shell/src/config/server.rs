@@ -323,7 +323,6 @@ impl Default for Server {
 /// other than connections. Each worker also reserves this many for connections that it accepts
 /// beyond its connection limit.
 const RESERVED_FDS: u64 = 64;
-pub(super) const WORKERS_MAX: usize = 1024;
 /// Maximum number of workers by default. Each new connection wakes every idle worker.
 const WORKERS_DEFAULT_MAX: usize = 16;
 /// The largest allowed value of `proxy.limit.head`.

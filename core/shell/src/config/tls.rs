@@ -2,29 +2,35 @@
 
 use super::key::{Key, Keys};
 use super::{Acme, ConfigErrors, tls};
+use crate::parse::suggest::keyword;
 use crate::sys::clock::Clock;
 use crate::transport::tls::{ClientAuth, ClientTls, Files, TlsPort};
 use pico_core::host::Port;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The TLS files of each port.
+/// The settings of each port that can have TLS and tokens.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Tls {
-    pub(super) proxy: Files,
-    pub(super) upstream: Files,
-    pub(super) admin: Files,
+pub(super) struct PerPort<T> {
+    pub(super) proxy: T,
+    pub(super) upstream: T,
+    pub(super) admin: T,
 }
 
-impl Tls {
-    fn ports(&self) -> [(&'static str, Port, &Files); 3] {
+/// The TLS files of each port.
+pub(super) type Tls = PerPort<Files>;
+
+impl<T> PerPort<T> {
+    pub(super) fn ports(&self) -> [(&'static str, Port, &T); 3] {
         [
             ("proxy", Port::Proxy, &self.proxy),
             ("upstream", Port::Upstream, &self.upstream),
             ("admin", Port::Admin, &self.admin),
         ]
     }
+}
 
+impl Tls {
     /// Reports every expired certificate as an error, even if the TLS files have other errors.
     pub(super) fn refuse_expired(&self, errors: &mut ConfigErrors) {
         let now = Clock::unix_now();
@@ -180,10 +186,6 @@ pub(super) fn name(name: &mut Option<String>, text: &str) -> Result<(), String> 
 }
 
 pub(super) fn auth(auth: &mut Option<ClientAuth>, text: &str) -> Result<(), String> {
-    *auth = match text.to_ascii_lowercase().as_str() {
-        "optional" => Some(ClientAuth::Optional),
-        "required" => Some(ClientAuth::Required),
-        _ => return Err(format!("expected optional or required, not {text:?}")),
-    };
-    Ok(())
+    let known = [("optional", ClientAuth::Optional), ("required", ClientAuth::Required)];
+    keyword(text, &known).map(|found| *auth = Some(found))
 }

@@ -119,6 +119,11 @@ pub(crate) fn count(text: &str, max: usize) -> Result<usize, String> {
     number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
 }
 
+/// Parses a number of worker threads.
+pub(super) fn workers(text: &str) -> Result<u16, String> {
+    count(text, WORKERS_MAX).map(|number| u16::try_from(number).unwrap_or(1))
+}
+
 /// Parses a percentage into thousandths, so `20%` yields 200 and `0.5%` yields 5. The result must
 /// be at least `least` and at most 10,000 (1000%).
 pub(super) fn permille(text: &str, least: u32) -> Result<u32, String> {
@@ -169,6 +174,22 @@ pub(super) fn reachable(text: &str) -> Result<SocketAddr, String> {
     found.ok_or_else(|| {
         format!("expected a reachable IP address and port like 10.0.0.1:8004, not {text:?}")
     })
+}
+
+type Parse<T> = fn(&str) -> Result<T, String>;
+
+/// Parses a value that an empty text unsets.
+pub(super) fn optional<T>(text: &str, parse: Parse<T>) -> Result<Option<T>, String> {
+    (!text.is_empty()).then(|| parse(text)).transpose()
+}
+
+/// Adds items to a list, which an empty text clears.
+pub(super) fn append<T>(list: &mut Vec<T>, text: &str, parse: Parse<Vec<T>>) -> Result<(), String> {
+    match optional(text, parse)? {
+        Some(items) => list.extend(items),
+        None => list.clear(),
+    }
+    Ok(())
 }
 
 /// Splits a comma-separated list, allowing a trailing comma.
@@ -253,6 +274,8 @@ pub(super) fn name(text: &str) -> Result<String, String> {
 
 /// The duration that represents "never": 100 years, which is far from overflowing any clock.
 pub(super) const FOREVER: Duration = Duration::from_hours(24 * 365 * 100);
+const WORKERS_MAX: usize = 1024;
+
 /// Maximum length of a node or cluster name in bytes (`spec/gossip.md`).
 const NAME_MAX: usize = 64;
 const GIB_64: usize = 64 << 30;

@@ -1,6 +1,6 @@
 //! Logging configuration: levels and format.
 
-use crate::parse::suggest::nearest;
+use crate::parse::suggest::{keyword, nearest};
 
 /// Logging configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -166,12 +166,7 @@ impl Part {
 impl Format {
     /// Parses `auto`, `text` or `json`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        match text.to_ascii_lowercase().as_str() {
-            "auto" => Ok(Self::Auto),
-            "text" => Ok(Self::Text),
-            "json" => Ok(Self::Json),
-            _ => Err(format!("expected auto, text or json, not {text:?}")),
-        }
+        keyword(text, &[("auto", Self::Auto), ("text", Self::Text), ("json", Self::Json)])
     }
 }
 

@@ -24,6 +24,21 @@ pub(crate) fn one_of<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, Stri
     })
 }
 
+/// Parses one of a few keywords, ignoring case. The error lists them all.
+pub(crate) fn keyword<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, String> {
+    let found = known.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
+    let names = || alternatives(known.iter().map(|(name, _)| *name));
+    found.map(|(_, value)| *value).ok_or_else(|| format!("expected {}, not {text:?}", names()))
+}
+
+/// Formats names as `a, b or c`.
+pub(crate) fn alternatives(names: impl IntoIterator<Item = impl Into<String>>) -> String {
+    match names.into_iter().map(Into::into).collect::<Vec<String>>().as_slice() {
+        [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
+        all => all.concat(),
+    }
+}
+
 /// Returns the known name with the smallest Damerau-Levenshtein distance to `name`, if that
 /// distance is at most a third of the longer name's length.
 pub(crate) fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {

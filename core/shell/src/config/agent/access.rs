@@ -5,7 +5,7 @@ use crate::config::endpoints::{add_method, path, unrestricted};
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
-use crate::config::value::networks;
+use crate::config::value::{append, networks};
 use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
@@ -51,8 +51,7 @@ impl ServiceAccess {
             ("methods", _) => add_method(&mut self.methods, text)?,
             ("paths", "") => self.paths.clear(),
             ("paths", _) => self.paths.push(path(text)?),
-            ("networks", "") => self.networks.clear(),
-            ("networks", _) => self.networks.extend(networks(text)?),
+            ("networks", _) => append(&mut self.networks, text, networks)?,
             (_, _) => file(&mut self.users_file, text)?,
         }
         Ok(())

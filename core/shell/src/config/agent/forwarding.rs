@@ -1,6 +1,7 @@
 //! Settings for how a listener forwards requests to its service.
 
 use crate::config::value::duration;
+use crate::parse::suggest::keyword;
 use pico_core::internal::agent::{ForwardedHost, ListenerOptions};
 use std::time::Duration;
 
@@ -13,12 +14,8 @@ pub(super) struct Forwarding {
 
 impl Forwarding {
     pub(super) fn set_host(&mut self, text: &str) -> Result<(), String> {
-        self.host = match text.to_ascii_lowercase().as_str() {
-            "public" => ForwardedHost::Public,
-            "local" => ForwardedHost::Local,
-            _ => return Err(format!("expected public or local, not {text:?}")),
-        };
-        Ok(())
+        let known = [("public", ForwardedHost::Public), ("local", ForwardedHost::Local)];
+        keyword(text, &known).map(|found| self.host = found)
     }
 
     pub(super) fn set_retry_for(&mut self, text: &str) -> Result<(), String> {

@@ -2,11 +2,11 @@
 
 use super::{AdminAddress, Agent, HttpVersion, health_check, host_header_of, inspector, tcp};
 use crate::config::key::{Key, Keys};
-use crate::config::server::WORKERS_MAX;
 use crate::config::tls::{self, client_tls, file};
-use crate::config::value::{address, count, duration, flag, positive, timeout};
+use crate::config::value::{address, count, duration, flag, optional, positive, timeout, workers};
 use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_tls;
+use crate::parse::suggest::keyword;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
 use pico_core::agent::{Server, TUNNELS_MAX};
@@ -284,7 +284,7 @@ const ADMIN: &[Key<Agent>] = &[Key {
     set: |a, text| {
         let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
         let name = named.map(|(host, _)| host.to_owned());
-        let address = (!text.is_empty()).then(|| address(text)).transpose()?;
+        let address = optional(text, address)?;
         a.admin = address.map(|address| AdminAddress { address, name });
         Ok(())
     },
@@ -324,12 +324,7 @@ const LOGGING: &[Key<Agent>] = &[
         default: "text",
         help: "Format of the access log",
         set: |a, text| {
-            a.access_log.json = match text.to_ascii_lowercase().as_str() {
-                "text" => false,
-                "json" => true,
-                _ => return Err(format!("expected text or json, not {text:?}")),
-            };
-            Ok(())
+            keyword(text, &[("text", false), ("json", true)]).map(|found| a.access_log.json = found)
         },
     },
     Key {
@@ -349,11 +344,7 @@ const WORKERS: &[Key<Agent>] = &[Key {
     default: "1",
     help: "Number of worker threads. Listeners are divided among the workers, so the agent \
            starts at most one worker per listener",
-    set: |a, text| {
-        let number = count(text, WORKERS_MAX)?;
-        a.workers = u16::try_from(number).unwrap_or(1);
-        Ok(())
-    },
+    set: |a, text| workers(text).map(|found| a.workers = found),
 }];
 
 /// The log components that an agent has.

@@ -6,6 +6,7 @@ use super::{Agent, HttpVersion, KEYS, endpoint_id};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::{place, service};
+use crate::parse::suggest::keyword;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::host::Wire;
@@ -149,12 +150,8 @@ pub(crate) fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refus
 
 /// Parses a `proxy-protocol` value.
 pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "off" => Ok(None),
-        "v1" => Ok(Some(ProxyProtocol::V1)),
-        "v2" => Ok(Some(ProxyProtocol::V2)),
-        _ => Err(format!("expected off, v1 or v2, not {text:?}")),
-    }
+    let (v1, v2) = (Some(ProxyProtocol::V1), Some(ProxyProtocol::V2));
+    keyword(text, &[("off", None), ("v1", v1), ("v2", v2)])
 }
 
 /// Parses the ID of a TCP endpoint.

@@ -4,7 +4,7 @@ use super::Server;
 use crate::config::ConfigErrors;
 use crate::config::key::Key;
 use crate::config::tls;
-use crate::config::value::{address, flag, host_name, items};
+use crate::config::value::{address, flag, host_name, items, optional};
 use crate::http_client::Url;
 use crate::parse::secret::read_secret_line;
 use crate::transport::tls::{ClientTls, ManagedCertificates};
@@ -382,11 +382,6 @@ impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")
     }
-}
-
-/// Parses a value, unless it is empty.
-fn optional<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
-    (!text.is_empty()).then(|| parse(text)).transpose()
 }
 
 /// Accepts one address that needs no escaping in a `mailto:` URL.

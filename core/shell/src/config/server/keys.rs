@@ -1,15 +1,16 @@
 //! The configuration keys of `pico server`.
 
-use super::{FIELDS_MAX, HEAD_MAX, Server, WORKERS_MAX, acme, fixed_ports, quotas};
+use super::{FIELDS_MAX, HEAD_MAX, Server, acme, fixed_ports, quotas};
 use crate::config::auth::port_auth;
 use crate::config::key::{Key, Keys};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
-    FOREVER, address, count, duration, flag, host_name, host_names, name, networks, or_off,
-    permille, positive, reachable, seed_nodes, size, timeout,
+    FOREVER, address, append, count, duration, flag, host_name, host_names, name, networks,
+    optional, or_off, permille, positive, reachable, seed_nodes, size, timeout, workers,
 };
 use crate::log::{Format, Levels, Part};
 use crate::parse::cluster_keys::keys;
+use crate::parse::suggest::keyword;
 use pico_core::Limits;
 use pico_core::routing::PublicUrl;
 use std::net::SocketAddr;
@@ -88,10 +89,7 @@ const PROXY: &[Key<Server>] = &[
         default: "",
         help: "Address of an additional plain HTTP port that redirects clients to HTTPS and \
                answers ACME HTTP challenges",
-        set: |s, text| {
-            s.redirect = if text.is_empty() { None } else { Some(address(text)?) };
-            Ok(())
-        },
+        set: |s, text| optional(text, address).map(|found| s.redirect = found),
     },
     Key {
         name: "proxy.redirect-port",
@@ -192,16 +190,9 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
         default: "abort",
         help: "What to do if a client half-closes its connection (sends FIN) and the response \
                makes no progress: abort the request after 1s, or keep waiting",
-        set: |s, text| match text.to_ascii_lowercase().as_str() {
-            "abort" => {
-                s.limits.half_close_timeout = Limits::default().half_close_timeout;
-                Ok(())
-            }
-            "keep" => {
-                s.limits.half_close_timeout = FOREVER;
-                Ok(())
-            }
-            _ => Err(format!("expected abort or keep, not {text:?}")),
+        set: |s, text| {
+            let known = [("abort", Limits::default().half_close_timeout), ("keep", FOREVER)];
+            keyword(text, &known).map(|found| s.limits.half_close_timeout = found)
         },
     },
 ];
@@ -247,13 +238,7 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         default: "",
         help: "Network (CIDR) of a proxy or load balancer whose X-Forwarded-* and PROXY protocol \
                headers are trusted",
-        set: |s, text| {
-            if text.is_empty() {
-                s.node.trusted_proxies.clear();
-                return Ok(());
-            }
-            networks(text).map(|found| s.node.trusted_proxies.extend(found))
-        },
+        set: |s, text| append(&mut s.node.trusted_proxies, text, networks),
     },
     Key {
         name: "proxy.proxy-protocol",
@@ -515,13 +500,7 @@ const CLUSTER: &[Key<Server>] = &[
         default: "",
         help: "Gossip address of a node to join. May also be a host name that resolves to \
                several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
-        set: |s, text| {
-            if text.is_empty() {
-                s.join.clear();
-                return Ok(());
-            }
-            seed_nodes(text).map(|found| s.join.extend(found))
-        },
+        set: |s, text| append(&mut s.join, text, seed_nodes),
     },
     Key {
         name: "cluster.join-timeout",
@@ -557,23 +536,14 @@ const CLUSTER: &[Key<Server>] = &[
         default: "",
         help: "Shared key from pico keygen that encrypts and authenticates traffic between \
                nodes. The first key encrypts, and all keys are accepted",
-        set: |s, text| {
-            if text.is_empty() {
-                s.keys.clear();
-                return Ok(());
-            }
-            keys(text).map(|found| s.keys.extend(found))
-        },
+        set: |s, text| append(&mut s.keys, text, keys),
     },
     Key {
         name: "cluster.keys-file",
         value: "FILE!",
         default: "",
         help: "File with cluster keys, one per line, used in addition to cluster.keys",
-        set: |s, text| {
-            s.keys_file = Some(text.into()).filter(|_| !text.is_empty());
-            Ok(())
-        },
+        set: |s, text| tls::file(&mut s.keys_file, text),
     },
     Key {
         name: "cluster.revocations-file",
@@ -626,11 +596,7 @@ const PROCESS: &[Key<Server>] = &[
         value: "NUMBER",
         default: "(one per core, up to 16)",
         help: "Number of worker threads that handle requests",
-        set: |s, text| {
-            let number = count(text, WORKERS_MAX)?;
-            s.workers = u16::try_from(number).unwrap_or(1);
-            Ok(())
-        },
+        set: |s, text| workers(text).map(|found| s.workers = found),
     },
 ];
 
