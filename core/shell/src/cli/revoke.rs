@@ -6,6 +6,7 @@ use crate::admin::json::{Endpoint, Revocation};
 use crate::admin::receipt::{Ended, Extent, Removed};
 use crate::auth::{self, Claims, token};
 use crate::config::{Refusal, long_duration};
+use crate::folder::target::encode;
 use crate::log;
 use crate::parse::secret::read_secret_line;
 use crate::run::Failure;
@@ -13,7 +14,6 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::revocations::{CLOCK_SKEW, contains_jwt};
 use std::fmt::Write as _;
 use std::io;
@@ -278,19 +278,12 @@ pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failur
     Ok(())
 }
 
-/// Percent-encodes the value of a query parameter.
-fn encode(value: &str) -> String {
-    utf8_percent_encode(value, RESERVED).to_string()
-}
-
 const NAME: &str = "name";
 const LASTS: &str = "lasts";
 const ISSUER: &str = "issuer";
 const REMOVE: &str = "remove";
 /// A lower bound of the default retention of a revocation, in seconds.
 const TEN_YEARS: u64 = 10 * 365 * 24 * 60 * 60;
-/// The characters to percent-encode: all except the unreserved ones (RFC 3986, section 2.3).
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 const HELP: &str = "\
 All nodes apply a revocation within a second or two and close the connections that used a revoked

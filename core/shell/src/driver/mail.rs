@@ -28,26 +28,18 @@ pub struct Post<L> {
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
     forward: Option<Arc<dyn Forward<L>>>,
-    events: Option<Arc<EventSink>>,
-    dispatch: Option<Arc<Dispatch<L>>>,
+    /// Receives the events of all state machines in a process.
+    events: Option<Arc<Callback<Event>>>,
+    /// Receives the messages for each [`Recipient`] that has no mailbox.
+    dispatch: Option<Arc<Callback<L>>>,
     in_process: Arc<RwLock<Vec<Arc<Dialer>>>>,
 }
 
-/// The callback that receives the messages for each [`Recipient`] that has no mailbox.
-struct Dispatch<L>(AssertUnwindSafe<Box<dyn Fn(L) + Send + Sync>>);
+struct Callback<L>(AssertUnwindSafe<Box<dyn Fn(L) + Send + Sync>>);
 
-impl<L> Debug for Dispatch<L> {
+impl<L> Debug for Callback<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Dispatch")
-    }
-}
-
-/// The callback that receives the events of all state machines in a process.
-struct EventSink(AssertUnwindSafe<Box<dyn Fn(Event) + Send + Sync>>);
-
-impl Debug for EventSink {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("EventSink")
+        f.write_str("Callback")
     }
 }
 
@@ -91,27 +83,20 @@ impl<L> Post<L> {
 
     /// Creates a handle that passes all messages to `forward`.
     pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
-        Self {
-            mailboxes: Arc::default(),
-            balancer: None,
-            forward: Some(Arc::new(forward)),
-            events: None,
-            dispatch: None,
-            in_process: Arc::default(),
-        }
+        Self { mailboxes: Arc::default(), forward: Some(Arc::new(forward)), ..Self::new(0) }
     }
 
     /// Makes every driver that uses the returned handle, or a clone of it, pass its host's
     /// [events](Event) to `sink`. The sink runs on the drivers' threads and must not block.
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { events: Some(Arc::new(EventSink(AssertUnwindSafe(Box::new(sink))))), ..self }
+        Self { events: Some(Arc::new(Callback(AssertUnwindSafe(Box::new(sink))))), ..self }
     }
 
     /// Makes the returned handle pass the messages for each [`Recipient`] other than the inspector
     /// to `dispatch`, which runs on the sender's thread and must not block.
     pub(crate) fn with_dispatch(self, dispatch: impl Fn(L) + Send + Sync + 'static) -> Self {
-        Self { dispatch: Some(Arc::new(Dispatch(AssertUnwindSafe(Box::new(dispatch))))), ..self }
+        Self { dispatch: Some(Arc::new(Callback(AssertUnwindSafe(Box::new(dispatch))))), ..self }
     }
 
     /// Lets every driver that uses the returned handle dial these in-process services.
@@ -192,9 +177,7 @@ impl<L> Post<L> {
     pub fn cut(&self) {
         self.forward.iter().for_each(|forward| forward.cut());
         for mailbox in self.mailboxes.iter() {
-            let mut state = lock(&mailbox.state);
-            state.aborted = true;
-            drop(state);
+            lock(&mailbox.state).aborted = true;
             mailbox.waker.wake_by_ref();
         }
     }
@@ -299,7 +282,7 @@ pub(crate) fn mailbox_index(of: Address) -> usize {
     }
 }
 
-/// The index of the messages that go to the [`Dispatch`] callback. It is below the workers'
+/// The index of the messages that go to the `dispatch` callback. It is below the workers'
 /// indexes, so that the workers receive the messages of a turn first.
 const DISPATCH: usize = 3;
 const FIRST_WORKER: usize = 4;

@@ -44,7 +44,8 @@ pub(super) fn is_visible(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('.') && !name.contains(is_special)
 }
 
-/// Percent-encodes a file name as a path segment.
+/// Percent-encodes all but the unreserved characters (RFC 3986, section 2.3), for a path segment
+/// or a query value.
 pub fn encode(name: &str) -> String {
     const RESERVED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -24,8 +24,6 @@ pub struct Server {
     store: Store,
     /// The start time, by which clients can detect a restart.
     started_ms: u64,
-    /// When the waiting requests are checked next.
-    check_due: Option<Instant>,
 }
 
 /// The configuration of a [`Server`].
@@ -73,7 +71,6 @@ impl Server {
             options,
             store: Store::new(options.store_bytes, options.body_bytes),
             started_ms: (options.unix_ms)(),
-            check_due: None,
         }
     }
 
@@ -210,8 +207,7 @@ impl Server {
 
     fn check_within(&mut self, delay: Duration) {
         let due = self.io.clock.now() + delay;
-        if self.check_due.is_none_or(|earlier| due < earlier) {
-            self.check_due = Some(due);
+        if self.io.timers.get(()).is_none_or(|earlier| due < earlier) {
             self.io.timers.set((), due);
         }
     }
@@ -282,7 +278,6 @@ impl App for Server {
     }
 
     fn fire(&mut self, (): ()) {
-        self.check_due = None;
         for conn in self.io.conns.ids().collect::<Vec<_>>() {
             let Some(client) = self.io.conns.get(conn) else { continue };
             if let Some(reply) = self.reply_if_due(client) {

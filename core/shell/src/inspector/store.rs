@@ -8,7 +8,7 @@ use pico_core::internal::capture::{Batch, Progress, Start, Update};
 use std::collections::BTreeMap;
 
 /// The captured requests of all workers.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Store {
     entries: BTreeMap<u64, Box<Entry>>,
     /// The IDs of the calls in flight, by worker and call number.
@@ -39,18 +39,8 @@ pub(super) struct Entry {
 }
 
 impl Store {
-    pub(super) const fn new(bytes_max: usize, body_bytes: usize) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            open: BTreeMap::new(),
-            last_id: 0,
-            bytes: 0,
-            bytes_max,
-            body_bytes,
-            version: 0,
-            deleted: 0,
-            missed: 0,
-        }
+    pub(super) fn new(bytes_max: usize, body_bytes: usize) -> Self {
+        Self { bytes_max, body_bytes, ..Self::default() }
     }
 
     /// Adds a worker's batch. `unix_ms` converts an instant to wall-clock time.

@@ -10,6 +10,20 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use tracing::{error, field, info, warn};
 
+/// Logs an event with the name and the target of a port. `tracing` requires constant targets, so
+/// each port needs its own macro call.
+macro_rules! for_port {
+    ($level:ident, $port:expr, $($rest:tt)+) => {
+        match $port {
+            Port::Proxy => $level!(target: PROCESS, port = "proxy", $($rest)+),
+            Port::Upstream => $level!(target: UPSTREAM, port = "upstream", $($rest)+),
+            Port::Admin => $level!(target: PROCESS, port = "admin", $($rest)+),
+            Port::Gossip => $level!(target: CLUSTER, port = "gossip", $($rest)+),
+            Port::Redirect => $level!(target: PROCESS, port = "redirect", $($rest)+),
+        }
+    };
+}
+
 /// Logs an event. Fields are formatted only if the event's level is enabled.
 pub(crate) fn event(note: &Note) {
     match note {
@@ -182,19 +196,7 @@ fn denied(note: &Note) {
 /// Logs a refused peer under the log target that corresponds to the port.
 fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
     let (code, reason) = (reason.told().code, describe_refusal(port, reason));
-    // `tracing` requires constant targets, so each port needs its own macro call.
-    macro_rules! refused {
-        ($target:ident, $port:literal) => {
-            warn!(target: $target, port = $port, %peer, code, reason, suppressed, "refused")
-        };
-    }
-    match port {
-        Port::Proxy => refused!(PROCESS, "proxy"),
-        Port::Upstream => refused!(UPSTREAM, "upstream"),
-        Port::Admin => refused!(PROCESS, "admin"),
-        Port::Gossip => refused!(CLUSTER, "gossip"),
-        Port::Redirect => refused!(PROCESS, "redirect"),
-    }
+    for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
 
 /// Describes why a tunnel closed. The text of these two reasons would suggest a missing token.
@@ -216,18 +218,7 @@ fn describe_refusal(port: Port, reason: Reason) -> String {
 
 /// Logs a TLS failure. The level is `info` because scanners cause such failures on any public port.
 pub(super) fn tls_failed(port: Port, peer: SocketAddr, why: &dyn Display, suppressed: Option<u64>) {
-    macro_rules! failed {
-        ($target:ident, $port:literal) => {
-            info!(target: $target, port = $port, %peer, %why, suppressed, "TLS failed")
-        };
-    }
-    match port {
-        Port::Proxy => failed!(PROCESS, "proxy"),
-        Port::Upstream => failed!(UPSTREAM, "upstream"),
-        Port::Admin => failed!(PROCESS, "admin"),
-        Port::Gossip => failed!(CLUSTER, "gossip"),
-        Port::Redirect => failed!(PROCESS, "redirect"),
-    }
+    for_port!(info, port, %peer, %why, suppressed, "TLS failed");
 }
 
 fn request_event(request: &Request) {

@@ -344,9 +344,7 @@ impl Random for SeededRng {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         for chunk in bytes.chunks_mut(8) {
             let word = self.0.long().to_le_bytes();
-            for (to, from) in chunk.iter_mut().zip(word) {
-                *to = from;
-            }
+            chunk.copy_from_slice(&word[..chunk.len()]);
         }
         Ok(())
     }

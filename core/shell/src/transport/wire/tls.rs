@@ -15,7 +15,9 @@ use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic,
 };
-use rustls::{CertificateError, ClientConfig, Error, ServerConfig, SupportedCipherSuite};
+use rustls::{
+    CertificateError, ClientConfig, CommonState, Error, ServerConfig, SupportedCipherSuite,
+};
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
@@ -219,7 +221,7 @@ impl Tls {
                 self.server_name = client_hello::parse(&self.inbox.bytes);
             }
             let step = self.step(output, &mut bytes);
-            if self.stage == Stage::Handshake && !self.is_handshaking() {
+            if self.stage == Stage::Handshake && !self.common().is_handshaking() {
                 (self.stage, self.server_name) = (Stage::Open, Parsed::NoName);
                 self.records_left = self.records_max() / 2;
                 let certificate = self.certificate();
@@ -235,7 +237,7 @@ impl Tls {
                     // keys have reached their record limit: rustls would send `close_notify` and
                     // make the truncated stream look complete.
                     let mut send_alert = !self.finished && error != Error::EncryptError;
-                    while send_alert && self.wants_write() {
+                    while send_alert && self.common().wants_write() {
                         send_alert = self.step(Output::Nothing, &mut BytesMut::new()).is_ok();
                     }
                     let is_client = matches!(self.side, Side::Client(_));
@@ -272,21 +274,18 @@ impl Tls {
         self.fail(TlsError::Clear);
     }
 
-    fn is_handshaking(&self) -> bool {
+    /// Returns the state that a client and a server have in common.
+    fn common(&self) -> &CommonState {
         match &self.side {
-            Side::Server(server) => server.is_handshaking(),
-            Side::Client(client) => client.is_handshaking(),
+            Side::Server(server) => server,
+            Side::Client(client) => client,
         }
     }
 
     /// Returns the number of records that the session keys can safely encrypt. TLS 1.3 has no
     /// limit, because it updates its keys in time.
     fn records_max(&self) -> u64 {
-        let suite = match &self.side {
-            Side::Server(server) => server.negotiated_cipher_suite(),
-            Side::Client(client) => client.negotiated_cipher_suite(),
-        };
-        match suite {
+        match self.common().negotiated_cipher_suite() {
             Some(SupportedCipherSuite::Tls12(suite)) => suite.common.confidentiality_limit,
             Some(SupportedCipherSuite::Tls13(_)) | None => u64::MAX,
         }
@@ -296,14 +295,6 @@ impl Tls {
     fn certificate(&self) -> Option<Bytes> {
         let Side::Server(server) = &self.side else { return None };
         server.peer_certificates()?.first().map(|leaf| Bytes::copy_from_slice(leaf))
-    }
-
-    /// Returns whether rustls has pending output that is not in the outbox yet.
-    fn wants_write(&self) -> bool {
-        match &self.side {
-            Side::Server(server) => server.wants_write(),
-            Side::Client(client) => client.wants_write(),
-        }
     }
 
     /// Fails the session and stores the error, because rustls reports an error only once.
