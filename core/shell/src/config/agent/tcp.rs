@@ -9,7 +9,6 @@ use crate::parse::address::{place, service};
 use crate::parse::suggest::keyword;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
-use pico_core::host::Wire;
 use pico_core::internal::agent::{ListenerOptions, ProxyProtocol, TcpOptions};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
@@ -134,11 +133,8 @@ impl Agent {
         options.proxy_protocol = proxy_protocol;
         let Service { host, port } = listener.service.clone();
         self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
-        self.settings.listeners.push(listener);
-        self.settings.service_wires.push(Wire::Plain);
-        self.settings.service_protocols.push(HttpVersion::Tcp.to_protocol(Wire::Plain));
         self.settings.service_rules.push(rule);
-        Ok(())
+        self.serve(listener, None, HttpVersion::Tcp).map_err(|why| why.concat())
     }
 }
 
