@@ -91,12 +91,12 @@
             } else if !may_open {
   replace: |-
     let refusal = if !may_open && !self.peer_drains {
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 - name: drain-finishes-before-its-calls
   file: core/src/rpc/machine.rs
   find: self.our_drain == Drain::Acknowledged && self.remote.open == 0
   replace: self.our_drain == Drain::Acknowledged
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-is-not-rescheduled
   file: core/src/rpc/heartbeat.rs
   find: |-
@@ -112,7 +112,7 @@
   replace: |-
     if bytes.len() > 16 {
                 self.reset_heartbeat_timeout();
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-timeout-is-extended-forever
   file: core/src/rpc/machine.rs
   find: self.heartbeat.extended = true;
@@ -145,24 +145,24 @@
   replace: |-
     if !stream.has_queued_data() || self.room == 0 {
                 while self.room > 0
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 - name: answered-ping-stays-pending
   file: core/src/rpc/receive.rs
   find: let Some(sent) = self.heartbeat.ping_sent_at.take()
   replace: let Some(sent) = self.heartbeat.ping_sent_at
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 - name: window-growth-is-never-released
   file: core/src/rpc/machine.rs
   find: self.grown -= stream.window.size() - self.ours.window;
   replace: ""
-  killed-by: { tests: [rpc::life] }
+  killed-by: { tests: [rpc::lifecycle] }
 
 # HTTP/1
 - name: a-body-is-read-one-byte-short
   file: core/src/http1/body.rs
   find: Body::Length(length) => Self::Length(length),
   replace: Body::Length(length) => Self::Length(length.saturating_sub(1)),
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-chunk-line-may-be-one-byte-too-long
   file: core/src/http1/body.rs
   find: limits.chunk_line_bytes.saturating_sub(self.partial.len())
@@ -172,7 +172,7 @@
   file: core/src/http1/server/writing.rs
   find: unread || fails && (self.exchange.expects || !rules::is_challenge(head))
   replace: unread && fails
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: connection-close-is-ignored
   file: core/src/http1/framing.rs
   find: keeps && !closes
@@ -189,34 +189,34 @@
   replace: |-
     self.conn.reading = Reading::Head(HeadProgress::default());
             self.conn.input.clear();
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-connection-is-closed-without-lingering
   file: core/src/http1/server/ending.rs
   find: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
   replace: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) => {
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: lingering-close-has-no-timeout
   file: core/src/http1/server/ending.rs
   find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
   replace: let _ = last.min(now + limits.linger_timeout.max(pause));
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: body-timeout-is-not-restarted
   file: core/src/http1/server/ending.rs
   find: conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
   replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: idle-connection-never-times-out
   file: core/src/http1/server/reading.rs
   find: self.set_head_timer(self.conn.limits.idle_timeout);
   replace: ""
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: header-timeout-keeps-running-after-the-headers
   file: core/src/http1/server/reading.rs
   find: |-
     self.conn.credit = 0;
             self.conn.timers.clear(Timer::Head);
   replace: self.conn.credit = 0;
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: keep-alive-is-forwarded
   file: core/src/http1/rules.rs
   find: 10 => is(name, b"connection") || normalizes_to(name, b"keep-alive"),
@@ -235,17 +235,17 @@
   replace: |-
     if self.input.is_empty() && self.eof && self.lost > 0 {
                 self.reading = Reading::RawDone;
-  killed-by: { tests: [http1::server_end] }
+  killed-by: { tests: [http1::server_close] }
 - name: bytes-count-as-written-before-the-socket-accepts-them
   file: core/src/http1/connection.rs
   find: let left = self.unreported.min(self.outbox.len().saturating_add(held));
   replace: let left = self.unreported.min(held);
-  killed-by: { tests: [http1::server, http1::server_end] }
+  killed-by: { tests: [http1::server, http1::server_close] }
 - name: truncated-body-looks-complete
   file: core/src/http1/connection.rs
   find: if !decoder.ends_at_close() => return Err(BodyError::Short)
   replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Short)
-  killed-by: { tests: [http1::cut::a_truncated_body_never_looks_complete] }
+  killed-by: { tests: [http1::truncation::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
   file: core/src/http1/client/ending.rs
   find: self.exchange.sent && !self.reused
@@ -285,17 +285,17 @@
   file: core/src/call/mod.rs
   find: "&& !(owes && self.upload.awaits_sender())"
   replace: "&& !(owes && !self.upload.awaits_sender())"
-  killed-by: { tests: [http1::duties::requests::response_timeout_starts_only_after_the_request_body] }
+  killed-by: { tests: [http1::conformance::requests::response_timeout_starts_only_after_the_request_body] }
 - name: waiting-for-100-continue-suspends-the-response-timeout
   file: core/src/http1/server/mod.rs
   find: self.conn.wants_body() && !self.exchange.expects
   replace: self.conn.wants_body()
-  killed-by: { tests: [http1::duties::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
+  killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: request-without-a-call-shares-the-next-request-id
   file: core/src/server/client/mod.rs
   find: self.salt.wrapping_add(self.requests)
   replace: self.salt
-  killed-by: { tests: [http1::duties::requests::every_request_on_a_connection_gets_a_distinct_id] }
+  killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
   file: core/src/server/worker/count.rs
   find: connection::Action::Note(note) => self.note(*note),
@@ -322,12 +322,12 @@
     self.conn.outbox = Outbox::new();
                 self.conn.close_by_fin(Reason::ConnectionLost);
   replace: self.conn.close(Reason::ConnectionLost);
-  killed-by: { tests: [http1::server_end::fin_during] }
+  killed-by: { tests: [http1::server_close::fin_during] }
 - name: client-that-stops-uploading-after-a-response-is-disconnected
   file: core/src/http1/server/reading.rs
   find: if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
   replace: if self.conn.eof {
-  killed-by: { tests: [http1::server_end::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
+  killed-by: { tests: [http1::server_close::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
 - name: trailer-listed-in-connection-is-forwarded
   file: core/src/http1/rules.rs
   find: if !self.0.is_empty() {
@@ -352,7 +352,7 @@
   file: core/src/http1/server/writing.rs
   find: self.wall.filter(|_| !dated)
   replace: self.wall.filter(|_| dated || !dated)
-  killed-by: { tests: [server::fields::date_header_is_added, server::fields::node_responses_have_a_date] }
+  killed-by: { tests: [server::headers::date_header_is_added, server::headers::node_responses_have_a_date] }
 
 # WebSocket
 - name: a-mask-is-never-applied
@@ -393,17 +393,17 @@
   file: core/src/routing/choose.rs
   find: Some(if is_less_loaded(other, first, loads) { *other } else { *first })
   replace: Some(if is_less_loaded(other, first, &Loads::new()) { *other } else { *first })
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: a-node-that-was-not-reached-is-not-tried-again
   file: core/src/routing/choose.rs
   find: upstream.place.is_remote() && self.failure == Failure::Unreached
   replace: upstream.place.is_remote() && self.failure == Failure::Stale
-  killed-by: { tests: [server::links_dialled] }
+  killed-by: { tests: [server::link_dialing] }
 - name: started-request-is-retried-on-the-same-node
   file: core/src/call/retry.rs
   find: "} else if self.is_lost() && !started {"
   replace: "} else if self.is_lost() {"
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: finished-call-still-counts-as-load
   file: core/src/routing/choose.rs
   find: "*calls = calls.saturating_sub(1);"
@@ -413,7 +413,7 @@
   file: core/src/routing/routes.rs
   find: Change::Remove(..) => others.collect(),
   replace: Change::Remove(..) => held.into(),
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: the-last-label-names-the-endpoint
   file: core/src/routing/endpoint.rs
   find: name.iter().position(|b| *b == b'.')
@@ -507,7 +507,7 @@
   file: core/src/server/worker/drain.rs
   find: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
   replace: self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin, Port::Gossip]);
-  killed-by: { tests: [server::consult] }
+  killed-by: { tests: [server::gossip_sync] }
 - name: drain-ignores-the-accept-backlog
   file: core/src/server/worker/drain.rs
   find: self.remainders.is_empty() && !self.listening;
@@ -604,7 +604,7 @@
   file: core/src/call/mod.rs
   find: needed || !full
   replace: "!full && (needed || !full)"
-  killed-by: { tests: [simulator::found] }
+  killed-by: { tests: [simulator::regressions] }
 - name: interim-response-is-treated-as-final
   file: core/src/agent/calls/callers.rs
   find: call.response < Response::Begun {
@@ -633,7 +633,7 @@
     self.clear(key);
             Some(key)
   replace: Some(key)
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: a-timer-fires-late
   file: core/src/timers.rs
   find: |-
@@ -646,17 +646,17 @@
                 return None;
             }
             self.clear(key);
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: earlier-deadline-of-a-child-is-ignored
   file: core/src/timers.rs
   find: is_none_or(|old| at < *old)
   replace: is_none()
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: outbox-keeps-a-sent-segment
   file: core/src/outbox.rs
   find: if left < front.len() {
   replace: if left <= front.len() {
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 - name: a-clock-may-step-back
   file: core/src/time.rs
   find: self.0 = self.0.max(now);
@@ -673,22 +673,22 @@
   file: core/src/server/tunnel/outbound.rs
   find: if node::read_boot(&head.fields) != Some(self.boot) {
   replace: if node::read_boot(&head.fields).is_none() {
-  killed-by: { tests: [server::link_handshake, server::links_lost] }
+  killed-by: { tests: [server::link_handshake, server::link_failures] }
 - name: calls-wait-forever-for-a-link
   file: core/src/server/tunnel/outbound.rs
   find: if self.due.is_some_and(|due| due <= now) {
   replace: if self.due.is_some_and(|due| due > now) {
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: the-end-of-a-request-that-waits-for-a-link-is-lost
   file: core/src/server/tunnel/streams.rs
   find: waiting.tail = Some(word);
   replace: drop(word);
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
   file: core/src/server/worker/links.rs
   find: self.send_to_node(ToNode::LinkLost(boot));
   replace: ""
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: a-full-link-gets-no-extra-link
   file: core/src/server/worker/links.rs
   find: is_some_and(|link| !link.is_full())
@@ -708,17 +708,17 @@
   file: core/src/server/worker/links.rs
   find: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
   replace: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now > avoided.until);
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
   file: core/src/server/worker/links.rs
   find: avoided.span.saturating_mul(2)
   replace: avoided.span
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: open-link-does-not-end-avoidance
   file: core/src/server/worker/links.rs
   find: (avoided.until, avoided.up) = (now, Some(now));
   replace: avoided.up = Some(now);
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
   file: core/src/call/mod.rs
   find: credit.on_forwarded(length(&word));
@@ -738,7 +738,7 @@
   file: core/src/server/tunnel/inbound.rs
   find: (Step::Finish, Stage::Open(_)) => self.stage.rpc(now, rpc::Input::Drain),
   replace: (Step::Finish, Stage::Open(_)) => {}
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 
 # Gossip
 - name: refutation-does-not-raise-the-incarnation
@@ -752,7 +752,7 @@
   file: core/src/gossip/states.rs
   find: self.append(reply, &Message::Member(self.me.clone()));
   replace: drop(reply.room());
-  killed-by: { tests: [gossip::said, simulator::found] }
+  killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: snapshot-omits-later-operations
   file: core/src/gossip/snapshots.rs
   find: if !progressed || fetching.fetch.next() == Ok(Step::Done) {
@@ -762,7 +762,7 @@
   file: core/src/gossip/states.rs
   find: return self.accuse(member.boot, member.incarnation, member.boot);
   replace: return self.accuse(member.boot, member.incarnation, from.boot);
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
   find: |-
@@ -771,12 +771,12 @@
   replace: |-
     if self.lifecycle.is_over() && self.cluster.is_none() {
                 return None;
-  killed-by: { tests: [simulator::found] }
+  killed-by: { tests: [simulator::regressions] }
 - name: suspicion-of-a-dead-member-is-not-corrected
   file: core/src/gossip/states.rs
   find: if !state.is_live() && stored >= incarnation {
   replace: if !state.is_live() && stored > incarnation {
-  killed-by: { tests: [gossip::said, simulator::found] }
+  killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: death-reported-by-one-node-is-accepted
   file: core/src/gossip/states.rs
   find: |-
@@ -785,17 +785,17 @@
   replace: |-
     State::Dead if self.members.is_live(claim.boot) => {
                     self.put(claim.boot, claim.incarnation, claim.state);
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: reported-death-revives-a-member
   file: core/src/gossip/states.rs
   find: State::Dead if self.members.is_live(claim.boot) => {
   replace: State::Dead if self.members.is_live(claim.boot) || true => {
-  killed-by: { tests: [gossip::said, laws::exhaustive_gossip] }
+  killed-by: { tests: [gossip::messages, laws::exhaustive_gossip] }
 - name: a-refutation-does-not-end-a-suspicion
   file: core/src/gossip/members.rs
   find: if state != State::Suspect {
   replace: if state == State::Suspect {
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: state-with-an-older-incarnation-is-accepted
   file: core/src/gossip/members.rs
   find: if (incarnation, state) <= (member.incarnation, before) {
@@ -835,7 +835,7 @@
   replace: |-
     let _ = changes;
             }
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: indirect-probes-are-not-sent
   file: core/src/gossip/probe.rs
   find: |-
@@ -849,14 +849,14 @@
   file: core/src/gossip/machine.rs
   find: late.filter(|late| *late >= STALL_THRESHOLD)
   replace: late.filter(|late| *late >= STALL_THRESHOLD * 10_000)
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: dead-members-are-never-contacted-again
   file: core/src/gossip/join.rs
   find: |-
     self.ping(boot, addr, PingPurpose::Contact);
                 self.ping_over_tcp(boot, addr);
   replace: let _ = (addr, boot);
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: duplicate-node-id-is-not-reported
   file: core/src/gossip/join.rs
   find: return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
@@ -871,7 +871,7 @@
   file: core/src/gossip/join.rs
   find: self.me.state = State::Leaving;
   replace: ""
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: nodes-never-compare-state-hashes
   file: core/src/gossip/compare.rs
   find: self.send_messages(boot, addr, &[Message::Root(hash)]);
@@ -891,12 +891,12 @@
   file: core/src/gossip/dispatch.rs
   find: if envelope.cluster != self.settings.cluster =>
   replace: if envelope.cluster.is_empty() =>
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: leave-claimed-by-another-member-is-accepted
   file: core/src/gossip/states.rs
   find: State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
   replace: State::Alive | State::Leaving | State::Left if claim.by == claim.boot || claim.state == State::Left => {
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: single-local-change-is-never-logged
   file: core/src/gossip/replicas.rs
   find: if self.own.pending() > 0 {
@@ -911,17 +911,17 @@
   file: core/src/gossip/replicas.rs
   find: self.replicas.behind.insert(boot);
   replace: ""
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: failed-fetch-is-not-marked-as-exhausted
   file: core/src/gossip/replicas.rs
   find: self.replicas.exhausted.insert(boot);
   replace: ""
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: log-position-is-accepted-from-any-node
   file: core/src/gossip/compare.rs
   find: if head.boot == from.boot && head.head <= mine {
   replace: if head.head <= mine {
-  killed-by: { tests: [gossip::said] }
+  killed-by: { tests: [gossip::messages] }
 - name: implausible-generation-is-accepted
   file: core/src/gossip/dispatch.rs
   find: Message::Member(member) if member.generation > self.max_generation() => {
@@ -949,27 +949,27 @@
   file: core/src/server/tunnel/outbound.rs
   find: self.due = Some(since + trips.max(self.settings.limits.link_timeout));
   replace: self.due = Some(since + self.settings.limits.link_timeout.min(trips.max(self.settings.limits.link_timeout)));
-  killed-by: { tests: [server::link_handshake, server::links_dialled] }
+  killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
   file: core/src/call/mod.rs
   find: "first.unwrap_or(Reset { reason: route_error, started: false })"
   replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
-  killed-by: { tests: [server::links, server::links_lost] }
+  killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
   file: core/src/server/worker/links.rs
   find: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Leaving,
   replace: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Alive,
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
   file: core/src/server/worker/links.rs
   find: self.with_link(conn, |link| link.close(now, Reason::Closed));
   replace: let _ = (conn, now);
-  killed-by: { tests: [server::links, server::links_lost] }
+  killed-by: { tests: [server::links, server::link_failures] }
 - name: failure-during-avoidance-counts-again
   file: core/src/server/worker/links.rs
   find: Some(avoided) if now < avoided.until => return false,
   replace: Some(avoided) if now > avoided.until => return false,
-  killed-by: { tests: [server::links_lost] }
+  killed-by: { tests: [server::link_failures] }
 - name: response-for-a-canceled-snapshot-is-accepted
   file: core/src/gossip/snapshots.rs
   find: fetching.ask != Some(ask)
@@ -988,7 +988,7 @@
   file: core/src/rpc/machine.rs
   find: if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
   replace: if matches!(self.our_drain, Drain::Asked | Drain::Acknowledged) && self.remote.open == 0 {
-  killed-by: { tests: [rpc::life, rpc::tables, rpc::drain] }
+  killed-by: { tests: [rpc::lifecycle, rpc::tables, rpc::drain] }
 - name: credit-is-lost-while-data-is-queued
   file: core/src/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {
@@ -1023,7 +1023,7 @@
   file: core/src/routing/choose.rs
   find: self.avoided.push_back((now + AVOIDED_FOR, place));
   replace: let _ = now;
-  killed-by: { tests: [laws::vocabulary] }
+  killed-by: { tests: [laws::data_structures] }
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder

@@ -2,5 +2,5 @@
 
 mod datagrams;
 mod kit;
-mod same_machine;
+mod runtime_equivalence;
 mod streams;

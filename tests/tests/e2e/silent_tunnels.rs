@@ -1,7 +1,7 @@
 //! Tests an agent that reconnects to another node while its old tunnel is dead but still open.
 #![cfg(unix)]
 
-use crate::lost::answered;
+use crate::outages::answered;
 use pico_sim::e2e::{Agent, Client, Pair, Server, Service, until};
 
 pico_sim::once!(dead_tunnel_gets_no_requests_after_its_agent_reconnects_to_another_node);

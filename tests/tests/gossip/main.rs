@@ -2,10 +2,10 @@
 
 mod cluster;
 mod directory;
+mod encryption;
 mod hostile;
 mod join;
 mod kit;
-mod said;
-mod sealed;
+mod messages;
 mod snapshots;
 mod vectors;

@@ -4,6 +4,7 @@
 mod agent;
 mod bench;
 mod checker;
+mod data_structures;
 mod exhaustive_choices;
 mod exhaustive_gossip;
 mod exhaustive_reconnect;
@@ -18,5 +19,4 @@ mod model_rpc;
 mod node;
 mod read_buffers;
 mod tunnel;
-mod vocabulary;
 mod worker;

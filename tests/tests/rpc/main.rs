@@ -4,7 +4,7 @@ mod calls;
 mod drain;
 mod kit;
 mod laws;
-mod life;
+mod lifecycle;
 mod tables;
 mod tunnel;
 mod vectors;

@@ -2,11 +2,11 @@
 
 mod connect;
 mod dns;
-mod keys_used_up;
+mod key_exhaustion;
 mod kit;
+mod nested_tls;
 mod noise;
 mod preface;
 mod preface_vectors;
 mod tls;
-mod under_tls;
 mod vectors;

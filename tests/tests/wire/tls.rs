@@ -1,7 +1,7 @@
 //! Tests both ends of the TLS transport (`spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::keys_used_up::provider;
+use crate::key_exhaustion::provider;
 use crate::kit::{Authority, Pair};
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;

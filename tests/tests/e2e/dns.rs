@@ -2,7 +2,7 @@
 //! addresses. Each process under test gets a private `/etc/hosts` that the test controls.
 #![cfg(target_os = "linux")]
 
-use crate::lost::answered;
+use crate::outages::answered;
 use pico_shell::listen;
 use pico_sim::e2e::{
     Answer, Client, ConnectProxy, PATIENCE, Pair, Process, Runtime, Server, Service, dead_address,

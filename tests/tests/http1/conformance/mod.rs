@@ -8,7 +8,7 @@ mod aborts;
 #[path = "../../agent/kit.rs"]
 mod agent;
 mod expect;
-mod fields;
+mod headers;
 mod requests;
 mod responses;
 #[path = "../../server/kit/mod.rs"]
