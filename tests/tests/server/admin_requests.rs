@@ -50,7 +50,7 @@ fn bodies(rig: &mut Rig) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn every_kind_of_request_carries_its_caller() {
+fn control_plane_receives_the_caller_identity_with_every_request() {
     let mut rig = rig(&[Port::Admin]);
     let operator = Caller::Operator(rig.grant.clone().map(Arc::new));
     for request in [
@@ -72,7 +72,7 @@ fn every_kind_of_request_carries_its_caller() {
 }
 
 #[test]
-fn a_request_is_passed_on_when_its_body_is_complete() {
+fn request_reaches_the_control_plane_only_when_its_body_is_complete() {
     for (first, last) in [
         ("content-length: 5\r\n\r\nhel", "lo"),
         ("transfer-encoding: chunked\r\n\r\n3\r\nhel\r\n2\r\nlo\r\n", "0\r\n\r\n"),
@@ -96,7 +96,7 @@ fn a_connection_is_reused_after_a_body() {
 }
 
 #[test]
-fn only_an_authorized_caller_is_asked_to_continue() {
+fn only_an_authorized_caller_gets_100_continue() {
     let expect = "expect: 100-continue\r\ncontent-length: 2\r\n\r\n";
     let mut rig = rig(&[Port::Admin]);
     let grant = rig.grant.take();

@@ -36,7 +36,7 @@ fn short_chunked_upgrade_request_gets_a_content_length_and_keeps_its_upgrade() {
 }
 
 #[test]
-fn slow_large_or_trailered_chunked_request_is_forwarded_without_its_upgrade() {
+fn upgrade_is_dropped_if_the_chunked_body_is_slow_large_or_has_trailers() {
     let (length, words) = arrives(&["1\r\na\r\n"]);
     assert_eq!((length, &body(&words)[..]), (None, &b"a"[..]));
     let (length, words) = arrives(&["1\r\na\r\n0\r\nX-Sum: 1\r\n\r\n"]);

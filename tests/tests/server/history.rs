@@ -249,7 +249,7 @@ fn tenant(subject: &str, name: &str, instance: u8) -> Agent {
 }
 
 #[test]
-fn over_the_budget_long_histories_shrink_and_online_endpoints_are_kept() {
+fn exceeding_the_budget_trims_long_histories_and_keeps_online_endpoints() {
     let mut net = with_budget(1, 8_000);
     for instance in 1..80 {
         let tunnel = net.open(0, "long", agent("a", instance));

@@ -100,7 +100,7 @@ fn request_canceled_before_forwarding_is_logged_but_not_forwarded() {
 }
 
 #[test]
-fn header_names_get_their_conventional_capitals() {
+fn lowercase_header_names_are_forwarded_in_canonical_case() {
     let names = ["Content-Type", "X-My-2nd_name", "Sec-CH-UA", "SOAPAction", "X--Y"];
     let lower = names.map(str::to_lowercase);
     let list: Vec<_> = lower.iter().map(|name| (name.as_str(), "value")).collect();

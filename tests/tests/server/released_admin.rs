@@ -85,7 +85,7 @@ impl Released {
 }
 
 #[test]
-fn released_machines_serve_the_routes_that_letters_can_express() {
+fn compat_node_serves_only_the_released_admin_routes() {
     let mut node = Released::new(Settings { tokens: vec![Port::Admin], ..settings(0) });
     node.expect("GET /metrics", 200, "content-type: application/openmetrics-text");
     node.expect("GET /status/nodes?node=n0", 200, "\"complete\": true");
@@ -102,7 +102,7 @@ fn released_machines_serve_the_routes_that_letters_can_express() {
 }
 
 #[test]
-fn released_machines_keep_the_counters_of_a_silent_worker() {
+fn compat_node_keeps_the_counters_of_an_unresponsive_worker() {
     let mut node = Released::new(settings(0));
     node.accept(1, Port::Proxy);
     let open = "pico_connections{port=\"proxy\"} 1\n";
@@ -115,7 +115,7 @@ fn released_machines_keep_the_counters_of_a_silent_worker() {
 }
 
 #[test]
-fn released_machines_without_a_write_function_serve_only_probes() {
+fn compat_node_without_a_write_function_serves_only_health_probes() {
     let mut node = Released::new(Settings { tokens: vec![Port::Admin], ..Settings::default() });
     node.expect("GET /ready", 200, "ready");
     for request in ["GET /", "GET /metrics", "GET /status/cluster", "POST /revocations?token=a"] {

@@ -245,7 +245,7 @@ fn slow_upload_or_long_download_does_not_mark_a_service_as_slow() {
 }
 
 #[test]
-fn the_bytes_of_an_open_tcp_connection_are_counted_when_they_flow() {
+fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
     let mut site = Site::new(&["db/tcp"]);
     site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
     let stream = site.called();

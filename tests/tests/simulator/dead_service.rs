@@ -29,7 +29,7 @@ fn few_requests_fail_while_one_of_two_services_is_down() {
 }
 
 #[test]
-fn retry_for_holds_requests_while_the_only_service_restarts() {
+fn agent_holds_requests_while_the_only_service_restarts() {
     let unreachable = |retry_for| {
         let mut case =
             pico_sim::scenario::find("restarting-service".as_ref()).expect("the scenario exists");

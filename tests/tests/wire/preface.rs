@@ -284,7 +284,7 @@ fn pending_preface_shares_the_handshake_timeout_and_limit() {
 }
 
 #[test]
-fn or_plain_option_accepts_both_plain_http_and_tls() {
+fn port_with_optional_tls_accepts_both_plain_http_and_tls() {
     let session = || Tls::accept(Arc::clone(&CONFIGS.0)).unwrap().or_plain(true);
     let origin = Origin::Accepted(Port::Proxy, address(CLIENT));
     let accept = || Accepted::new(Channel::new(origin, Wire::Tls(Box::new(session()))));
