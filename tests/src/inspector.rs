@@ -64,8 +64,8 @@ impl Inspector {
     /// Returns the status and the JSON body of a response, if it has been sent.
     pub fn response(&mut self, conn: ConnId) -> Option<(u16, Value)> {
         let mut bytes = &*self.responses.remove(&conn)?;
-        let head = Head::read(&mut bytes).expect("a valid head").expect("a head");
-        let status = head.word(1).parse().expect("a status");
+        let head = Head::read(&mut bytes).expect("a valid head").expect("the head is complete");
+        let status = head.word(1).parse().expect("a valid status");
         Some((status, serde_json::from_slice(bytes).unwrap_or_default()))
     }
 
@@ -111,7 +111,7 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         fields.push(name.as_bytes(), value);
     }
     let status = if fields.get("upgrade").is_some() { 101 } else { 200 };
-    let head = ResponseHead::new(status.try_into().expect("a status"), b"", fields.clone());
+    let head = ResponseHead::new(status.try_into().expect("a valid status"), b"", fields.clone());
     let start = Start {
         at,
         endpoint: "a".parse().expect("a valid name"),

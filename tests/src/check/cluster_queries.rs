@@ -66,10 +66,10 @@ fn check_missing(
         let took = ended.since(query.began).as_secs();
         let is_new = row["age_seconds"].as_u64().is_none_or(|age| age <= took + 1);
         if has_data && (is_missing || !ran(name)) {
-            return Err(format!("has data of {name}, which cannot have responded"));
+            return Err(format!("has data from {name}, which cannot have responded"));
         }
         if !has_data && !is_missing && !is_new && row["state"] != "left" {
-            return Err(format!("lacks the data of {name}, but does not list it as missing"));
+            return Err(format!("has no data from {name}, but does not list it as missing"));
         }
     }
     Ok(())

@@ -46,7 +46,7 @@ impl InvariantChecker for Checker {
         else {
             return Ok(());
         };
-        let detail = format!("number {} was refused although it was within all quotas", visit.id);
+        let detail = format!("request or connection {} was refused within all quotas", visit.id);
         Err(self.violation(run, detail).at(visit.decided).seen(format_args!("{visit:?}")))
     }
 }

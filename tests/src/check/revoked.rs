@@ -59,14 +59,14 @@ fn check_receipt(run: &Run, change: &Confirmation<'_>) -> Result<(), String> {
         let sent = START_UNIX_SECS + change.query.began.since(Instant::ZERO).as_secs();
         let late = sent.saturating_sub(change.revocations[0].at.into());
         if late > run.clock_error().as_secs() {
-            return Err(format!("it misses the tokens of the last {late} s"));
+            return Err(format!("the revocation misses tokens issued in the last {late} s"));
         }
         sometimes!(RevokedLate if late > 0);
     }
     let Some(disk) = run.disk(change.node.member) else { return Ok(()) };
     let active = newest(disk.durable_records()).into_values().filter(|it| it.value.is_some());
     let stored: Vec<_> = active.filter_map(|it| Revocation::from_key(&it.key)).collect();
-    check_list(run, change, &stored).map_err(|why| format!("its disk {why}"))
+    check_list(run, change, &stored).map_err(|why| format!("the node's disk {why}"))
 }
 
 /// Checks the running node that must have the change.
@@ -80,7 +80,7 @@ fn check_node(
     let Some(node) = run.instances.current(change.node.member).filter(has_change) else {
         return Ok(());
     };
-    check_list(run, change, &run.revocations_at(node)).map_err(|why| format!("it {why}"))?;
+    check_list(run, change, &run.revocations_at(node)).map_err(|why| format!("the node {why}"))?;
     let mut nodes = run.instances.of(Role::Node);
     let all_restarted = nodes.all(|it| !it.is_alive() || it.started > change.at);
     if change.query.method == Method::DELETE {
@@ -96,7 +96,7 @@ fn check_node(
                 && node.machines.contains(worker)
         };
         if notes.iter().any(is_admitted) {
-            return Err("it has accepted a revoked token".into());
+            return Err("the node accepted a revoked token".into());
         }
     }
     Ok(())

@@ -70,7 +70,8 @@ fn compare_requests(sent: &[u8], played: &Played) -> Result<(), String> {
         let from = if again { next.saturating_sub(1) } else { next };
         let until = if again { next } else { asked.len() };
         let Some(at) = (from..until).find(|at| same(*at) == Some(Ok(()))) else {
-            let why = same(from).map_or("no request is left".into(), |same| format!("{same:?}"));
+            let why = same(from)
+                .map_or("all sent requests are matched".into(), |same| format!("{same:?}"));
             return Err(format!("the service got a request that was not sent: {why}"));
         };
         (next, last) = (at + 1, id);

@@ -25,7 +25,7 @@ pub(super) fn query(data: &[u8]) {
         let size = u16::try_from(query.len()).unwrap_or(u16::MAX).to_be_bytes();
         let stream = [&size, query].concat();
         let whole = over_tcp(&stream, stream.len());
-        assert_eq!(over_tcp(&stream, choices.between(1, 20)), whole, "splitting has no effect");
+        assert_eq!(over_tcp(&stream, choices.between(1, 20)), whole, "chunking changed the output");
         if query.len() <= 1_200 {
             assert_eq!(whole.get(2..), response.as_deref(), "UDP and TCP agree");
         }
@@ -34,8 +34,8 @@ pub(super) fn query(data: &[u8]) {
 }
 
 fn check(query: &[u8], response: &[u8]) {
-    assert_eq!(response[..2], query[..2], "the ID is repeated");
-    assert!(response[2] & 0x80 != 0 && response[3] & 0x80 == 0, "a response without recursion");
+    assert_eq!(response[..2], query[..2], "the response ID differs from the query ID");
+    assert!(response[2] & 0x80 != 0 && response[3] & 0x80 == 0, "QR must be set and RA clear");
     assert_eq!(over_udp(response), None, "two responders cannot form a loop");
     let is_authoritative = response[2] & 0x04 != 0;
     let zone = b"\x0f_acme-challenge\x01a\x04test\0";

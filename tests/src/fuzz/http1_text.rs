@@ -139,7 +139,8 @@ pub(crate) fn fields(choices: &mut Choices) -> Fields {
 }
 
 pub(crate) fn request(choices: &mut Choices) -> RequestHead {
-    let method = Method::from_bytes(choices.pick(&METHODS).as_bytes()).expect("a token");
+    let method =
+        Method::from_bytes(choices.pick(&METHODS).as_bytes()).expect("the method is valid");
     let target = *choices.pick(&TARGETS[..3]);
     RequestHead::new(method, target.as_bytes(), fields(choices))
 }

@@ -40,9 +40,9 @@ impl Frame {
         let stream = match self.on {
             On::Connection => 0,
             On::Old(which) => {
-                let opened = usize::try_from(*opened).expect("a small number");
+                let opened = usize::try_from(*opened).expect("the stream count is small");
                 u32::try_from(which.checked_rem(opened).unwrap_or(0) * 2 + 1)
-                    .expect("a small number")
+                    .expect("the stream count is small")
             }
             On::New => {
                 *opened += 1;
@@ -50,7 +50,8 @@ impl Frame {
             }
             On::Exactly(stream) => stream,
         };
-        let len = u32::try_from(self.payload.len()).expect("a short payload").to_be_bytes();
+        let len =
+            u32::try_from(self.payload.len()).expect("the length fits in a u32").to_be_bytes();
         let head = [&len[1..], &[self.kind, self.flags], &stream.to_be_bytes()].concat();
         [head, self.payload.clone()].concat()
     }
@@ -123,7 +124,7 @@ fn head(choices: &mut Choices, starts: &[&[u8]]) -> Vec<u8> {
             form => {
                 block.push(if form < 6 { 0x40 } else { 0x10 });
                 for text in [name, value] {
-                    block.push(u8::try_from(text.len()).expect("a short text"));
+                    block.push(u8::try_from(text.len()).expect("the length fits in a u8"));
                     block.extend_from_slice(text.as_bytes());
                 }
             }

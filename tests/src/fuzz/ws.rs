@@ -211,7 +211,7 @@ fn frame(choices: &mut Choices, masked: bool) -> Step {
             _ => Len::Shortest,
         },
         masked: masked != (wrong == 251),
-        key: choices.long().to_be_bytes()[4..].try_into().expect("four bytes"),
+        key: choices.long().to_be_bytes()[4..].try_into().expect("the slice has four bytes"),
         payload,
     }
 }

@@ -153,7 +153,7 @@ fn draw_number(choices: &mut Choices) -> u64 {
 }
 
 fn draw_addr(choices: &mut Choices) -> SocketAddr {
-    addr(u16::try_from(choices.below(6)).expect("a small number"))
+    addr(u16::try_from(choices.below(6)).expect("the index fits"))
 }
 
 fn draw_ops(choices: &mut Choices) -> Vec<Op> {
@@ -177,7 +177,7 @@ fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
     let generation =
         *choices.pick(&[GENERATION, 1, GENERATION + 1, GENERATION_MAX, BAD_GENERATION]);
     let notes =
-        (0..choices.below(3)).map(|key| (u8::try_from(key).expect("a small number"), "x".into()));
+        (0..choices.below(3)).map(|key| (u8::try_from(key).expect("the index fits"), "x".into()));
     Member {
         boot,
         generation,
@@ -264,7 +264,7 @@ impl Subject for Gossip {
 
     fn draw(choices: &mut Choices) -> Step {
         let which = choices.below(8);
-        let from = u16::try_from(which).expect("a small number");
+        let from = u16::try_from(which).expect("the index fits");
         match choices.below(32) {
             0..=13 => Step::Datagram(from, draw_packet(choices)),
             14..=17 => Step::Ack(which, draw_messages(choices)),

@@ -149,7 +149,10 @@ impl Subject for Records {
                 self.pulls.push(request);
             }
             Action::Store(batch) => {
-                assert!(!self.failed || matches!(batch, Batch::Replace(_)), "append after failure");
+                assert!(
+                    !self.failed || matches!(batch, Batch::Replace(_)),
+                    "records were appended after a failed write"
+                );
                 assert!(self.writing.replace(batch).is_none(), "two writes are in flight");
             }
             Action::Advertise { old, new } => assert_eq!(self.advertised.replace(new), old),

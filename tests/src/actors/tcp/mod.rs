@@ -236,7 +236,7 @@ impl TcpPeer {
         }
         if is_fin && (peer.resets || progress.received < peer.bytes) {
             let received = progress.received;
-            return Err(TcpOutcome::Wrong(format!("a FIN after {received} bytes of {peer:?}")));
+            return Err(TcpOutcome::Wrong(format!("early FIN at byte {received} of {peer:?}")));
         }
         progress.got_fin |= is_fin;
         if progress.framing.got_close && !(progress.got_fin && progress.framing.sent_eof) {

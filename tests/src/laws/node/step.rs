@@ -67,7 +67,7 @@ pub enum Reply {
 impl Step {
     pub(super) fn draw(choices: &mut Choices) -> Self {
         let which = choices.below(8);
-        let few = u16::try_from(which).expect("a small number");
+        let few = u16::try_from(which).expect("the index fits in a u16");
         match choices.below(40) {
             0..=9 => Self::Datagram(few, draw_packet(choices)),
             10..=13 => Self::Ack(which, draw_messages(choices)),
