@@ -172,7 +172,7 @@ fn requests(run: &Run, lanes: &Lanes) -> Vec<Value> {
             "class": "open",
             "method": plan.method,
             "endpoint": run.work.endpoints[plan.endpoint],
-            "the request never finished at the client": "its client never saw it end",
+            "how": "the request never finished at the client",
             "plan": describe::plan(&plan, &run.work.endpoints[plan.endpoint]),
             "arrivals": came,
         }));
