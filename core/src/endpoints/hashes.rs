@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_passwords_stay_plain() {
+    fn plain_passwords_are_not_mistaken_for_hashes() {
         for text in [
             "open sesame",
             "a:b",

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_counters_from_a_peer_cause_no_panic() {
+    fn extreme_counters_from_a_peer_do_not_panic() {
         for value in [1, u64::MAX] {
             let mut sparse = Sparse((0..=u8::MAX).map(|at| (at, value)).collect());
             sparse.add(&sparse.clone());

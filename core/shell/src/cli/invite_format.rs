@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_and_changed_letter_is_detected() {
+    fn truncated_or_corrupted_invite_is_rejected() {
         let line = Invite { root_cas: Vec::new(), ..full() }.encode().unwrap();
         for at in 0..line.len() {
             assert!(Invite::decode(&line[..at]).is_err(), "{at}");

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_file_in_a_directory_is_a_change() {
+    fn new_file_in_a_watched_directory_triggers_a_reload() {
         let dir = std::env::temp_dir().join(format!("pico-reloaded-dir-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let reloaded = Reloaded::open(vec![dir.clone()], || Ok(())).unwrap();

@@ -90,7 +90,7 @@ fn only_one_probe_is_in_flight_and_an_old_success_does_not_count() {
 }
 
 #[test]
-fn few_calls_to_a_rarely_used_endpoint_are_probes() {
+fn ejected_target_gets_few_probes_at_low_request_rates() {
     let mut rig = Rig::new(2);
     let failed = (0..200).filter(|_| rig.call(Duration::from_secs(40), first_fails) == 0).count();
     assert!(failed <= 25, "{failed}");

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn intermediate_cas_revoke_and_are_revoked() {
+    fn client_is_rejected_if_it_or_its_intermediate_ca_is_revoked() {
         let root = issue("root", 9, None);
         let (one, other) = (issue("ca", 1, Some(&root)), issue("ca", 2, Some(&root)));
         let (first, second) = (issue("client", 1, Some(&one)), issue("client", 1, Some(&other)));
