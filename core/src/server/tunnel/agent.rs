@@ -27,7 +27,7 @@ use crate::server::check::Decision;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
 use crate::server::status::{ShortcutKind, TunnelRow};
-use crate::time::{Instant, Monotonic};
+use crate::time::{Instant, Monotonic, earliest};
 use crate::tunnel::{self, stage::Stage};
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -344,7 +344,7 @@ impl Connection for AgentConnection {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
         let report = self.registration.as_ref().and_then(|one| one.reported.deadline());
-        [self.stage.deadline(), lease, report, self.streams.deadline()].into_iter().flatten().min()
+        earliest(&[self.stage.deadline(), lease, report, self.streams.deadline()])
     }
 
     fn outbox(&self) -> Option<&Outbox> {
