@@ -1,12 +1,12 @@
 //! Counts the CPU instructions that one request takes in a node's worker, the tunnel and the agent,
 //! and compares them with `baseline.txt`.
 //!
-//! `cargo bench -p pico-core --bench instructions` prints the comparison. Append `-- renew` to
-//! rewrite the baseline, or `-- growth` to measure a request under increasing load and draw
-//! `docs/growth.svg`.
+//! `cargo bench -p pico-core --bench instructions` prints the comparison, and fails if a count has
+//! risen by more than 2%. Append `-- renew` to rewrite the baseline, or `-- growth` to measure a
+//! request under increasing load and draw `docs/growth.svg`.
 //!
 //! Requires Valgrind, whose counts are deterministic for a given binary. Machine load does not
-//! affect them, but a different compiler or C library does.
+//! affect them, but a different compiler, build profile or C library does.
 
 mod growth;
 mod play;
@@ -24,7 +24,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 fn main() -> Result<()> {
     let args: Vec<String> = std::env::args().skip(1).filter(|arg| arg != "--bench").collect();
     match &args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => print(),
+        [] => compare(),
         ["renew"] => renew(),
         ["growth"] => growth::show(),
         ["play", kind, count] => {
@@ -38,7 +38,7 @@ fn main() -> Result<()> {
     }
 }
 
-fn print() -> Result<()> {
+fn compare() -> Result<()> {
     let baseline = fs::read_to_string(file())?;
     let was = |kind: &Scenario| {
         let line =
@@ -47,14 +47,19 @@ fn print() -> Result<()> {
             .ok_or(format!("no baseline for `{}`: run with `-- renew`", kind.name))
     };
     println!("{:<32} {:>9} {:>9} {:>6}", "instructions per request", "baseline", "now", "ratio");
+    let mut has_risen = false;
     for kind in &SCENARIOS {
         let (was, now) = (was(kind)?, measure(kind.name)?);
         let permille = now * 1_000 / was;
+        has_risen |= permille > RATIO_MAX_PERMILLE;
         let ratio = format!("{}.{:03}", permille / 1_000, permille % 1_000);
         println!("{:<32} {was:>9} {now:>9} {ratio:>6}", kind.name);
     }
     let by = baseline.lines().next().unwrap_or_default().trim_start_matches("# ");
     println!("baseline compiler: {by}; current compiler: {}", compiler()?);
+    if has_risen {
+        return Err("a count has risen: remove the cause, or explain it and run `-- renew`".into());
+    }
     Ok(())
 }
 
@@ -106,3 +111,5 @@ fn folder() -> &'static Path {
 }
 
 const REQUESTS: u64 = 1_000;
+/// The highest accepted ratio to the baseline. Unrelated changes affect inlining slightly.
+const RATIO_MAX_PERMILLE: u64 = 1_020;
