@@ -118,7 +118,8 @@ pub(super) trait Connection {
     /// Returns `true` if the connection is not established yet.
     fn is_dialing(&self) -> bool;
 
-    /// Returns `true` if the connection was closed with output still unsent.
+    /// Returns `true` if the connection was closed with output still unsent. The default suits
+    /// protocols whose peer detects truncation by itself.
     fn was_cut(&self) -> bool {
         false
     }
@@ -126,7 +127,7 @@ pub(super) trait Connection {
 
 /// Combines the agent's deadline for a connection with that of its state machine, which is the
 /// maximum instant if its timeout is disabled.
-pub(super) fn earliest(due: Option<Instant>, machine: Option<Instant>) -> Option<Instant> {
+pub(super) fn next_deadline(due: Option<Instant>, machine: Option<Instant>) -> Option<Instant> {
     machine.filter(|at| *at < Instant::from_nanos(u64::MAX)).into_iter().chain(due).min()
 }
 

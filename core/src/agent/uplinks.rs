@@ -1,7 +1,7 @@
 //! Connections to the server: dialing, the WebSocket handshake, and the resulting tunnel.
 
 use super::calls::CallId;
-use super::io::{Connection, Io, earliest};
+use super::io::{Connection, Io, next_deadline};
 use super::listeners::ListenerKey;
 use super::message::Token;
 use super::options::Options;
@@ -444,7 +444,7 @@ impl Connection for Uplink {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        earliest(self.due, self.stage.deadline())
+        next_deadline(self.due, self.stage.deadline())
     }
 
     fn outbox(&self) -> Option<&Outbox> {

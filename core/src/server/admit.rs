@@ -67,9 +67,14 @@ impl Admission {
         options: &Arc<Options>,
         snapshot: &Arc<Snapshot>,
     ) -> Self {
-        let (settings, options) = (Arc::clone(settings), Arc::clone(options));
-        let (full, snapshot) = (full.then_some(Reason::Overloaded), Arc::clone(snapshot));
-        Self { full, draining: false, limit_reached: false, snapshot, settings, options }
+        Self {
+            full: full.then_some(Reason::Overloaded),
+            draining: false,
+            limit_reached: false,
+            snapshot: Arc::clone(snapshot),
+            settings: Arc::clone(settings),
+            options: Arc::clone(options),
+        }
     }
 
     /// Marks the connection as exceeding the per-address connection quota.

@@ -78,11 +78,7 @@ pub(crate) enum Refusal {
     #[error("the token's claim {0} must be a string or a 64-bit integer")]
     Identifier(&'static str),
     /// An operator revoked the token or its subject.
-    #[error("{}", if *.0 == Revoked::Token {
-        "this token was revoked (jti)"
-    } else {
-        "the tokens of this subject were revoked (sub)"
-    })]
+    #[error("{}", describe_revocation(*.0))]
     Revoked(Revoked),
     /// A claim does not match a rule. Holds the rule's name and the claim's name.
     #[error("the token's claim {1:?} does not match rule {0:?}")]
@@ -131,6 +127,14 @@ impl Refusal {
 
 fn for_subject(subject: &str) -> String {
     if subject.is_empty() { String::new() } else { format!(" for {subject:?}") }
+}
+
+fn describe_revocation(of: Revoked) -> &'static str {
+    if of == Revoked::Token {
+        "this token was revoked (jti)"
+    } else {
+        "the tokens of this subject were revoked (sub)"
+    }
 }
 
 impl Policy {

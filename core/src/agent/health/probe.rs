@@ -1,6 +1,6 @@
 //! The connection of one health check.
 
-use crate::agent::io::{Connection, earliest};
+use crate::agent::io::{Connection, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::event::HealthFailure;
 use crate::head::RequestHead;
@@ -141,8 +141,8 @@ impl Connection for Probe {
     fn deadline(&self) -> Option<Instant> {
         match &self.stage {
             Stage::Dialing | Stage::Connected => None,
-            Stage::Http1(http) => earliest(None, http.deadline()),
-            Stage::Http2(http) => earliest(None, http.deadline()),
+            Stage::Http1(http) => next_deadline(None, http.deadline()),
+            Stage::Http2(http) => next_deadline(None, http.deadline()),
         }
     }
 

@@ -4,7 +4,7 @@ use super::persistence::Persistence;
 use super::pool::{Idle, Pool, keep_alive};
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{Call, CallId, Callers};
-use crate::agent::io::{Connection, Io, earliest};
+use crate::agent::io::{Connection, Io, next_deadline};
 use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::agent::names::NameId;
 use crate::call::Response;

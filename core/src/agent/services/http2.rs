@@ -11,7 +11,7 @@
 
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{CallId, Callers, Request};
-use crate::agent::io::{Connection, Io, earliest};
+use crate::agent::io::{Connection, Io, next_deadline};
 use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::host::{Action, Event, Fault};
 use crate::http1::{Cause, Defect};

@@ -17,7 +17,7 @@ macro_rules! impl_connection {
             }
 
             fn deadline(&self) -> Option<Instant> {
-                earliest(self.due, self.$field.as_ref().and_then(<$machine>::deadline))
+                next_deadline(self.due, self.$field.as_ref().and_then(<$machine>::deadline))
             }
 
             fn outbox(&self) -> Option<&crate::Outbox> {

@@ -2,7 +2,7 @@
 
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{CallId, Callers};
-use crate::agent::io::{Change, Connection, Io, earliest};
+use crate::agent::io::{Change, Connection, Io, next_deadline};
 use crate::agent::options::ProxyProtocol;
 use crate::host::{Action, Event, Fault};
 use crate::id::{ConnId, ConnMap};

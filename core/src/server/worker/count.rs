@@ -156,7 +156,7 @@ impl Worker {
         } else if let Note::Unregistered { reason, .. } = &note {
             self.tally.tunnels.closed.add(*reason, 1);
         }
-        if self.refusals.should_log(self.clock.now(), &mut note) {
+        if self.refusals.throttle(self.clock.now(), &mut note) {
             self.actions.push_back(Action::Note(note));
         }
     }

@@ -27,16 +27,11 @@ pub(super) struct Refusals {
 impl Refusals {
     /// Returns whether to log `note`. In a refusal that is logged, also sets the number of similar
     /// refusals that were suppressed before it.
-    pub(super) fn should_log(&mut self, now: Instant, note: &mut Note) -> bool {
-        // Exceeded quotas are logged separately, under the quota's name.
-        let mut of_port = |port, reason| {
-            let key = (reason != Reason::QuotaExceeded).then_some((port, reason))?;
-            self.ports.entry(key).or_default().tell(now, QUIET)
-        };
+    pub(super) fn throttle(&mut self, now: Instant, note: &mut Note) -> bool {
         let (skipped, suppressed) = if let Note::Refused { port, reason, suppressed, .. } = note {
-            (of_port(*port, *reason), suppressed)
+            (self.throttle_port(*port, *reason, now), suppressed)
         } else if let Note::AgentRefused { reason, suppressed, .. } = note {
-            (of_port(Port::Upstream, *reason), suppressed)
+            (self.throttle_port(Port::Upstream, *reason, now), suppressed)
         } else if let Note::Denied { rule, reason, suppressed, .. } = note {
             (self.rules.entry((rule.clone(), *reason)).or_default().tell(now, QUIET), suppressed)
         } else {
@@ -44,6 +39,14 @@ impl Refusals {
         };
         *suppressed = skipped.unwrap_or(0);
         skipped.is_some()
+    }
+
+    fn throttle_port(&mut self, port: Port, reason: Reason, now: Instant) -> Option<u64> {
+        // Exceeded quotas are logged separately, under the quota's name.
+        if reason == Reason::QuotaExceeded {
+            return None;
+        }
+        self.ports.entry((port, reason)).or_default().tell(now, QUIET)
     }
 
     /// Throttles logging of an exceeded quota, across all owners. Returns the suppressed count if
