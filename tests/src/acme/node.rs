@@ -44,7 +44,7 @@ impl AcmeDriver {
         let now = self.io.clock.now();
         match action {
             Action::ToNode(update) => {
-                self.io.actions.push_back(ToNode::Certificates(update).send())
+                self.io.actions.push_back(ToNode::Certificates(update).send());
             }
             Action::Request(id, request) => {
                 let mut socket = Raw::default();
@@ -53,7 +53,7 @@ impl AcmeDriver {
                 self.io.timers.set(Some(conn), now + REQUEST_TIMEOUT);
             }
             Action::Zones(zones) => {
-                self.responder.handle(now, host::Input::Letter(Arc::new(zones)))
+                self.responder.handle(now, host::Input::Letter(Arc::new(zones)));
             }
             Action::Install => {
                 let certificates = self.client.manager().certificates();
@@ -116,7 +116,9 @@ impl App for AcmeDriver {
     }
 
     fn fire(&mut self, key: Option<ConnId>) {
-        key.into_iter().for_each(|conn| self.conclude(conn, Err("timed out".into())));
+        if let Some(conn) = key {
+            self.conclude(conn, Err("timed out".into()));
+        }
     }
 
     fn settle(&mut self) {

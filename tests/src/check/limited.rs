@@ -2,7 +2,7 @@
 
 use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::tcp::TcpOutcome;
-use crate::case::Role;
+use crate::case::{Role, TcpWay};
 use crate::rules::Visit;
 use crate::run::{Instance, Phase, Run};
 use crate::sometimes;
@@ -111,9 +111,13 @@ fn admitted<'a>(
         } else {
             Some(client.to_string())
         };
-        owner.into_iter().for_each(|owner| all.entry(owner).or_default().push((*at, request)));
+        if let Some(owner) = owner {
+            all.entry(owner).or_default().push((*at, request));
+        }
     }
-    all.values_mut().for_each(|requests| requests.sort_by_key(answered));
+    for requests in all.values_mut() {
+        requests.sort_by_key(answered);
+    }
     all
 }
 
@@ -216,7 +220,7 @@ fn is_needlessly_refused(run: &Run, all: &[Visit], visit: &Visit) -> bool {
 /// Returns whether a quota has refused a visit. A direct connection is only reset, so all other
 /// causes must be ruled out.
 fn is_over_quota(run: &Run, visit: &Visit) -> bool {
-    if !visit.way.is_some_and(|way| way.is_direct()) {
+    if !visit.way.is_some_and(TcpWay::is_direct) {
         return visit.refusal == Some(429);
     }
     let mut records = run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records());

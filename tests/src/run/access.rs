@@ -3,7 +3,7 @@
 
 use super::{Run, at};
 use crate::actors::{Outcome, Record};
-use crate::case::{Fault, Kind, Member, Role};
+use crate::case::{Fault, Kind, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use crate::kernel::{MachineId, Place, ProcessId};
 use crate::rules::{self, Rule, Visit};
@@ -243,7 +243,7 @@ impl Run {
     pub fn may_refuse(&self, visit: &Visit) -> bool {
         let shape = &self.case.shape;
         // A direct connection is refused with a reset, which names no reason.
-        let is_direct = visit.way.is_some_and(|way| way.is_direct());
+        let is_direct = visit.way.is_some_and(TcpWay::is_direct);
         let is_limited = shape.limits_clients() && (is_direct || visit.refusal == Some(429));
         // The agent that a quota has kept out needs time to replace a lost tunnel.
         let lacks_tunnel = shape.limits_tunnels() && !self.is_fault_free();

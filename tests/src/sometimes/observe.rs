@@ -81,7 +81,7 @@ fn tcp_connections(run: &Run, reached: &mut Reached) {
             Some(TcpWay::Connect)
                 if visit.passes_port && !run.case.shape.token_lifetime.0.is_zero() =>
             {
-                reached.add(Point::ByConnect)
+                reached.add(Point::ByConnect);
             }
             Some(TcpWay::Websocket) => reached.add(Point::ByWebsocket),
             Some(TcpWay::FixedPort) => reached.add(Point::ByFixedPort),

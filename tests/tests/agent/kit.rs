@@ -115,7 +115,7 @@ impl Rig {
                     self.checks.push(*check);
                 }
                 Action::Letter { to, letter } if to == Recipient::Inspector.address() => {
-                    self.captures.push(letter)
+                    self.captures.push(letter);
                 }
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("unexpected action from an agent")

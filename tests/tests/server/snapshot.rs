@@ -1,4 +1,5 @@
 //! How the control plane publishes its configuration, and what the ACME client makes of it.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::Rig;
 use pico_core::endpoints::EndpointRules;

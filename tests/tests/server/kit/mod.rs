@@ -151,7 +151,7 @@ impl Rig {
 
     pub fn with_history(self) -> Self {
         self.reassembled(|node| {
-            node.history = Some(pico_core::internal::history::Options::default())
+            node.history = Some(pico_core::internal::history::Options::default());
         })
     }
 
@@ -388,7 +388,7 @@ impl Rig {
                 ToDriver::Store(batch) => self.batches.push(batch),
                 ToDriver::CheckPassword(check) => self.checks.push(*check),
                 ToDriver::Acme(_) | ToDriver::Webhook(_) | ToDriver::Preface(_) => {
-                    self.sent_to_driver.push(message)
+                    self.sent_to_driver.push(message);
                 }
             },
             Action::Letter { to, letter } => {
