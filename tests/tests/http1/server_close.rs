@@ -461,7 +461,7 @@ fn unauthenticated_fin_cancels_only_an_incomplete_request() {
 }
 
 #[test]
-fn unauthenticated_fin_aborts_an_upgraded_connection() {
+fn fin_without_tls_close_notify_aborts_an_upgraded_connection() {
     let mut rig = after(UPGRADE);
     rig.respond(101, &[("Upgrade", "websocket")], false);
     rig.out();

@@ -108,7 +108,7 @@ fn a_flood_of_wrong_passwords_affects_only_new_logins_under_its_rule() {
 }
 
 #[test]
-fn a_check_times_out_and_its_late_result_applies_to_no_other_credentials() {
+fn late_result_of_a_timed_out_check_does_not_authenticate_another_password() {
     let mut rig = Rig::with(1, settings());
     let mut agent = Agent::online(&mut rig, 0, "a");
     let client = log_in(&mut rig, "a", "ann:password");

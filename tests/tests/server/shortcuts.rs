@@ -381,7 +381,7 @@ fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
 }
 
 #[test]
-fn refusal_on_a_shortcut_does_not_use_up_retries_at_the_owning_node() {
+fn request_that_an_agent_refuses_on_a_shortcut_keeps_its_retries() {
     let (mut c, tunnel) = cluster();
     let tunnels = [tunnel, c.online(1, 0, "a")];
     c.route_with(0, "a", 1, 2);
