@@ -433,13 +433,15 @@ fn ask_cluster(net: &mut Net, other: &mut Rig, path: &str) -> (Value, Duration) 
     let (clock, mut longest) = (Clock::start(), Duration::ZERO);
     let operator = send(&mut net.rig, path);
     longest = longest.max(clock.now() - pico_core::Instant::ZERO);
-    for conn in net.dials().into_values() {
+    for (peer, conn) in net.dials() {
         let mut since = clock.now();
         net.serve(conn, |request| {
             let at = other.accept(0, Port::Gossip);
             other.receive(at, request);
             longest = longest.max(clock.now() - std::mem::replace(&mut since, clock.now()));
-            other.bytes(at)
+            // The node ignores a part with another instance ID than the peer's.
+            let boot = |node| format!(r#"{{"boot":{},"#, settings(node).boot.0);
+            other.text(at).replacen(&boot(1), &boot(peer), 1).into()
         });
         longest = longest.max(clock.now() - since);
     }
