@@ -147,6 +147,20 @@ fn failed_seed_lookup_is_retried_with_exponential_backoff() {
 }
 
 #[test]
+fn unanswered_seed_lookup_is_repeated_and_either_result_is_used() {
+    for answered in 0..2 {
+        let mut rig = Rig::new(&["name"], false);
+        rig.pass(SECOND * 16);
+        assert_eq!(rig.asked.len(), 2);
+        assert_eq!(rig.laments().last(), Some(&(15, "name:8004", &Missing::Name(Fault::TimedOut))));
+        let ask = rig.asked[answered].1;
+        rig.hear(Input::Resolved { ask, result: Ok(vec![at("10.0.0.7")]) });
+        rig.pass(SECOND * 10);
+        assert!(rig.sent.contains(&at("10.0.0.7")), "{:?}", rig.sent);
+    }
+}
+
+#[test]
 fn node_without_peers_repeatedly_logs_why_each_seed_failed() {
     let join = ["no-name", "10.0.0.7", "stranger", "locked", "myself", "::1"];
     let mut rig = Rig::new(&join, false);

@@ -30,17 +30,18 @@ struct Name {
     found: Vec<SocketAddr>,
     /// The error of the last DNS lookup, if it failed.
     fault: Option<Fault>,
-    /// The time of the next DNS lookup, or `None` while one is in progress.
-    due: Option<Instant>,
-    /// The ID of the DNS lookup in progress.
-    ask: Option<AskId>,
+    /// The time of the next DNS lookup, which starts even if the last one has no result yet.
+    due: Instant,
+    /// The IDs of the lookups since the last result. Any of them may answer, so that a resolver
+    /// that is slower than [`LOOKUP_TIMEOUT`] still works.
+    asks: Vec<AskId>,
     /// The number of consecutive failed lookups.
     failures: u32,
 }
 
 impl Seeds {
     pub(super) fn new(now: Instant, join: Vec<(String, u16)>) -> Self {
-        let name = |(host, port)| Name { host, port, due: Some(now), ..Name::default() };
+        let name = |(host, port)| Name { host, port, due: now, ..Name::default() };
         Self { names: join.into_iter().map(name).collect(), ..Self::default() }
     }
 
@@ -52,9 +53,13 @@ impl Seeds {
     /// Returns the host and port of a seed whose DNS lookup is due, and records `ask` as the ID of
     /// that lookup.
     pub(super) fn next(&mut self, now: Instant, ask: AskId) -> Option<(String, u16)> {
-        let is_due = |name: &&mut Name| name.due.is_some_and(|due| due <= now);
-        let name = self.names.iter_mut().find(is_due)?;
-        (name.due, name.ask) = (None, Some(ask));
+        let name = self.names.iter_mut().find(|name| name.due <= now)?;
+        if !name.asks.is_empty() {
+            name.fault = Some(Fault::TimedOut);
+        }
+        name.asks.truncate(LOOKUPS_MAX - 1);
+        name.asks.insert(0, ask);
+        name.due = now + LOOKUP_TIMEOUT;
         Some((name.host.clone(), name.port))
     }
 
@@ -65,17 +70,17 @@ impl Seeds {
         ask: AskId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Vec<SocketAddr>> {
-        let name = self.names.iter_mut().find(|name| name.ask == Some(ask))?;
-        name.ask = None;
+        let name = self.names.iter_mut().find(|name| name.asks.contains(&ask))?;
+        name.asks.clear();
         match result {
             Ok(found) if !found.is_empty() => {
                 (name.found, name.fault) = (found, None);
-                (name.due, name.failures) = (Some(now + LOOKUP_INTERVAL), 0);
+                (name.due, name.failures) = (now + LOOKUP_INTERVAL, 0);
             }
             // After a failed lookup, keep the previous addresses.
             Ok(_) | Err(_) => {
                 name.fault = Some(result.err().unwrap_or(Fault::NoSuchHost));
-                name.due = Some(now + BACKOFF.delay(name.failures));
+                name.due = now + BACKOFF.delay(name.failures);
                 name.failures = name.failures.saturating_add(1);
                 return None;
             }
@@ -149,13 +154,17 @@ impl Seeds {
 
     /// Returns the time of the next DNS lookup or warning.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let names = self.names.iter().filter_map(|name| name.due);
+        let names = self.names.iter().map(|name| name.due);
         names.chain(self.warning.map(|(due, _)| due)).min()
     }
 }
 
 /// The interval between DNS lookups of a seed.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+/// The time after which a lookup without a result is repeated.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The maximum number of unanswered lookups of a seed whose results are still accepted.
+const LOOKUPS_MAX: usize = 32;
 /// The delay before retrying a failed DNS lookup.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), LOOKUP_INTERVAL);
 /// The delay before the first warning that no other node was found. The delay doubles after each
