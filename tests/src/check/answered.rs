@@ -135,7 +135,8 @@ pub(super) fn reachable(run: &Run, endpoint: usize) -> bool {
             && run.instances.current(service).is_some()
     };
     let surely = run.case.link.loss == Chance::NEVER;
-    surely && front && any(Role::Node) && run.instances.alive().any(serves)
+    let has_node = run.instances.alive().any(|it| run.case.shape.takes_agents(it.member));
+    surely && front && has_node && run.instances.alive().any(serves)
 }
 
 /// Returns whether Pico defines an error with this status and code.
