@@ -47,15 +47,6 @@ impl Sub<Instant> for Instant {
     }
 }
 
-/// Returns the earliest of the deadlines that are set.
-///
-/// Takes a slice, because flattening an array by value can compile to code that moves the array
-/// byte by byte: 1,400 instructions for four deadlines with Rust 1.95.
-#[inline]
-pub(crate) fn earliest(deadlines: &[Option<Instant>]) -> Option<Instant> {
-    deadlines.iter().flatten().copied().min()
-}
-
 /// The latest time passed to a state machine. If the driver's clock steps backward, this clock
 /// stands still.
 #[derive(Clone, Copy, Debug, Default)]

@@ -47,7 +47,7 @@ use super::{Action, Event, Fault, Host, Input, Interest, Wire, close};
 use crate::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::machine::Machine;
 use crate::outbox::Outbox;
-use crate::time::{Instant, Monotonic, earliest};
+use crate::time::{Instant, Monotonic};
 use crate::timers::{Agenda, Timers};
 use alloc::collections::VecDeque;
 use bytes::Buf as _;
@@ -366,7 +366,7 @@ impl<A: App> Machine for A {
 
     fn deadline(&self) -> Option<Instant> {
         let Io { agenda, timers, .. } = self.io();
-        earliest(&[agenda.deadline(), timers.deadline()])
+        [agenda.deadline(), timers.deadline()].into_iter().flatten().min()
     }
 }
 

@@ -16,7 +16,7 @@ use super::receiving::Reading;
 use super::stream::{Progress, Stream, Timeout};
 use crate::http1::Activity;
 use crate::reason::Reason;
-use crate::time::{Instant, earliest};
+use crate::time::Instant;
 use crate::timers::Agenda;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -396,7 +396,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        earliest(&[self.timers.deadline(), self.stream_timers.deadline()])
+        [self.timers.deadline(), self.stream_timers.deadline()].into_iter().flatten().min()
     }
 }
 

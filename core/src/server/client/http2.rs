@@ -18,7 +18,7 @@ use crate::seed::Seed;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use crate::time::{Instant, earliest};
+use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -318,7 +318,7 @@ impl Connection for Http2Connection {
     fn deadline(&self) -> Option<Instant> {
         let calls = self.streams.values().filter_map(Exchange::deadline);
         let others = [self.http.deadline(), self.awaited.deadline(), self.goaway_due()];
-        calls.chain(earliest(&others)).min().filter(|_| !self.closed)
+        calls.chain(others.into_iter().flatten()).min().filter(|_| !self.closed)
     }
 
     fn outbox(&self) -> Option<&Outbox> {

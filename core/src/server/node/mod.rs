@@ -36,7 +36,7 @@ use crate::quotas::{Quota, Ruling, Usage};
 use crate::records;
 use crate::routing::{Change, Place, Routes};
 use crate::seed::Seed;
-use crate::time::{Instant, Monotonic, earliest};
+use crate::time::{Instant, Monotonic};
 use crate::varint::narrow;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -551,7 +551,7 @@ impl Machine for Node {
             cluster.and_then(Cluster::deadline),
             self.balance.deadline().filter(|_| balances),
         ];
-        earliest(&parts).filter(|_| !self.lifecycle.is_over())
+        parts.into_iter().flatten().min().filter(|_| !self.lifecycle.is_over())
     }
 }
 

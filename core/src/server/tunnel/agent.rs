@@ -27,7 +27,7 @@ use crate::server::check::Decision;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
 use crate::server::message::CallId;
 use crate::server::status::{ShortcutKind, TunnelRow};
-use crate::time::{Instant, Monotonic, earliest};
+use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, stage::Stage};
 use crate::wall::Wall;
 use alloc::boxed::Box;
@@ -344,7 +344,15 @@ impl Connection for AgentConnection {
         let lease = self.registration.as_ref().and_then(|one| one.lease.as_deref());
         let lease = lease.and_then(|(_, lease)| lease.deadline());
         let report = self.registration.as_ref().and_then(|one| one.reported.deadline());
-        earliest(&[self.stage.deadline(), lease, report, self.streams.deadline()])
+        // With an array instead of a chain, Rust 1.95 copies `report` bit by bit, which adds 6% to
+        // the instructions of a request.
+        self.stage
+            .deadline()
+            .into_iter()
+            .chain(lease)
+            .chain(report)
+            .chain(self.streams.deadline())
+            .min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {

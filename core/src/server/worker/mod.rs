@@ -45,7 +45,7 @@ use crate::outbox::Outbox;
 use crate::quotas::Rates;
 use crate::routing::{EndpointId, Loads, Place, Routes};
 use crate::seed::{Dice, Seed};
-use crate::time::{Instant, Monotonic, earliest};
+use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
 use crate::traffic::Meter;
 use crate::wall::Wall;
@@ -561,9 +561,10 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let (admin, passwords) = (self.admin_requests.deadline(), self.passwords.deadline());
-        let parts = [self.due(), admin, passwords, self.agenda.deadline(), self.meter.deadline()];
-        earliest(&parts).filter(|_| self.lifecycle != Lifecycle::Over)
+        let own = self.due().into_iter().chain(self.admin_requests.deadline());
+        let own = own.chain(self.passwords.deadline());
+        let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
+        next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }
 
