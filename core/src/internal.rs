@@ -96,6 +96,11 @@ pub mod passwords {
     pub use crate::endpoints::users::{Lookup, add_user, is_same_list, look_up};
 }
 
+/// The TLS negotiation of PostgreSQL.
+pub mod postgres {
+    pub use crate::tcp::postgres::{ACCEPT, DECLINE, Opening, REQUEST_BYTES, SSL_REQUEST, parse};
+}
+
 /// The PROXY protocol.
 pub mod proxy_protocol {
     pub use crate::proxy_protocol::{

@@ -4,7 +4,7 @@ seed: 1
 shape:
   nodes: 2
   tcp: true
-  tcp-ways: [connect, websocket, fixed-port, passthrough]
+  tcp-ways: [connect, websocket, fixed-port, passthrough, postgres]
   proxy-protocol: true
   token-lifetime: 1h
   rules-every: 2s

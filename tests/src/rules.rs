@@ -122,7 +122,7 @@ impl Rule {
             }
             (Access::Basic(_), None) => false,
         };
-        let wants_passthrough = visit.way == Some(TcpWay::Passthrough);
+        let wants_passthrough = visit.way.is_some_and(TcpWay::is_passthrough);
         let checks = [
             (visit.visitor.uses_domain && !self.has_domain, Denial::UnknownDomain),
             (if self.passthrough { is_http } else { wants_passthrough }, Denial::Passthrough),

@@ -67,6 +67,9 @@ pub struct ConnectionInfo {
     pub local: Option<SocketAddr>,
     /// The server name (SNI) in the client's TLS handshake. It is untrusted input.
     pub server_name: Option<String>,
+    /// Whether the driver has accepted a PostgreSQL `SSLRequest`, which the service has yet to
+    /// receive.
+    pub is_postgres: bool,
     /// The socket's peer, if it is a proxy that supplied the client's address.
     pub proxy: Option<SocketAddr>,
     /// The TCP endpoint to which the connection's bytes are forwarded without being parsed.

@@ -1,6 +1,7 @@
 //! The parts of TCP endpoints that nodes, agents and clients share (`spec/tcp.md`).
 
 pub(crate) mod call;
+pub(crate) mod postgres;
 mod stream;
 mod websocket;
 

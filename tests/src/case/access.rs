@@ -16,15 +16,23 @@ pub enum TcpWay {
     FixedPort,
     /// A TLS `ClientHello` on the proxy port, which succeeds only if the endpoint's rule allows it.
     Passthrough,
+    /// Passthrough after the TLS negotiation of PostgreSQL.
+    Postgres,
 }
 
 impl TcpWay {
     /// All ways in.
-    pub const ALL: [Self; 4] = [Self::Connect, Self::Websocket, Self::FixedPort, Self::Passthrough];
+    pub const ALL: [Self; 5] =
+        [Self::Connect, Self::Websocket, Self::FixedPort, Self::Passthrough, Self::Postgres];
 
     /// Returns whether the way does not use HTTP, and so has neither credentials nor error responses.
     pub const fn is_direct(self) -> bool {
-        matches!(self, Self::FixedPort | Self::Passthrough)
+        matches!(self, Self::FixedPort) || self.is_passthrough()
+    }
+
+    /// Returns whether a TLS server name selects the endpoint.
+    pub const fn is_passthrough(self) -> bool {
+        matches!(self, Self::Passthrough | Self::Postgres)
     }
 }
 

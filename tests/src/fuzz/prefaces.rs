@@ -3,6 +3,7 @@
 
 use crate::choices::Choices;
 use pico_core::internal::client_hello::{self, HELLO_MAX};
+use pico_core::internal::postgres::{self, Opening};
 use pico_core::internal::proxy_protocol::{self, Addresses, HEADER_MAX, encode_v1, encode_v2};
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -33,6 +34,11 @@ pub(super) fn proxy_header(data: &[u8]) {
 /// `ClientHello` in records of arbitrary sizes.
 pub(super) fn server_name(data: &[u8]) {
     use client_hello::Parsed;
+    check_prefixes(data, postgres::REQUEST_BYTES, |bytes| match postgres::parse(bytes) {
+        Opening::Incomplete => Step::Need(bytes.len() + 1),
+        Opening::Other => Step::Failed(()),
+        found @ (Opening::Tls | Opening::Gssapi | Opening::Plaintext) => Step::Found(found),
+    });
     let parse = |bytes: &[u8]| match client_hello::parse(bytes) {
         Parsed::Need(total) => Step::Need(total),
         Parsed::Name(name) => Step::Found(name),

@@ -122,6 +122,7 @@ impl Run {
             to,
             wire: if way.is_direct() { Wire::Plain } else { self.wire() },
             bytes,
+            host,
         }
     }
 
@@ -134,7 +135,7 @@ impl Run {
     /// Returns what a connection presents to the rules, as far as its way in can carry it.
     fn tcp_visitor(&self, id: u64) -> Visitor {
         let (Visitor { uses_domain, login }, way) = (self.work.visitor(id), self.tcp_way(id));
-        let uses_domain = uses_domain && matches!(way, TcpWay::Connect | TcpWay::Passthrough);
+        let uses_domain = uses_domain && (way == TcpWay::Connect || way.is_passthrough());
         Visitor { uses_domain, login: login.filter(|_| !way.is_direct()) }
     }
 

@@ -174,6 +174,7 @@ points! {
     ByWebsocket: "tcp-by-websocket", "a TCP connection through a WebSocket ended cleanly";
     ByFixedPort: "tcp-by-fixed-port", "a TCP connection through a fixed port ended cleanly";
     ByPassthrough: "tcp-by-passthrough", "a TCP connection through TLS passthrough ended cleanly";
+    ByPostgres: "tcp-by-postgres", "a TCP connection that began like PostgreSQL ended cleanly";
     ByProxyHeader: "tcp-by-proxy-protocol", "a TCP connection with a PROXY header ended cleanly";
     WildcardCertified: "certified-by-dns", "the CA validated a wildcard at a node's DNS responder";
     DomainCertified: "certified-by-http", "the CA validated a custom domain at a node's HTTP port";

@@ -86,6 +86,7 @@ fn tcp_connections(run: &Run, reached: &mut Reached) {
             Some(TcpWay::Websocket) => reached.add(Point::ByWebsocket),
             Some(TcpWay::FixedPort) => reached.add(Point::ByFixedPort),
             Some(TcpWay::Passthrough) => reached.add(Point::ByPassthrough),
+            Some(TcpWay::Postgres) => reached.add(Point::ByPostgres),
             Some(TcpWay::Connect) | None => {}
         }
         if visit.address == proxied_address(visit.id) {

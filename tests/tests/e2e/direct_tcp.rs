@@ -5,6 +5,8 @@
 use super::tokens::{Folder, KEY};
 use crate::kit::Authority;
 use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
+use pico_sim::actors::tcp::opening;
+use pico_sim::case::TcpWay;
 use pico_sim::e2e::{
     Client, Head, PATIENCE, Process, Runtime, Scripted, Server, closing_answer, listening,
     reserved_address, until,
@@ -21,6 +23,7 @@ pico_sim::once!(
     fixed_port_applies_rules_and_quotas_to_the_proxy_protocol_address,
     reload_enables_tls_passthrough_and_existing_connections_get_421,
     passthrough_needs_no_certificate_on_the_node,
+    postgres_tls_negotiation_is_routed_by_server_name,
 );
 
 /// Starts an agent for the TCP endpoint `db`, and waits until it is online.
@@ -165,4 +168,41 @@ fn passthrough_needs_no_certificate_on_the_node(on: &Runtime) {
     let mut client = server.client();
     client.send("CONNECT db:443 HTTP/1.1\r\n\r\n").unwrap();
     assert_eq!(client.next_head().word(1), "200");
+}
+
+fn postgres_tls_negotiation_is_routed_by_server_name(on: &Runtime) {
+    const SSL_REQUEST: &[u8] = b"\0\0\0\x08\x04\xd2\x16\x2f";
+    let (folder, service) = (Folder::new(), Scripted::start());
+    let server =
+        Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", PASSTHROUGH)]);
+    let _agent = agent(on, &server, &service, &[]);
+    let hello = |host| opening(TcpWay::Passthrough, "", host, None);
+    let connect = |first: &[u8]| {
+        let mut client = server.client();
+        client.send(first).unwrap();
+        client
+    };
+
+    assert_eq!(connect(&[SSL_REQUEST, &hello("localhost")].concat()).until_closed(), b"");
+    assert!(connect(b"\0\0\0\x10\0\x03\0\0user\0a\0\0").until_closed().starts_with(b"E\0\0"));
+    for next in [hello("other.test"), b"GET / HTTP/1.0\r\n\r\n".into(), SSL_REQUEST.into()] {
+        let mut client = connect(SSL_REQUEST);
+        assert_eq!(client.bytes(1), b"S");
+        client.send(next).unwrap();
+        assert_eq!(client.until_closed(), b"");
+    }
+    assert!(service.is_left_alone());
+
+    // A client with Kerberos credentials asks for GSSAPI encryption first.
+    let (mut client, hello) = (connect(b"\0\0\0\x08\x04\xd2\x16\x30"), hello("localhost"));
+    assert_eq!(client.bytes(1), b"N");
+    client.send(SSL_REQUEST).unwrap();
+    assert_eq!(client.bytes(1), b"S");
+    client.send(&hello).unwrap();
+    let mut served = service.accept();
+    assert_eq!(served.bytes(8), SSL_REQUEST);
+    served.send("S").unwrap();
+    assert_eq!(served.bytes(hello.len()), hello);
+    served.send("hello").unwrap();
+    assert_eq!(client.bytes(5), b"hello");
 }

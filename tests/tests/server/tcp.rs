@@ -96,6 +96,41 @@ fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
     assert_eq!((line.bytes_in, line.bytes_out, rig.workers[0].counts().answered), (5, 4, 1));
 }
 
+/// Connects a PostgreSQL client, and checks that the service receives only the `SSLRequest`.
+fn negotiating_postgres() -> (Rig, Agent, At, StreamId) {
+    let (mut rig, mut agent) = online(Settings::default());
+    let mut info = ConnectionInfo::default();
+    (info.endpoint, info.is_postgres) = ("a".parse().ok(), true);
+    let client = rig.accept_with(0, Port::Proxy, info);
+    let stream = accept(&mut rig, &mut agent);
+    rig.receive(client, b"hello");
+    assert_eq!(body(&agent.heard(&mut rig, stream)), b"\0\0\0\x08\x04\xd2\x16\x2f");
+    (rig, agent, client, stream)
+}
+
+#[test]
+fn postgres_client_hello_is_forwarded_after_the_service_accepts_tls() {
+    let (mut rig, mut agent, client, stream) = negotiating_postgres();
+    agent.say(&mut rig, stream, data(b"S", false));
+    assert_eq!(body(&agent.heard(&mut rig, stream)), b"hello");
+    agent.say(&mut rig, stream, data(b"Server hello", false));
+    assert_eq!(rig.text(client), "Server hello");
+}
+
+#[test]
+fn postgres_client_is_reset_unless_the_service_accepts_tls_in_time() {
+    let answers = [data(b"N", false), data(b"S and more", false), data(b"", true)];
+    for answer in answers.into_iter().map(Some).chain([None]) {
+        let (mut rig, mut agent, client, stream) = negotiating_postgres();
+        match answer {
+            Some(answer) => agent.say(&mut rig, stream, answer),
+            None => rig.pass(Settings::default().limits.handshake_timeout),
+        }
+        assert!(was_reset(&rig, client) && rig.text(client).is_empty());
+        assert!(body(&agent.heard(&mut rig, stream)).is_empty());
+    }
+}
+
 #[test]
 fn a_websocket_is_accepted_only_once_the_service_is_connected() {
     let (mut rig, mut agent) = online(Settings::default());

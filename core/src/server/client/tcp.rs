@@ -19,6 +19,7 @@ use crate::server::admit::Admission;
 use crate::server::admit::{TcpRequest, Way};
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Role, Step};
+use crate::tcp::postgres::{self, Negotiation};
 use crate::tcp::{self, Stream};
 use crate::time::Instant;
 use crate::wall::Wall;
@@ -39,6 +40,8 @@ pub(in crate::server) struct TcpConnection {
     client: Client,
     way: Way,
     stage: Stage,
+    /// The TLS negotiation with a PostgreSQL service, until the service has answered.
+    postgres: Option<Negotiation>,
     wall: Option<Wall>,
 }
 
@@ -55,10 +58,18 @@ enum Stage {
 
 impl TcpConnection {
     /// Creates the state for a newly accepted connection whose endpoint the driver has determined.
-    pub(in crate::server) fn direct(client: Client, endpoint: EndpointId) -> Self {
+    pub(in crate::server) fn direct(
+        client: Client,
+        endpoint: EndpointId,
+        is_postgres: bool,
+    ) -> Self {
         let limits = Arc::clone(&client.settings.limits);
-        let stream = Stream::new(BytesMut::new(), Outbox::new(), limits);
-        Self::new(client, Exchange::default(), stream, TcpRequest::direct(endpoint))
+        let input = if is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
+        let stream = Stream::new(input, Outbox::new(), limits);
+        Self {
+            postgres: is_postgres.then(Negotiation::default),
+            ..Self::new(client, Exchange::default(), stream, TcpRequest::direct(endpoint))
+        }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -80,7 +91,7 @@ impl TcpConnection {
 
     fn new(client: Client, exchange: Exchange, stream: Stream, request: TcpRequest) -> Self {
         let (way, stage) = (request.way, Stage::New(Box::new(request)));
-        Self { stream, exchange, client, way, stage, wall: None }
+        Self { stream, exchange, client, way, stage, postgres: None, wall: None }
     }
 
     /// Returns whether the client would take a FIN for the end of the service's data.
@@ -132,9 +143,12 @@ impl TcpConnection {
     fn send_to_client(&mut self, now: Instant, word: Word) {
         match word {
             Word::Data { bytes, end } if matches!(self.stage, Stage::Established) => {
-                self.stream.send(now, bytes, end);
+                self.send_data(now, bytes, end);
             }
-            Word::Credit(more) => self.stream.credit(now, more),
+            Word::Credit(more) => {
+                let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
+                self.stream.credit(now, usable);
+            }
             Word::Response { head, .. } if tcp::call::is_response(&head) => self.establish(now),
             Word::Reset(reset) => self.abort(reset.reason),
             // Any other response is the node's own error response, whose body has one chunk.
@@ -150,6 +164,18 @@ impl TcpConnection {
         }
     }
 
+    /// Forwards the service's data, except an answer that the client already has from the node.
+    fn send_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+        let Some(negotiation) = self.postgres.take_if(|_| end || !bytes.is_empty()) else {
+            return self.stream.send(now, bytes, end);
+        };
+        let Some(credit) = negotiation.on_answer(&bytes, end) else {
+            return self.abort(Reason::BadResponse);
+        };
+        self.exchange.on_written(&mut self.client, bytes.len());
+        self.stream.credit(now, credit);
+    }
+
     /// Tells the client that the agent has connected to the service, and starts forwarding.
     fn establish(&mut self, now: Instant) {
         let Stage::Connecting(accept) = core::mem::replace(&mut self.stage, Stage::Established)
@@ -157,6 +183,9 @@ impl TcpConnection {
             return debug_assert!(false, "a call has one final response");
         };
         self.client.active = now;
+        if let Some(negotiation) = &mut self.postgres {
+            negotiation.deadline = Some(now + self.client.settings.limits.handshake_timeout);
+        }
         if let Some(accept) = accept {
             self.write_head(&accept, b"Connection: Upgrade\r\n");
             // A server does not mask its frames, so the seed is not used.
@@ -206,6 +235,10 @@ impl TcpConnection {
         self.stream.abort(self.client.clock.now(), reason);
     }
 
+    fn postgres_deadline(&self) -> Option<Instant> {
+        self.postgres.as_ref()?.deadline.filter(|_| self.stream.is_active())
+    }
+
     /// Returns when the connection will have been idle for too long, if there is such a timeout.
     fn idle_deadline(&self) -> Option<Instant> {
         let timeout = self.client.admission.options.tcp_idle_timeout?;
@@ -236,6 +269,9 @@ impl Connection for TcpConnection {
         if self.idle_deadline().is_some_and(|due| due <= now) {
             self.abort(Reason::IdleTimeout);
         }
+        if self.postgres_deadline().is_some_and(|due| due <= now) {
+            self.abort(Reason::UpstreamTimeout);
+        }
         self.stream.tick(now);
         self.with(now, |exchange, client| exchange.tick(client, false));
     }
@@ -246,7 +282,7 @@ impl Connection for TcpConnection {
 
     fn deadline(&self) -> Option<Instant> {
         let own = self.idle_deadline().or(self.exchange.deadline());
-        own.into_iter().chain(self.stream.deadline()).min()
+        own.into_iter().chain(self.postgres_deadline()).chain(self.stream.deadline()).min()
     }
 
     fn outbox(&self) -> Option<&Outbox> {

@@ -210,7 +210,11 @@ impl Worker {
                 }
                 client.local = info.local.or(self.options.proxy_address);
                 match info.endpoint {
-                    Some(endpoint) => Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint))),
+                    Some(endpoint) => Kind::Tcp(Box::new(TcpConnection::direct(
+                        client,
+                        endpoint,
+                        info.is_postgres,
+                    ))),
                     None => Kind::Http1(Box::new(Http1Connection::new(client))),
                 }
             }

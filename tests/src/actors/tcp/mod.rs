@@ -18,6 +18,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Input, Io, Raw, Wire};
 use pico_core::id::ConnId;
+use pico_core::internal::postgres::{ACCEPT, SSL_REQUEST};
 use std::collections::BTreeMap;
 use way::{Framing, client_hello, split_hello};
 
@@ -46,6 +47,8 @@ pub struct Opening {
     pub wire: Wire,
     /// The first bytes to send.
     pub bytes: Vec<u8>,
+    /// The endpoint's host name.
+    pub host: String,
 }
 
 /// How a connection ended at one of its ends. All times are simulation time.
@@ -86,6 +89,8 @@ pub struct Progress {
     id: Option<u64>,
     /// The bytes received before the planned ones, or `None` once those have begun.
     opening: Option<Vec<u8>>,
+    /// Whether the TLS negotiation of PostgreSQL has taken place.
+    has_negotiated: bool,
     framing: Framing,
     began: Instant,
     established: Option<Instant>,
@@ -143,9 +148,10 @@ impl TcpPeer {
         if self.openings.is_empty() { (service, client) } else { (client, service) }
     }
 
-    /// Returns whether a client sends its ID without waiting for the greeting. A WebSocket must wait.
+    /// Returns whether a client sends its ID without waiting for the greeting.
     fn is_eager(&self, id: u64) -> bool {
-        self.plans.of(id).eager && self.openings[&id].way != TcpWay::Websocket
+        let must_wait = matches!(self.openings[&id].way, TcpWay::Websocket | TcpWay::Postgres);
+        self.plans.of(id).eager && !must_wait
     }
 
     fn open(&mut self, id: u64) {
@@ -164,20 +170,33 @@ impl TcpPeer {
 
     /// Consumes the greeting or the ID. Returns the bytes that follow, once the opening is complete.
     fn read_opening(&mut self, conn: ConnId, bytes: Vec<u8>) -> Result<Vec<u8>, TcpOutcome> {
-        let progress = &mut self.io.conns.get_mut(conn).expect("the connection is open").own;
+        let held = self.io.conns.get_mut(conn).expect("the connection is open");
+        let (progress, outbox) = (&mut held.own, &mut held.machine.outbox);
         let Some(opening) = &mut progress.opening else { return Ok(bytes) };
         opening.extend(bytes);
         let (id, rest) = if let Some(id) = progress.id {
+            let Opening { way, host, .. } = &self.openings[&id];
+            if *way == TcpWay::Postgres && !progress.has_negotiated && opening == ACCEPT {
+                (*opening, progress.has_negotiated) = (Vec::new(), true);
+                outbox.put(&client_hello(host));
+            }
             match &opening[..] {
                 [] => return Ok(Vec::new()),
                 [GREETING, rest @ ..] => (id, rest.to_vec()),
                 // Without passthrough, the node itself responds to the `ClientHello`.
-                _ if progress.framing.way == Some(TcpWay::Passthrough) => {
+                _ if way.is_passthrough() && !progress.has_negotiated => {
                     return Err(TcpOutcome::Refused);
                 }
                 _ => return Err(TcpOutcome::Wrong("the greeting is wrong".into())),
             }
         } else {
+            if opening.starts_with(SSL_REQUEST) && opening.len() > SSL_REQUEST.len() {
+                // The node has consumed the first greeting, as the answer to the request.
+                opening.drain(..SSL_REQUEST.len());
+                outbox.put(&[GREETING]);
+            } else if opening == SSL_REQUEST {
+                return Ok(Vec::new());
+            }
             let parts = split_hello(opening)
                 .and_then(|(hello, rest)| Some((hello, rest.split_first_chunk()?)));
             let Some((hello, (id, rest))) = parts else { return Ok(Vec::new()) };
@@ -348,8 +367,8 @@ impl App for TcpPeer {
     }
 }
 
-/// The first byte that a service sends.
-const GREETING: u8 = b'+';
+/// The first byte that a service sends. It also serves as the answer to an `SSLRequest`.
+const GREETING: u8 = ACCEPT[0];
 const PIECE_MAX: usize = 20_000;
 /// How long a connection stays open after both directions have ended.
 const LINGER: Duration = Duration::from_secs(10);

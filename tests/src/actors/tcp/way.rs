@@ -4,6 +4,7 @@
 use super::TcpOutcome;
 use crate::case::TcpWay;
 use pico_core::Outbox;
+use pico_core::internal::postgres::SSL_REQUEST;
 
 /// The framing of one connection.
 #[derive(Debug, Default)]
@@ -112,6 +113,7 @@ pub fn opening(way: TcpWay, endpoint: &str, host: &str, credentials: Option<&str
         .into(),
         TcpWay::FixedPort => Vec::new(),
         TcpWay::Passthrough => client_hello(host),
+        TcpWay::Postgres => SSL_REQUEST.into(),
     }
 }
 

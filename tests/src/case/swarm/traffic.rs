@@ -26,7 +26,7 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     }
     if shape.tcp {
         let has_rules = shape.has_rules();
-        let ways = TcpWay::ALL.into_iter().filter(|way| has_rules || *way != TcpWay::Passthrough);
+        let ways = TcpWay::ALL.into_iter().filter(|way| has_rules || !way.is_passthrough());
         shape.tcp_ways = ways.filter(|_| dice.chance(3, 4)).collect();
         shape.proxy_protocol = dice.chance(1, 2);
     }

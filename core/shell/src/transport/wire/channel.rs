@@ -278,6 +278,9 @@ impl Channel {
         socket: &mut impl Socket,
         outbox: Option<&Outbox>,
     ) -> Result<usize, Stop> {
+        if let Some(stage) = &mut self.preface {
+            stage.flush(socket)?;
+        }
         let Some(mut proxy) = self.proxy.take() else { return self.write_to(socket, outbox) };
         let written = self.write_to(&mut proxy.over(socket), outbox);
         self.proxy = Some(proxy);

@@ -19,6 +19,7 @@ pub use proxy_header::ProxyProtocol;
 use super::inbox::Inbox;
 use super::{Socket, Stop, Wire};
 use bytes::{Buf as _, BytesMut};
+use pico_core::Outbox;
 use pico_core::host::{ConnectionInfo, Fault};
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -39,7 +40,8 @@ pub trait Preface: Debug + Send + Sync + RefUnwindSafe {
     /// Inspects the bytes received so far, up to the limit.
     ///
     /// The first call has no bytes unless an earlier preface left some, so a preface can decide by
-    /// the peer's address alone. `facts` should be changed only together with a final verdict.
+    /// the peer's address alone. `facts` should be changed only together with a reply or a final
+    /// verdict.
     fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict;
 
     /// Returns what to log if a connection times out in this preface, or closes after sending only
@@ -71,8 +73,13 @@ pub enum Verdict {
     Continue(usize),
     /// Consume this many bytes, skip the remaining prefaces, and use this transport.
     Select(usize, Wire),
+    /// Consume the inspected bytes, send this reply, and inspect what follows. The peer must wait for
+    /// the reply.
+    Reply(&'static [u8]),
     /// Close the connection, and log why.
     Reject(Rejection),
+    /// Like `Reject`, after one attempt to send this error message.
+    RejectWith(Rejection, Vec<u8>),
 }
 
 /// The reason why a [`Preface`] closed a connection, as it appears in the log.
@@ -116,6 +123,8 @@ impl Preface for PlainHttp {
 pub(super) struct Stage {
     remaining: VecDeque<Arc<dyn Preface>>,
     inbox: Inbox,
+    /// The reply that the socket has not accepted yet.
+    outbox: Outbox,
     /// The number of bytes that the current preface waits for.
     needed: usize,
     rejection: Option<Rejection>,
@@ -125,13 +134,29 @@ pub(super) struct Stage {
 impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
         let facts = Facts { peer, info: ConnectionInfo::default(), is_health_check: false };
-        Self { remaining, inbox: Inbox::default(), needed: 0, rejection: None, facts }
+        Self {
+            remaining,
+            inbox: Inbox::default(),
+            outbox: Outbox::new(),
+            needed: 0,
+            rejection: None,
+            facts,
+        }
     }
 
     /// Returns what to log about a connection that has ended in this stage.
     pub(super) fn rejection(&self, timed_out: bool) -> Option<Rejection> {
         let waiting = self.remaining.front().filter(|_| timed_out || !self.inbox.bytes.is_empty());
         self.rejection.or_else(|| waiting?.incomplete())
+    }
+
+    /// Writes the pending reply.
+    pub(super) fn flush(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
+        while !self.outbox.is_empty() {
+            let written = socket.write(&self.outbox)?;
+            self.outbox.advance(written);
+        }
+        Ok(())
     }
 
     /// Reads until all prefaces have decided, and replaces `wire` if one of them selects a
@@ -150,7 +175,7 @@ impl Stage {
             while self.inbox.bytes.len() < self.needed {
                 if !self.inbox.refill(|_| 0) {
                     let bytes = socket.read()?;
-                    if bytes.is_empty() {
+                    if bytes.is_empty() || !self.outbox.is_empty() {
                         return Err(REJECTED);
                     }
                     self.inbox.push(bytes);
@@ -168,6 +193,20 @@ impl Stage {
                     *wire = selected;
                     self.remaining.clear();
                     consumed
+                }
+                Verdict::Reply(reply) => {
+                    self.inbox.bytes.advance(bytes.len());
+                    self.needed = 1;
+                    self.outbox.put(reply);
+                    // If the socket is not ready, the next write of the channel sends the reply.
+                    let _ = self.flush(socket);
+                    continue;
+                }
+                Verdict::RejectWith(rejection, message) => {
+                    self.rejection = Some(rejection);
+                    self.outbox.put(&message);
+                    let _ = self.flush(socket);
+                    return Err(REJECTED);
                 }
                 Verdict::Reject(rejection) => {
                     self.rejection = Some(rejection);

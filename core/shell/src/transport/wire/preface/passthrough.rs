@@ -1,9 +1,10 @@
 //! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
 
-use super::{Facts, Preface, Verdict, Wire};
+use super::{Facts, Preface, Rejection, Verdict, Wire};
 use pico_core::endpoints::EndpointRules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
 use pico_core::internal::passthrough;
+use pico_core::internal::postgres::{self, Opening};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,17 +48,74 @@ impl Preface for Passthrough {
     }
 
     fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+        if !facts.info.is_postgres
+            && let Some(verdict) = negotiate_postgres(bytes, facts)
+        {
+            return verdict;
+        }
+        // The port's own transport serves any other connection or reports what is wrong with it.
+        let otherwise = if facts.info.is_postgres {
+            Verdict::Reject(UNKNOWN_NAME)
+        } else {
+            Verdict::Continue(0)
+        };
         let name = match client_hello::parse(bytes) {
             Parsed::Need(total) => return Verdict::Need(total),
             Parsed::Name(name) => name,
-            // The port's own transport serves the connection or reports what is wrong with it.
-            Parsed::NoName => return Verdict::Continue(0),
+            Parsed::NoName => return otherwise,
         };
         let rules = self.rules.read().unwrap_or_else(PoisonError::into_inner);
         let Some(endpoint) = passthrough::select(&rules, self.public_url.as_ref(), &name) else {
-            return Verdict::Continue(0);
+            return otherwise;
         };
         (facts.info.endpoint, facts.info.server_name) = (Some(endpoint), Some(name));
         Verdict::Select(0, Wire::Plain)
     }
 }
+
+/// Answers the messages that a PostgreSQL client sends before its `ClientHello`. Returns `None` for
+/// other protocols.
+fn negotiate_postgres(bytes: &[u8], facts: &mut Facts) -> Option<Verdict> {
+    Some(match postgres::parse(bytes) {
+        Opening::Other => return None,
+        Opening::Incomplete => Verdict::Need(bytes.len() + 1),
+        Opening::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
+        // Someone on the path may have injected these bytes (CVE-2021-23214).
+        Opening::Tls | Opening::Gssapi if bytes.len() > postgres::REQUEST_BYTES => {
+            Verdict::Reject(EARLY_DATA)
+        }
+        Opening::Gssapi => Verdict::Reply(postgres::DECLINE),
+        Opening::Tls => {
+            facts.info.is_postgres = true;
+            Verdict::Reply(postgres::ACCEPT)
+        }
+    })
+}
+
+/// Builds the `ErrorResponse` for a client without TLS. By default, clients also retry without TLS
+/// after any failed handshake, so the message covers those failures too.
+fn error_response() -> Vec<u8> {
+    const FIELDS: &[u8] = b"SFATAL\0VFATAL\0C08004\0\
+        MPico routes PostgreSQL connections by their TLS server name\0\
+        HConnect with TLS to the host name of a passthrough endpoint. Its agent must be online, \
+        and its database must have ssl = on.\0\0";
+    let length = u32::try_from(4 + FIELDS.len()).expect("the message is short");
+    [&b"E"[..], &length.to_be_bytes(), FIELDS].concat()
+}
+
+const UNKNOWN_NAME: Rejection = Rejection {
+    port: "proxy",
+    why: "the server name of a PostgreSQL client selects no passthrough endpoint",
+    hint: "connect by host name with a client that sends SNI, such as libpq 14 or later, and set \
+           passthrough: true in the endpoint's rule",
+};
+const PLAINTEXT: Rejection = Rejection {
+    port: "proxy",
+    why: "a PostgreSQL client sent a startup or cancel request without TLS",
+    hint: "passthrough needs a TLS server name; use sslmode=require, pico forward or a fixed port",
+};
+const EARLY_DATA: Rejection = Rejection {
+    port: "proxy",
+    why: "a PostgreSQL client sent data before the answer to its request for encryption",
+    hint: "the client must wait for the answer, or use sslnegotiation=direct",
+};

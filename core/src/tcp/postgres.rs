@@ -1,0 +1,67 @@
+//! The TLS negotiation of PostgreSQL, which precedes the `ClientHello` (`spec/passthrough.md`).
+
+use crate::time::Instant;
+
+/// The first message of a connection, as far as [`parse`] recognizes it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Opening {
+    /// More bytes are needed, up to [`REQUEST_BYTES`].
+    Incomplete,
+    /// An `SSLRequest`.
+    Tls,
+    /// A `GSSENCRequest`, which libpq sends first if the user has Kerberos credentials.
+    Gssapi,
+    /// A `StartupMessage` or `CancelRequest` without encryption, and so without a server name.
+    Plaintext,
+    /// Another protocol.
+    Other,
+}
+
+/// Classifies the first bytes of a connection. Neither TLS nor HTTP starts with a zero byte, so one
+/// byte is enough to exclude them.
+pub fn parse(bytes: &[u8]) -> Opening {
+    // Each message starts with its length and a protocol version, as two 32-bit integers.
+    match bytes {
+        [0, 0, 0, 8, 4, 210, 22, 47, ..] => Opening::Tls,
+        [0, 0, 0, 8, 4, 210, 22, 48, ..] => Opening::Gssapi,
+        [0, 0, _, _, 4, 210, 22, 46, ..] | [0, 0, _, _, 0, 3, _, _, ..] => Opening::Plaintext,
+        [] | [0] | [0, 0, ..] if bytes.len() < REQUEST_BYTES => Opening::Incomplete,
+        _ => Opening::Other,
+    }
+}
+
+/// Repeats a client's `SSLRequest` towards the service.
+///
+/// PostgreSQL rejects bytes that arrive before its answer. The request is therefore the first input
+/// of the client's stream, and the credit for all further input is withheld until the answer.
+#[derive(Default, Debug)]
+pub(crate) struct Negotiation {
+    /// The total credit that the call has granted.
+    granted: usize,
+    /// When the service must have answered, once it is connected.
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl Negotiation {
+    /// Records new credit, and returns the part that may be used before the answer.
+    pub(crate) fn on_credit(&mut self, more: usize) -> usize {
+        let missing = REQUEST_BYTES.saturating_sub(self.granted);
+        self.granted = self.granted.saturating_add(more);
+        more.min(missing)
+    }
+
+    /// Returns the withheld credit if the service's first bytes accept TLS. A TLS server sends
+    /// nothing more before the `ClientHello`.
+    pub(crate) fn on_answer(self, bytes: &[u8], end: bool) -> Option<usize> {
+        (bytes == ACCEPT && !end).then_some(self.granted.saturating_sub(REQUEST_BYTES))
+    }
+}
+
+/// The length of a request for encryption.
+pub const REQUEST_BYTES: usize = 8;
+/// The request for TLS.
+pub const SSL_REQUEST: &[u8] = &[0, 0, 0, 8, 4, 210, 22, 47];
+/// The answer that accepts TLS.
+pub const ACCEPT: &[u8] = b"S";
+/// The answer that declines a request for encryption.
+pub const DECLINE: &[u8] = b"N";
