@@ -1137,8 +1137,14 @@
   find: Missing::Own => Some(Duration::ZERO)
   replace: Missing::Own => None
   killed-by: { seeds: { count: 100, calm: false } }
+- name: rejected-webhook-events-keep-their-priority
+  file: core/src/history/webhook/mod.rs
+  find: self.queue.push(now, endpoint, failures);
+  replace: self.queue.push(now, endpoint, failures.min(0));
+  killed-by: { tests: [server::webhook] }
+
 - name: webhook-omits-the-end-of-an-outage
-  file: core/src/history/webhook.rs
+  file: core/src/history/webhook/mod.rs
   find: cx.online.contains(endpoint) == open.is_none()
   replace: cx.online.contains(endpoint) || open.is_some()
   killed-by: { tests: [simulator::history] }

@@ -70,7 +70,7 @@ pub mod history {
     pub use crate::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
     pub use crate::history::{
         Action, Agent, Cause, Delivery, History, Input, Introduction, Observation, Options, Outage,
-        Outcome, PeerState, Stranger, TunnelChange, Validity,
+        Outcome, PeerState, Stranger, TunnelChange, Validity, WebhookOptions,
     };
 }
 

@@ -5,7 +5,7 @@ use super::log::{Author, Log};
 use super::nodes::{Instance, Nodes, PeerState};
 use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
 use super::strangers::{self, Stranger, Strangers};
-use super::webhook::{Context, Delivery, Outcome, Webhook};
+use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
 use super::{Cause, Millis, Observation, TunnelChange, Validity, millis};
 use crate::event::Event;
 use crate::id::Boot;
@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The settings of the history.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Options {
     /// How long entries are kept.
@@ -33,13 +33,13 @@ pub struct Options {
     /// The total cost of the endpoints' records above which the subjects that hold the most have
     /// their histories shortened, and then those of their offline endpoints evicted.
     pub budget: usize,
-    /// If the node has a webhook, how long a change must last before it is reported.
-    pub webhook_delay: Option<Duration>,
+    /// The settings of the webhook, if the node has one.
+    pub webhook: Option<WebhookOptions>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { retention: Duration::from_hours(7 * 24), budget: 96 << 20, webhook_delay: None }
+        Self { retention: Duration::from_hours(7 * 24), budget: 96 << 20, webhook: None }
     }
 }
 
@@ -137,7 +137,7 @@ impl History {
         options: Options,
         seed: &Seed,
     ) -> Self {
-        let has_webhook = options.webhook_delay.is_some();
+        let has_webhook = options.webhook.is_some();
         let own = Instance { name: name.into(), started: 0, seen: 0, stopped: None, has_webhook };
         Self {
             store: Store::new(options.retention, options.budget, seed.fork("history").roll()),
@@ -145,7 +145,7 @@ impl History {
             strangers: BTreeMap::new(),
             online: BTreeSet::new(),
             tunnels: BTreeMap::new(),
-            webhook: options.webhook_delay.map(Webhook::new),
+            webhook: options.webhook.map(Webhook::new),
             changes: 0,
             timers: Timers::new(),
             swept: now,

@@ -34,7 +34,7 @@ pub use machine::{Action, History, Input, Options};
 pub use nodes::PeerState;
 pub use observation::{Observation, TunnelChange, Validity};
 pub use strangers::Stranger;
-pub use webhook::{Delivery, Outcome};
+pub use webhook::{Delivery, Outcome, WebhookOptions};
 
 use core::time::Duration;
 

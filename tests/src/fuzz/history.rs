@@ -5,7 +5,7 @@ use pico_core::head::{Fields, valid_value};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
 use pico_core::internal::history::{
     Action, Agent, AgentFilter, Cause, History, Input, Introduction, Observation, OfflineFilter,
-    Options, Outcome, TunnelChange, Window,
+    Options, Outcome, TunnelChange, WebhookOptions, Window,
 };
 use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
 use pico_core::routing::{EndpointId, Place};
@@ -23,7 +23,7 @@ pub(super) fn values(data: &[u8]) {
     }
     let Introduction { instance, outage } = Introduction::read(&fields);
     let mut options = Options::default();
-    options.webhook_delay = Some(Duration::ZERO);
+    options.webhook = Some(WebhookOptions::default());
     let (mut now, seed) = (Instant::ZERO, Seed::from_u64(1));
     let mut history = History::new(now, 1_800_000_000_000, (Boot(1), "a"), options, &seed);
     let id: EndpointId = "web".parse().expect("the name is valid");

@@ -6,7 +6,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{self, App, Event, Io, Raw};
 use pico_core::id::ConnId;
-use pico_core::internal::history::{Delivery, Input, Options, Outcome};
+use pico_core::internal::history::{Delivery, Input, Options, Outcome, WebhookOptions};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::server::{Message, ToDriver, ToNode};
 use pico_core::seed::fnv1a;
@@ -30,7 +30,7 @@ pub const WEBHOOK_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) fn options() -> Options {
     let mut options = Options::default();
-    options.webhook_delay = Some(WEBHOOK_DELAY);
+    options.webhook = Some(WebhookOptions { delay: WEBHOOK_DELAY, ..WebhookOptions::default() });
     options
 }
 
@@ -93,7 +93,11 @@ impl Run {
                     delivery,
                     is_accepted: outcome > 0,
                 });
-                let outcome = if outcome == 2 { Outcome::Accepted } else { Outcome::Failed };
+                let outcome = match outcome {
+                    0 => Outcome::Throttled,
+                    1 => Outcome::Failed,
+                    _ => Outcome::Accepted,
+                };
                 let result = Box::new(Input::Delivered(endpoint, outcome));
                 self.world.send(machine, Message::Node(ToNode::History(result)));
             }

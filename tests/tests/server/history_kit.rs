@@ -26,6 +26,8 @@ pub(crate) struct Net {
     pub(crate) attempts: Vec<(u64, usize, Delivery)>,
     /// The result of each attempt of the webhook.
     pub(crate) outcome: Outcome,
+    /// The result for endpoints named `preview-*`, or `None` if their attempts never finish.
+    pub(crate) preview_outcome: Option<Outcome>,
     /// The number of writes to the records of endpoints.
     pub(crate) writes: usize,
     pub(crate) events: Vec<pico_core::event::Event>,
@@ -58,9 +60,9 @@ pub(crate) fn boot(node: usize) -> Boot {
 
 impl Net {
     pub(crate) fn new(count: usize, options: Options) -> Self {
-        let member = |node: usize| {
+        let member = move |node: usize| {
             let (me, seed) = ((boot(node), &*format!("n{node}")), Seed::from_u64(node as u64));
-            let mut history = History::new(Instant::ZERO, START_MS, me, options, &seed);
+            let mut history = History::new(Instant::ZERO, START_MS, me, options.clone(), &seed);
             for other in (0..count).filter(|other| *other != node) {
                 history.handle(Instant::ZERO, Input::Peer(boot(other), PeerState::Alive));
             }
@@ -73,6 +75,7 @@ impl Net {
             isolated: BTreeSet::new(),
             attempts: Vec::new(),
             outcome: Outcome::Accepted,
+            preview_outcome: Some(Outcome::Accepted),
             writes: 0,
             events: Vec::new(),
             tunnels: BTreeMap::new(),
@@ -172,8 +175,13 @@ impl Net {
                     self.writes += usize::from(kind != Kind::NODE_HISTORY);
                 }
                 Action::Deliver(delivery) => {
-                    let result = Input::Delivered(delivery.endpoint.clone(), self.outcome);
-                    member.history.handle(now, result);
+                    let endpoint = delivery.endpoint.clone();
+                    let is_preview = endpoint.as_str().starts_with("preview-");
+                    let outcome =
+                        if is_preview { self.preview_outcome } else { Some(self.outcome) };
+                    if let Some(outcome) = outcome {
+                        member.history.handle(now, Input::Delivered(endpoint, outcome));
+                    }
                     self.attempts.push((second, node, delivery));
                 }
                 Action::Event(event) => self.events.push(event),

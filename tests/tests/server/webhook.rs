@@ -2,14 +2,16 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::history_kit::{Net, START_MS, agent, boot, id};
+use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;
-use pico_core::internal::history::{Cause, Input, Options, Outcome, PeerState};
+use pico_core::internal::history::{Cause, Input, Options, Outcome, PeerState, WebhookOptions};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 fn cluster(nodes: usize) -> Net {
     let mut options = Options::default();
-    options.webhook_delay = Some(Duration::from_secs(30));
+    options.webhook =
+        Some(WebhookOptions { delay: Duration::from_secs(30), ..WebhookOptions::default() });
     Net::new(nodes, options)
 }
 
@@ -41,8 +43,10 @@ fn one_node_reports_an_outage_and_its_end_after_the_delay() {
         "agent": "a", "address": "192.0.2.1", "version": "pico/9.9.9", "subject": "a",
     });
     let (id, timestamp) = (&net.attempts[0].2.id, "2027-01-15T08:01:40Z");
-    let expected =
-        json!({"id": id, "type": "endpoint.offline", "timestamp": timestamp, "data": data});
+    let expected = json!({
+        "id": id, "type": "endpoint.offline", "timestamp": timestamp, "data": data,
+        "text": "Endpoint `web` is offline: the token expired.",
+    });
     assert_eq!(bodies[0], expected);
     let back = &bodies[1]["data"];
     assert_eq!(
@@ -208,4 +212,64 @@ fn unsent_event_does_not_mask_an_event_delivered_across_a_partition() {
     link(&mut net, 1, true);
     net.pass(100);
     assert_eq!(sent(&net)[2..], [(0, "online")]);
+}
+
+fn node_with(webhook: WebhookOptions) -> Net {
+    let mut options = Options::default();
+    options.webhook = Some(webhook);
+    Net::new(1, options)
+}
+
+fn go_offline(net: &mut Net, endpoint: &str, cause: Cause) {
+    let tunnel = net.open(0, endpoint, agent("a", 1));
+    net.close(&tunnel, cause);
+}
+
+#[test]
+fn rejected_events_delay_neither_a_new_event_nor_its_retry() {
+    for (first, later) in [
+        (Outcome::Failed, Some(Outcome::Failed)),
+        (Outcome::Throttled, Some(Outcome::Throttled)),
+        (Outcome::Failed, None),
+    ] {
+        let mut net = node_with(WebhookOptions::default());
+        (net.outcome, net.preview_outcome) = (Outcome::Failed, Some(first));
+        for number in 0..200 {
+            go_offline(&mut net, &format!("preview-{number}"), Cause::Shutdown);
+        }
+        net.pass(5);
+        net.preview_outcome = later;
+        net.attempts.clear();
+        go_offline(&mut net, "web", Cause::AgentKilled);
+        net.pass(5);
+        let own = net.attempts.iter().filter(|(.., it)| it.endpoint == id("web")).count();
+        let expected = if later == Some(Outcome::Failed) { 2 } else { 1 };
+        assert!(own >= expected, "{first:?} {later:?}: {own} attempts");
+        assert!(net.attempts.len() <= 6 * 8, "the backlog is not paced");
+    }
+}
+
+#[test]
+fn filters_select_whole_outages_by_endpoint_and_reason() {
+    let pattern = |text| vec![EndpointPattern::parse(text).unwrap()];
+    let mut net = node_with(WebhookOptions {
+        endpoints: pattern("shop-*"),
+        ignored_endpoints: pattern("*-test"),
+        ignored_reasons: vec![Cause::Shutdown],
+        is_text_only: true,
+        ..WebhookOptions::default()
+    });
+    let names = ["shop-stopped", "shop-a", "shop-test", "other"];
+    for name in names {
+        let cause = if name == names[0] { Cause::Shutdown } else { Cause::TokenExpired };
+        go_offline(&mut net, name, cause);
+    }
+    net.pass(10);
+    for name in names {
+        net.open(0, name, agent("a", 2));
+    }
+    net.pass(10);
+    let texts =
+        ["Endpoint `shop-a` is offline: the token expired.", "Endpoint `shop-a` is online again."];
+    assert_eq!(bodies(&net), texts.map(|text| json!({ "text": text })));
 }

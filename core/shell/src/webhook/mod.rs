@@ -10,7 +10,7 @@ use crate::sys::thread::{lock, spawn};
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use aws_lc_rs::hmac;
 use data_encoding::{BASE64, BASE64_NOPAD};
-use http::Method;
+use http::{Method, StatusCode};
 use pico_core::internal::history::{Delivery, Outcome};
 use pico_core::routing::EndpointId;
 use std::io;
@@ -92,7 +92,9 @@ impl Receiver {
         if delivery.is_probe || status.is_success() {
             return Ok(());
         }
-        Err((Outcome::Failed, format!("expected a 2xx status, received {}", status.as_u16())))
+        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS;
+        let outcome = if is_throttled { Outcome::Throttled } else { Outcome::Failed };
+        Err((outcome, format!("expected a 2xx status, received {}", status.as_u16())))
     }
 
     fn request(&self, delivery: &Delivery) -> Result<Request, String> {

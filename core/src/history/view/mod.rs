@@ -11,7 +11,7 @@ mod unattributed;
 pub use agents::AgentFilter;
 pub(super) use lifetime::Lifetime;
 pub use offline::OfflineFilter;
-pub(super) use payload::webhook_body;
+pub(super) use payload::{webhook_body, webhook_text_body};
 
 use super::entry::{Agent, Entry};
 use super::nodes::Nodes;

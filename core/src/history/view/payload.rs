@@ -17,6 +17,7 @@ struct Body<'a> {
     id: &'a str,
     r#type: &'static str,
     timestamp: String,
+    text: String,
     data: Data<'a>,
 }
 
@@ -51,6 +52,7 @@ pub(in crate::history) fn webhook_body(
         id,
         r#type: if notice.back.is_some() { "endpoint.online" } else { "endpoint.offline" },
         timestamp: format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z"),
+        text: text(endpoint, notice),
         data: Data {
             endpoint: endpoint.as_str(),
             offline_since_ms: notice.since,
@@ -61,4 +63,19 @@ pub(in crate::history) fn webhook_body(
         },
     };
     serde_json::to_string(&body).expect("the body has only string keys")
+}
+
+/// Returns the body for a chat that rejects fields other than `text`.
+pub(in crate::history) fn webhook_text_body(endpoint: &EndpointId, notice: &Notice) -> String {
+    format!("{{\"text\":{}}}", serde_json::Value::String(text(endpoint, notice)))
+}
+
+/// Describes an event in one sentence. Chats interpret markup and mentions, so the sentence has no
+/// text from the agent except the endpoint ID, whose characters are inert between backticks.
+fn text(endpoint: &EndpointId, notice: &Notice) -> String {
+    if notice.back.is_some() {
+        format!("Endpoint `{endpoint}` is online again.")
+    } else {
+        format!("Endpoint `{endpoint}` is offline: {}.", notice.cause.message())
+    }
 }

@@ -121,7 +121,7 @@ impl Node {
             traffic: crate::traffic::Store::default(),
             slow_request: assembly.options.slow_request(),
             records: records::Machine::new(records),
-            history: assembly.history.map(history),
+            history: assembly.history.clone().map(history),
             revocations: Revocations::new(workers, settings.tokens.clone()),
             queries: Queries::new(workers, Arc::clone(&settings)),
             quotas: Quotas::new(Arc::clone(&settings)),

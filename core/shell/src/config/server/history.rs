@@ -2,10 +2,12 @@
 
 use super::Server;
 use crate::config::key::Key;
-use crate::config::value::duration;
+use crate::config::value::{append, duration, flag, items};
 use crate::config::{ConfigErrors, tls};
+use crate::parse::suggest::one_of;
 use crate::webhook::{self, Receiver};
-use pico_core::internal::history::Options;
+use pico_core::auth::EndpointPattern;
+use pico_core::internal::history::{Cause, Options, WebhookOptions};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,7 +18,7 @@ pub(crate) struct History {
     url: String,
     secret_file: Option<PathBuf>,
     root_cas: Option<PathBuf>,
-    delay: Duration,
+    webhook: WebhookOptions,
     /// The webhook's receiver, once the settings have been checked.
     pub(crate) receiver: Option<Receiver>,
 }
@@ -65,9 +67,37 @@ pub(super) const KEYS: &[Key<Server>] = &[
             if found > DELAY_MAX {
                 return Err(format!("expected a duration of at most 1d, not {text:?}"));
             }
-            s.history.delay = found;
+            s.history.webhook.delay = found;
             Ok(())
         },
+    },
+    Key {
+        name: "webhook.endpoints",
+        value: "PATTERN...",
+        default: "",
+        help: "Report only endpoints that match this pattern, such as customer-*",
+        set: |s, text| append(&mut s.history.webhook.endpoints, text, patterns),
+    },
+    Key {
+        name: "webhook.ignore-endpoints",
+        value: "PATTERN...",
+        default: "",
+        help: "Do not report endpoints that match this pattern, such as preview-*",
+        set: |s, text| append(&mut s.history.webhook.ignored_endpoints, text, patterns),
+    },
+    Key {
+        name: "webhook.ignore-reasons",
+        value: "REASON...",
+        default: "",
+        help: "Do not report outages with this reason, such as shutdown",
+        set: |s, text| append(&mut s.history.webhook.ignored_reasons, text, reasons),
+    },
+    Key {
+        name: "webhook.text-only",
+        value: "true|false",
+        default: "false",
+        help: "Send only the text field, for chats that reject the other fields, such as Mattermost",
+        set: |s, text| flag(text).map(|found| s.history.webhook.is_text_only = found),
     },
     Key {
         name: "webhook.tls.root-cas",
@@ -84,7 +114,7 @@ impl History {
         if self.url.is_empty() || errors.mentions("webhook.secret-file") {
             return;
         }
-        if self.retention <= self.delay {
+        if self.retention <= self.webhook.delay {
             errors.add(
                 "webhook.url: the webhook needs a history.retention that is longer than \
                  webhook.delay"
@@ -107,7 +137,7 @@ impl History {
     pub(crate) fn options(&self) -> Option<Options> {
         let mut options = Options::default();
         options.retention = self.retention;
-        options.webhook_delay = self.receiver.is_some().then_some(self.delay);
+        options.webhook = self.receiver.is_some().then(|| self.webhook.clone());
         (!self.retention.is_zero()).then_some(options)
     }
 }
@@ -119,10 +149,20 @@ impl Default for History {
             url: String::new(),
             secret_file: None,
             root_cas: None,
-            delay: Duration::from_secs(30),
+            webhook: WebhookOptions { delay: Duration::from_secs(30), ..WebhookOptions::default() },
             receiver: None,
         }
     }
+}
+
+fn patterns(text: &str) -> Result<Vec<EndpointPattern>, String> {
+    let invalid = |item| format!("expected an endpoint ID with at most one *, not {item:?}");
+    items(text).map(|item| EndpointPattern::parse(item).map_err(|_| invalid(item))).collect()
+}
+
+fn reasons(text: &str) -> Result<Vec<Cause>, String> {
+    let known: Vec<_> = Cause::ALL.iter().map(|cause| (cause.name(), *cause)).collect();
+    items(text).map(|item| one_of(item, &known)).collect()
 }
 
 const RETENTION_MIN: Duration = Duration::from_secs(1);

@@ -3,6 +3,11 @@
 //! The sender compares each endpoint's state with the latest event in the endpoint's record. All
 //! progress is in the records, so another node can take over at any time.
 
+mod options;
+mod queue;
+
+pub use options::WebhookOptions;
+
 use super::log::Log;
 use super::nodes::Nodes;
 use super::notice::{Notice, Progress};
@@ -18,6 +23,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
+use queue::Queue;
 
 /// One attempt to deliver an event. The driver reports its result with
 /// [`Input::Delivered`](super::Input::Delivered), even if the attempt times out.
@@ -40,6 +46,8 @@ pub enum Outcome {
     Accepted,
     /// The attempt failed, but the request may have reached the receiver.
     Failed,
+    /// The receiver rejected the event because of its rate limit.
+    Throttled,
     /// The attempt failed before the request was sent.
     NotSent,
 }
@@ -61,18 +69,14 @@ pub(super) struct Context<'a> {
 /// A node's part in sending the webhook.
 #[derive(Default, Debug)]
 pub(super) struct Webhook {
-    /// How long a change must last before it is reported.
-    delay: Duration,
+    options: WebhookOptions,
     is_sender: bool,
     /// The endpoints whose state may differ from their latest event.
     watched: BTreeMap<EndpointId, Watch>,
     reviews: Schedule,
-    /// The endpoints whose event waits for a free slot.
-    ready: Schedule,
+    queue: Queue,
     /// The event of each attempt in flight, or `None` for a probe.
     in_flight: BTreeMap<EndpointId, Option<Notice>>,
-    /// No attempt starts before this time.
-    paused_until: Instant,
     /// Whether this node has lost both another node and the receiver. Its own network may be down,
     /// so its events may be false.
     is_cut_off: bool,
@@ -95,8 +99,8 @@ struct Watch {
 }
 
 impl Webhook {
-    pub(super) fn new(delay: Duration) -> Self {
-        Self { delay, ..Self::default() }
+    pub(super) fn new(options: WebhookOptions) -> Self {
+        Self { options, ..Self::default() }
     }
 
     /// Starts or stops sending. A new sender reviews all endpoints, a few at a time.
@@ -105,7 +109,7 @@ impl Webhook {
             return;
         }
         let in_flight = core::mem::take(&mut self.in_flight);
-        *self = Self { is_sender, in_flight, ..Self::new(self.delay) };
+        *self = Self { is_sender, in_flight, ..Self::new(self.options.clone()) };
         for (count, (endpoint, _)) in (0..).zip(store.iter()) {
             self.watch(now + TAKEOVER_STEP * (count / 1_000), endpoint);
         }
@@ -114,7 +118,7 @@ impl Webhook {
     /// Handles a change of an endpoint's history.
     pub(super) fn watch(&mut self, now: Instant, endpoint: &EndpointId) {
         if self.is_sender && !self.watched.contains_key(endpoint) {
-            let settled = now + self.delay;
+            let settled = now + self.options.delay;
             let watch = Watch { changed: now, settled, retry: now, ..Watch::default() };
             self.watched.insert(endpoint.clone(), watch);
             self.reviews.add(endpoint, settled);
@@ -129,11 +133,12 @@ impl Webhook {
         let lasted = now.since(watch.changed);
         if is_online {
             watch.downtime = watch.downtime.map(|earlier| earlier + lasted);
-            watch.settled = now + self.delay;
+            watch.settled = now + self.options.delay;
         } else {
-            let earlier = watch.downtime.filter(|_| lasted < self.delay).unwrap_or_default();
+            let earlier =
+                watch.downtime.filter(|_| lasted < self.options.delay).unwrap_or_default();
             watch.downtime = Some(earlier);
-            watch.settled = now + self.delay.saturating_sub(earlier);
+            watch.settled = now + self.options.delay.saturating_sub(earlier);
         }
         watch.changed = now;
         self.reviews.add(endpoint, watch.settled);
@@ -146,12 +151,16 @@ impl Webhook {
         self.reviews.add(endpoint, now);
         if sent.is_none() && outcome != Outcome::NotSent {
             // The receiver becomes reachable before the other nodes' routes and records arrive.
-            (self.is_cut_off, self.paused_until) = (false, now + HEALING_TIME);
-            return;
+            self.is_cut_off = false;
+            return self.queue.pause(now + HEALING_TIME);
+        }
+        // Any other failure may concern only this event.
+        if matches!(outcome, Outcome::Throttled | Outcome::NotSent) {
+            self.queue.pause(now + PAUSE);
         }
         let mut progress = match outcome {
             Outcome::Accepted => Some(Progress::Done),
-            Outcome::Failed => Some(Progress::Attempted),
+            Outcome::Failed | Outcome::Throttled => Some(Progress::Attempted),
             Outcome::NotSent => {
                 self.is_cut_off |= cx.nodes.stopped().any(|(_, cause)| cause == Cause::NodeDied);
                 None
@@ -167,7 +176,9 @@ impl Webhook {
                 (progress, watch.failures) = (Some(Progress::Done), 0);
             } else if watch.failures > 0 {
                 watch.retry = now + BACKOFF.delay(watch.failures - 1);
-                self.paused_until = self.paused_until.max(now + BACKOFF.delay(0));
+                if watch.failures > 1 {
+                    self.queue.pause_retries(now + PAUSE);
+                }
             }
         }
         let notice = progress.map(|progress| notice.sent(progress, cx.now.unix));
@@ -182,24 +193,25 @@ impl Webhook {
         let now = cx.now.instant;
         while let Some(endpoint) = self.reviews.pop(now) {
             if self.review(cx, &endpoint).is_some() {
-                self.ready.add(&endpoint, now);
+                let failures = self.watched.get(&endpoint).map_or(0, |watch| watch.failures);
+                self.queue.push(now, endpoint, failures);
             }
         }
-        while self.in_flight.len() < Delivery::CONCURRENCY
-            && self.paused_until <= now
-            && let Some(endpoint) = self.ready.pop(now)
-        {
+        while let Some(endpoint) = self.queue.pop(now, self.in_flight.len()) {
             let Some((notice, log)) = self.review(cx, &endpoint) else { continue };
             let (id, is_probe) = (notice.event_id(), self.is_cut_off);
-            let body = view::webhook_body(&id, &endpoint, &notice, &log, cx.nodes);
+            let body = if self.options.is_text_only {
+                view::webhook_text_body(&endpoint, &notice)
+            } else {
+                view::webhook_body(&id, &endpoint, &notice, &log, cx.nodes)
+            };
             self.in_flight.insert(endpoint.clone(), (!is_probe).then_some(notice));
             cx.actions.push_back(Action::Deliver(Delivery { endpoint, id, body, is_probe }));
         }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let ready = self.ready.deadline().filter(|_| self.in_flight.len() < Delivery::CONCURRENCY);
-        ready.map(|at| at.max(self.paused_until)).into_iter().chain(self.reviews.deadline()).min()
+        self.queue.deadline(self.in_flight.len()).into_iter().chain(self.reviews.deadline()).min()
     }
 
     /// Takes the next step for an endpoint. Returns its event if that can be sent now.
@@ -211,25 +223,25 @@ impl Webhook {
             self.compare(cx, endpoint, log);
             return None;
         };
-        if notice.back.is_none() && cx.online.contains(endpoint) {
-            if Lifetime::of(&log, cx.nodes).was_connected_at(notice.created) {
-                // The event is false. A node that has stopped may have sent it without a trace.
-                let is_unsent =
-                    notice.progress == Progress::Unsent && cx.nodes.is_live(notice.author);
-                log.notice = Some(if is_unsent {
-                    Notice { progress: Progress::Canceled, ..notice }
-                } else {
-                    notice.sent(Progress::Done, cx.now.unix)
-                });
-                watch.failures = 0;
-                cx.store.put(cx.now, cx.nodes, endpoint, log.clone(), Urgency::High);
-                self.compare(cx, endpoint, log);
-                return None;
-            }
-            // The version from the other side of a partition lacks this side's tunnels at first.
-            if notice.author != cx.nodes.me() {
-                watch.retry = watch.retry.max(watch.changed + MERGE_TIME);
-            }
+        let is_back = notice.back.is_none() && cx.online.contains(endpoint);
+        let is_false = is_back && Lifetime::of(&log, cx.nodes).was_connected_at(notice.created);
+        // The filters may have changed since the event was created.
+        if is_false || notice.back.is_none() && !self.options.reports(endpoint, notice.cause) {
+            // A node that has stopped may have sent the event without a trace.
+            let is_unsent = notice.progress == Progress::Unsent && cx.nodes.is_live(notice.author);
+            log.notice = Some(if is_unsent {
+                Notice { progress: Progress::Canceled, ..notice }
+            } else {
+                notice.sent(Progress::Done, cx.now.unix)
+            });
+            watch.failures = 0;
+            cx.store.put(cx.now, cx.nodes, endpoint, log.clone(), Urgency::High);
+            self.compare(cx, endpoint, log);
+            return None;
+        }
+        // The version from the other side of a partition lacks this side's tunnels at first.
+        if is_back && notice.author != cx.nodes.me() {
+            watch.retry = watch.retry.max(watch.changed + MERGE_TIME);
         }
         // A successor must know of an event that the receiver has, so let it replicate first.
         if watch.created.is_some_and(|created| !cx.store.is_written(endpoint, created)) {
@@ -273,7 +285,10 @@ impl Webhook {
                 let id = outage_id(endpoint, [last.entry.node.0, last.entry.serial, outages]);
                 Notice { version, progress, author, created, outages, id, since, cause, back: None }
             });
-            notice.filter(|notice| notice.since >= cx.nodes.webhook_since())
+            notice.filter(|notice| {
+                notice.since >= cx.nodes.webhook_since()
+                    && self.options.reports(endpoint, notice.cause)
+            })
         };
         if notice.is_none() {
             self.watched.remove(endpoint);
@@ -304,6 +319,8 @@ const HEALING_TIME: Duration = Duration::from_secs(30);
 const REASON_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time between the reviews of 1,000 endpoints by a new sender.
 const TAKEOVER_STEP: Duration = Duration::from_millis(50);
+/// The pause after a failure, which limits the load on the receiver and the lines in the log.
+const PAUSE: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_mins(5));
 /// The number of failed attempts after which an event is abandoned. They take about a day.
 const ATTEMPTS_MAX: u32 = 300;

@@ -1,0 +1,32 @@
+//! The settings that select and format the webhook's events.
+
+use crate::auth::EndpointPattern;
+use crate::history::Cause;
+use crate::routing::EndpointId;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The settings of the webhook.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct WebhookOptions {
+    /// How long a change must last before it is reported.
+    pub delay: Duration,
+    /// The endpoints to report. An empty list selects all endpoints.
+    pub endpoints: Vec<EndpointPattern>,
+    /// The exceptions from `endpoints`.
+    pub ignored_endpoints: Vec<EndpointPattern>,
+    /// The reasons of outages that are not reported.
+    pub ignored_reasons: Vec<Cause>,
+    /// Whether the body has only the `text` field.
+    pub is_text_only: bool,
+}
+
+impl WebhookOptions {
+    /// Returns whether an outage passes the filters.
+    pub(super) fn reports(&self, endpoint: &EndpointId, cause: Cause) -> bool {
+        let is_in = |patterns: &[EndpointPattern]| patterns.iter().any(|it| it.fits(endpoint));
+        (self.endpoints.is_empty() || is_in(&self.endpoints))
+            && !is_in(&self.ignored_endpoints)
+            && !self.ignored_reasons.contains(&cause)
+    }
+}
