@@ -1171,6 +1171,13 @@
   replace: self.storage.as_mut()?.flush(&self.set).filter(|_| false)
   killed-by: { tests: [simulator::scenarios] }
 
+# Private endpoints and guards
+- name: wildcard-covers-foreign-subdomains
+  file: core/src/server/access.rs
+  find: self.subdomains && self.grant
+  replace: false && self.subdomains && self.grant
+  killed-by: { tests: [server::tokens] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

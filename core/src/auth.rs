@@ -97,6 +97,14 @@ impl Grant {
         covers && !self.revokes(endpoint)
     }
 
+    /// Returns `true` if the token covers `endpoint` only as a subdomain of a name that it does not
+    /// cover, as `alice-*` matches `alice-x.bob`.
+    pub(crate) fn is_foreign_subdomain(&self, endpoint: &EndpointId) -> bool {
+        let Some((_, parent)) = endpoint.as_str().rsplit_once('.') else { return false };
+        let allows = |it: &EndpointPattern| it.fits_text(parent) || it.names_parent_of(endpoint);
+        !self.endpoints.iter().any(allows)
+    }
+
     /// Returns the token's issuer, or the name that stands for no issuer.
     pub(crate) fn issuer(&self) -> RevokedName {
         self.subject.as_ref().and_then(RevokedName::issuer).unwrap_or_else(RevokedName::no_issuer)
@@ -149,6 +157,16 @@ impl EndpointPattern {
             (None | Some(_), None) => self.fits_text(&other.0),
             (None, Some(_)) => false,
         }
+    }
+
+    /// Returns `true` if the pattern matches `endpoint`, and its author chose the last label: the
+    /// wildcard either does not supply the last dot, or is the whole last label.
+    fn names_parent_of(&self, endpoint: &EndpointId) -> bool {
+        let is_explicit = |(front, back): (&str, &str)| {
+            let rest = endpoint.as_str().get(front.len()..).unwrap_or_default();
+            back.contains('.') || !rest.contains('.') || front.ends_with('.') && back.is_empty()
+        };
+        self.fits(endpoint) && self.0.split_once('*').is_none_or(is_explicit)
     }
 
     fn fits_text(&self, endpoint: &str) -> bool {

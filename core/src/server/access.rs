@@ -24,13 +24,21 @@ pub(super) struct Access {
     /// Those of the connection's current endpoints that have been revoked for the token, or `None`
     /// if no endpoint at all has been revoked.
     revoked: Option<Arc<[EndpointId]>>,
+    /// Whether an endpoint ID with dots is a subdomain of its last label.
+    subdomains: bool,
 }
 
 impl Access {
     /// Creates the access for a token that was verified at `now`.
     pub(super) fn new(now: Instant, grant: Arc<Grant>) -> Self {
         let expires = now + grant.lasts;
-        Self { accepted_until: expires + grant.leeway, grant, expires, revoked: None }
+        let accepted_until = expires + grant.leeway;
+        Self { accepted_until, grant, expires, revoked: None, subdomains: false }
+    }
+
+    /// Sets whether endpoint IDs with dots are subdomains, as they are under a public URL.
+    pub(super) fn with_subdomains(self, subdomains: bool) -> Self {
+        Self { subdomains, ..self }
     }
 
     /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
@@ -93,6 +101,9 @@ impl Access {
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
     pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
+        if self.subdomains && self.grant.is_foreign_subdomain(endpoint) {
+            return Err(Reason::Forbidden);
+        }
         let revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
         if self.grant.covers(endpoint) && !revoked { Ok(self) } else { Err(Reason::Forbidden) }
     }

@@ -5,6 +5,7 @@ use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::routing::PublicUrl;
 use pico_core::rpc::Word;
 use pico_core::server::Settings;
 use std::time::Duration;
@@ -67,4 +68,32 @@ fn failed_reverification_aborts_a_call_whose_token_has_expired() {
     assert!(aborts(|rig| verify_again(rig, None)));
     assert!(aborts(|rig| verify_again(rig, Some(grant("b", 0)))));
     assert!(!aborts(|rig| verify_again(rig, Some(grant("a", 0)))));
+}
+
+#[test]
+fn a_wildcard_does_not_cover_subdomains_of_other_endpoints() {
+    for (pattern, endpoint, is_own) in [
+        ("alice-*", "alice-x", true),
+        ("alice-*", "alice-x.bob", false),
+        ("alice-*", "alice-x.alice-y", true),
+        ("alice-*", "alice-x.alice-y.bob", false),
+        ("alice-*-dev", "alice-x.bob-dev", false),
+        ("api.alice-*", "api.alice-x", true),
+        ("api.alice-*", "api.alice-x.bob", false),
+        ("*.alice", "a.b.alice", true),
+        ("api.*", "api.a.b", true),
+        ("a.bob", "a.bob", true),
+        ("*", "a.bob", true),
+    ] {
+        for public_url in [PublicUrl::parse("https://*.example.com"), None] {
+            let is_allowed = is_own || public_url.is_none();
+            let settings =
+                Settings { tokens: vec![Port::Proxy], public_url, ..Settings::default() };
+            let mut rig = Rig::with(1, settings);
+            rig.grant = Some(grant(pattern, 5));
+            let client = rig.ask(0, &REQUEST.replace(": a\r", &format!(": {endpoint}\r")));
+            let status = if is_allowed { "HTTP/1.1 502" } else { "HTTP/1.1 403" };
+            assert!(rig.text(client).starts_with(status), "{pattern} {endpoint}");
+        }
+    }
 }

@@ -115,6 +115,19 @@ impl AuthPort {
         self.policy.get().rules.warnings.iter().map(locate).collect()
     }
 
+    /// Returns the warnings that apply if endpoint IDs with dots are subdomains.
+    pub(crate) fn subdomain_warnings(&self) -> Vec<String> {
+        let (policy, name) = (self.policy.get(), self.name);
+        let templates = policy.rules.iter().flat_map(|rule| &rule.endpoints);
+        let describe = |template| {
+            format!(
+                "{name}.auth.rules-file: endpoints: {template} allows subdomains of every other \
+                 endpoint under proxy.public-url; put the claim last, as in *.{{owner}}"
+            )
+        };
+        templates.filter(|template| template.has_any_parent()).map(describe).collect()
+    }
+
     /// Reloads the files if they changed. Returns whether the set of valid tokens may have changed.
     fn reload(&self) -> bool {
         let change = self.policy.reload_if_changed();

@@ -25,6 +25,8 @@ pub struct Verifier {
     known: Vec<Arc<Policy>>,
     workers: u16,
     fetch: Fetch,
+    /// Whether an endpoint ID with dots is a subdomain of its last label.
+    subdomains: bool,
     /// The wall-clock time, in Unix seconds.
     wall: u64,
     /// The difference between the wall clock and the monotonic clock, in seconds. If it changes,
@@ -83,6 +85,7 @@ impl Verifier {
             known,
             workers,
             fetch,
+            subdomains: false,
             wall,
             wall_offset,
             waiting,
@@ -95,6 +98,11 @@ impl Verifier {
     /// Creates a verifier that fetches no keys.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
         Self::new(now, ports, workers, Arc::new(|_| ()))
+    }
+
+    /// Sets whether endpoint IDs with dots are subdomains, as they are under a public URL.
+    pub(crate) fn with_subdomains(self, subdomains: bool) -> Self {
+        Self { subdomains, ..self }
     }
 
     fn receive(&mut self, message: ToVerifier) {
@@ -154,7 +162,8 @@ impl Verifier {
     fn evaluate(&self, request: &VerifyRequest) -> Result<Grant, Refusal> {
         let port = self.ports.iter().find(|port| port.port == request.port);
         port.map_or(Err(Refusal::Unknown), |port| {
-            let occasion = Occasion { now: self.wall, again: request.again };
+            let occasion =
+                Occasion { now: self.wall, again: request.again, subdomains: self.subdomains };
             port.policy.get().verify(&request.token, occasion, &self.revocations)
         })
     }
@@ -183,7 +192,7 @@ impl Verifier {
         let expired = matches!(why, Refusal::Expired(_)).then_some(Cause::TokenExpired);
         let cause = expired.or(matches!(why, Refusal::Revoked(_)).then_some(Cause::TokenRevoked))?;
         let policy = self.ports.iter().find(|port| port.port == Port::Upstream)?.policy.get();
-        let occasion = Occasion { now: self.wall, again: true };
+        let occasion = Occasion { now: self.wall, again: true, subdomains: self.subdomains };
         Some((cause, policy.verify(token, occasion, &Index::default()).ok()?))
     }
 

@@ -58,9 +58,11 @@ impl PresentedToken {
         };
         let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
-            let unknown =
-                if status == 401 { UNKNOWN } else { "the token does not allow this endpoint" };
-            unknown.into()
+            match endpoint.rsplit_once('.') {
+                _ if status == 401 => UNKNOWN.into(),
+                Some((_, parent)) => format!("{NOT_ALLOWED}, which is a name below {parent}"),
+                None => NOT_ALLOWED.into(),
+            }
         });
         match &self.file {
             Some(file) => {
@@ -74,4 +76,5 @@ impl PresentedToken {
     }
 }
 
+const NOT_ALLOWED: &str = "the token does not allow this endpoint";
 const UNKNOWN: &str = "the token is revoked or signed with an unknown key (see the server's log)";

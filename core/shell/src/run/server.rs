@@ -310,7 +310,10 @@ impl Plan {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
-            let make = move || Verifier::new(clock.now(), ports, workers, fetch);
+            let subdomains = self.server.node.public_url.is_some();
+            let make = move || {
+                Verifier::new(clock.now(), ports, workers, fetch).with_subdomains(subdomains)
+            };
             threads.spawn::<P, _>("pico-tokens", wiring, make, |_| ())?;
         }
         Ok(threads)

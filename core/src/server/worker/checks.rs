@@ -59,7 +59,8 @@ impl Worker {
             self.history.verified(&presented.1);
         }
         let now = self.clock.now();
-        let access = found.map(|grant| Access::new(now, grant));
+        let subdomains = self.settings.public_url.is_some();
+        let access = found.map(|grant| Access::new(now, grant).with_subdomains(subdomains));
         let Some(waiting) = self.tokens.complete(now, presented, access.as_ref().ok()) else {
             return;
         };

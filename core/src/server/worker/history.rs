@@ -169,10 +169,15 @@ impl Worker {
     }
 
     fn report_refusal(&mut self, refusal: Refusal) {
-        let (cause, grant) = self.history.explain(&refusal, &self.tokens);
+        let (mut cause, grant) = self.history.explain(&refusal, &self.tokens);
         let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
         let subject = grant.as_ref().map_or("", |grant| &grant.name);
-        let patterns = grant.iter().flat_map(|grant| &grant.endpoints);
+        let is_foreign = self.settings.public_url.is_some()
+            && grant.as_ref().is_some_and(|grant| grant.is_foreign_subdomain(&endpoint));
+        if is_foreign {
+            cause = Cause::Forbidden;
+        }
+        let patterns = grant.iter().filter(|_| !is_foreign).flat_map(|grant| &grant.endpoints);
         let is_named =
             patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
         if is_named.is_none() && self.settings.tokens.contains(&Port::Upstream) {
