@@ -1172,6 +1172,11 @@
   killed-by: { tests: [simulator::scenarios] }
 
 # Private endpoints and guards
+- name: private-endpoint-admits-any-user
+  file: core/src/server/tunnel/registration.rs
+  find: fields.get(rules::USER) == Some(lease.access().user().as_bytes())
+  replace: fields.get(rules::USER).is_some() && !lease.is_over()
+  killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
   file: core/src/server/access.rs
   find: self.subdomains && self.grant

@@ -94,6 +94,8 @@ pub(super) struct Listener {
     pub(super) rule: Option<Box<EndpointRule>>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
+    /// Whether this public TCP listener has a private successor, and so accepts no connections.
+    pub(super) withdrawn: bool,
     pub(super) forwarded_host: ForwardedHost,
     /// How long after its arrival a call keeps trying to connect to the service.
     pub(super) retry_for: Duration,
@@ -140,6 +142,7 @@ impl Listeners {
             authority,
             name,
             tcp,
+            withdrawn: false,
             rule: rule.map(Box::new),
             forwarded_host: options.forwarded_host,
             retry_for: options.retry_for,
@@ -162,6 +165,8 @@ impl Listeners {
         let listener = self.all.at_mut(key);
         if listener.name == successor.service_name() {
             listener.rule = successor.rule.clone().map(Box::new);
+            let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
+            listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
     }
 

@@ -205,6 +205,8 @@ impl ListenerOptions {
 pub struct TcpOptions {
     /// The header that passes the client's address to the service, if any.
     pub proxy_protocol: Option<ProxyProtocol>,
+    /// Whether only clients with a token of the agent's own user may connect.
+    pub private: bool,
 }
 
 /// A version of the PROXY protocol.

@@ -4,7 +4,7 @@ use super::calls::CallId;
 use super::io::{Connection, Io, next_deadline};
 use super::listeners::ListenerKey;
 use super::message::Token;
-use super::options::Options;
+use super::options::{Options, TcpOptions};
 use super::settings::authority;
 use super::tunnels::Slot;
 use crate::head::Fields;
@@ -15,7 +15,7 @@ use crate::note::Why;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::Seed;
-use crate::tcp::{REGISTRATION_SUFFIX, tunnel_limits};
+use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
 use crate::time::Instant;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
@@ -202,12 +202,13 @@ impl Uplinks {
         io: &mut Io,
         conn: ConnId,
         endpoint: &str,
-        tcp: bool,
+        tcp: Option<TcpOptions>,
         mut more: Fields,
     ) {
         let Some(uplink) = self.conns.get_mut(conn) else { return };
-        uplink.tcp = tcp;
-        let suffix = if tcp { REGISTRATION_SUFFIX } else { "" };
+        uplink.tcp = tcp.is_some();
+        let suffix =
+            tcp.map_or("", |tcp| if tcp.private { PRIVATE_SUFFIX } else { REGISTRATION_SUFFIX });
         let target = format!("{}/pico/v1/listener/{endpoint}{suffix}", self.prefix);
         if let Some(Token(token)) = &self.token {
             more.push_front(b"Authorization", format!("Bearer {token}").as_bytes());

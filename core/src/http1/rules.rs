@@ -203,6 +203,9 @@ pub(crate) const CLIENT: &str = "x-pico-client";
 /// The header of a TCP call that carries the client's address and the address it connected to.
 pub(crate) const ADDRESSES: &str = "x-pico-addresses";
 
+/// The header of a TCP call that identifies the user whose token the entry node has verified.
+pub(crate) const USER: &str = "x-pico-user";
+
 /// The internal header by which the nodes on a call's path announce that they keep forwarding the
 /// request body after the end of the response.
 pub(crate) const DUPLEX: &str = "x-pico-duplex";
@@ -211,9 +214,9 @@ pub(crate) const DUPLEX: &str = "x-pico-duplex";
 /// the node can send a browser its error page instead.
 pub(crate) const ERROR: &str = "x-pico-error";
 
-/// Returns whether a field is one of the internal headers that a node sets for the agent.
+/// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, ADDRESSES, DUPLEX].iter().any(|known| is(name, known.as_bytes()))
+    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX].iter().any(|known| is(name, known.as_bytes()))
 }
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).

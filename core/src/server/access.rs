@@ -5,9 +5,13 @@ use crate::history::Validity;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::time::Instant;
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
+use data_encoding::HEXLOWER;
 
 /// The permissions and expiry of a verified token.
 ///
@@ -71,6 +75,16 @@ impl Access {
     /// Returns the name of the token's owner as set by the issuer, or an empty string.
     pub(super) fn name(&self) -> &str {
         &self.grant.name
+    }
+
+    /// Returns a digest that all tokens with the same issuer and subject share. A token without a
+    /// subject is a user of its own.
+    pub(super) fn user(&self) -> String {
+        let Grant { id, subject, name, .. } = &*self.grant;
+        let owner = if name.is_empty() { id } else { subject };
+        let (issuer, owner) = (self.grant.issuer(), owner.as_ref().map_or("", |it| it.split().0));
+        // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
+        HEXLOWER.encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split().0)))
     }
 
     /// Returns the verified claims of the token.

@@ -24,7 +24,7 @@ use crate::id::Boot;
 use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, HEADER};
-use crate::tcp::{REGISTRATION_SUFFIX, call};
+use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
 use crate::tunnel::node;
 use crate::ws;
 use alloc::sync::Arc;
@@ -127,7 +127,11 @@ impl Admission {
     ) -> Result<Admitted, Reason> {
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
-        let tcp = endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes());
+        let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
+        if private.is_some() && !self.settings.tokens.contains(&Port::Upstream) {
+            return Err(Reason::InvalidEndpoint);
+        }
+        let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
         let endpoint = public(EndpointId::parse(tcp.unwrap_or(endpoint))?)?;
         let key = if tcp.is_some() { endpoint.tcp_key() } else { Some(endpoint.clone()) };
         let key = key.ok_or(Reason::InvalidEndpoint)?;
@@ -144,6 +148,7 @@ impl Admission {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
+            private: private.is_some(),
         };
         Ok(Admitted { endpoint, key, answer, token: None, shortcut, origin })
     }

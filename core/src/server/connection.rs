@@ -282,13 +282,15 @@ pub(super) struct Admitted {
     pub(super) origin: AgentOrigin,
 }
 
-/// Where an agent's registration comes from, for the history.
+/// Where an agent's registration comes from, and what the agent states in it.
 #[derive(Debug)]
 pub(super) struct AgentOrigin {
     /// The agent's address, which a trusted proxy may have supplied.
     pub(super) address: IpAddr,
     pub(super) on_proxy_port: bool,
     pub(super) introduction: Introduction,
+    /// Whether the tunnel accepts only calls from the user of the agent's token.
+    pub(super) private: bool,
 }
 
 /// The purpose of a connection, which determines how it is counted and in which order it is served.

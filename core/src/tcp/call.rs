@@ -59,6 +59,16 @@ pub(crate) fn response() -> ResponseHead {
     ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields)
 }
 
+/// Builds the response with which the owning node refuses a client of a private endpoint.
+pub(crate) fn private_refusal() -> ResponseHead {
+    ResponseHead::new(StatusCode::UNAUTHORIZED, b"", Fields::new())
+}
+
+/// Returns whether `head` is a [`private_refusal`].
+pub(crate) fn is_private_refusal(head: &ResponseHead) -> bool {
+    head.status == StatusCode::UNAUTHORIZED
+}
+
 /// Returns whether `head` is a valid [`response`].
 pub(crate) fn is_response(head: &ResponseHead) -> bool {
     head.status == StatusCode::SWITCHING_PROTOCOLS && head.fields.get("upgrade") == Some(PROTOCOL)

@@ -22,6 +22,9 @@ pub(crate) const NO_ENDPOINT: &str = "/tcp";
 /// The end of the path at which an agent registers a TCP endpoint.
 pub(crate) const REGISTRATION_SUFFIX: &str = "/tcp";
 
+/// The same for a private TCP endpoint. A node that cannot keep it private rejects the path.
+pub(crate) const PRIVATE_SUFFIX: &str = "/tcp/private";
+
 /// The error code that an agent reports if its server predates TCP endpoints. No node sends it.
 pub const UNSUPPORTED: &str = "tcp_unsupported";
 

@@ -8,7 +8,7 @@ use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{Options, ProxyProtocol, TcpOptions};
+use pico_core::internal::agent::{ListenerId, Message, Options, ProxyProtocol, TcpOptions};
 use pico_core::internal::proxy_protocol::encode_v2;
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
@@ -41,6 +41,19 @@ fn connect(rig: &mut Rig, node: &mut Node) -> (StreamId, ConnId) {
     node.pump(rig);
     assert_eq!(node.heard(call), ["101"]);
     (call, local)
+}
+
+#[test]
+fn a_listener_that_becomes_private_stops_accepting_on_its_public_tunnel() {
+    let (mut rig, mut node) = online(options(None));
+    let mut private = options(None).listeners.remove(0);
+    private.tcp.as_mut().unwrap().private = true;
+    rig.input(Input::Letter(Message::replace_listener(ListenerId(0), private).unwrap()));
+    let conn = rig.dialed(SERVER);
+    rig.connect(conn);
+    assert!(rig.text(conn).starts_with("GET /pico/v1/listener/a/tcp/private "));
+    let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
+    assert!(node.heard(call).concat().to_lowercase().contains("forbidden"));
 }
 
 #[test]

@@ -6,12 +6,12 @@ use crate::kit::words::{GET, body, credit, fields};
 use crate::kit::{Agent, At, Cluster, Rig, boot, data};
 use http::{Method, StatusCode};
 use pico_core::Reason;
-use pico_core::auth::{EndpointPattern, Grant};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::ResponseHead;
-use pico_core::host::{ConnectionInfo, Host as _, Port};
+use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::server::Options;
+use pico_core::internal::server::{Message, Options, ToNode};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
@@ -129,6 +129,83 @@ fn postgres_client_is_reset_unless_the_service_accepts_tls_in_time() {
         assert!(was_reset(&rig, client) && rig.text(client).is_empty());
         assert!(body(&agent.heard(&mut rig, stream)).is_empty());
     }
+}
+
+fn user(name: &str, issuer: &str, id: &str) -> Grant {
+    Grant {
+        endpoints: vec![EndpointPattern::parse("*").unwrap()],
+        id: Some(RevokedName::new(id)),
+        subject: Some(RevokedName::new(name).with_issuer(&RevokedName::new(issuer))),
+        name: name.into(),
+        lasts: Duration::from_mins(10),
+        ..Grant::default()
+    }
+}
+
+/// Starts a node on which only agents need tokens, and an agent of the user `name`.
+fn online_as(name: &str, path: &str) -> (Rig, Agent) {
+    let mut rig = Rig::with(2, Settings { tokens: vec![Port::Upstream], ..Settings::default() });
+    rig.grant = Some(user(name, "i", "agent"));
+    let (target, token) = (format!("/pico/v1/listener/{path}"), ("Authorization", "Bearer agent"));
+    let agent = Agent::open(&mut rig, 1, Port::Upstream, &target, Some(token));
+    (rig, agent)
+}
+
+#[test]
+fn a_private_endpoint_refuses_other_users_on_every_way_in() {
+    for (owner, grant, code) in [
+        ("ann", None, "unauthenticated"),
+        ("ann", Some(Grant { endpoints: vec![], ..user("ann", "i", "1") }), "unauthenticated"),
+        ("ann", Some(user("bob", "i", "1")), "forbidden"),
+        ("ann", Some(user("ann", "other", "1")), "forbidden"),
+        ("ann", Some(user("", "i", "ann")), "forbidden"),
+        ("", Some(user("", "i", "1")), "forbidden"),
+    ] {
+        let (mut rig, mut agent) = online_as(owner, "a/tcp/private");
+        rig.grant = grant;
+        for request in [CONNECT, WEBSOCKET] {
+            let client = rig.ask(0, request);
+            assert!(refusal(&mut rig, client).ends_with("unauthenticated"));
+            let client = rig.ask(0, &with_header(request, "Authorization: Bearer t"));
+            assert!(refusal(&mut rig, client).ends_with(code), "{:?}", rig.grant);
+        }
+        let client = direct(&mut rig);
+        agent.pump(&mut rig);
+        assert!(was_reset(&rig, client) && agent.called.is_empty() && rig.calls() == 0);
+    }
+}
+
+#[test]
+fn a_private_endpoint_admits_its_user_until_the_token_is_revoked() {
+    let (mut rig, mut agent) = online_as("ann", "a/tcp/private");
+    rig.grant = Some(user("ann", "i", "laptop"));
+    let client = rig.ask(0, &with_header(CONNECT, "Proxy-Authorization: Bearer t"));
+    let (stream, head) = agent.called(&mut rig);
+    assert_eq!(head.fields.get("x-pico-user"), None);
+    agent.say(&mut rig, stream, switched());
+    assert_eq!(rig.text(client), ESTABLISHED);
+    let name = RevokedName::new("laptop");
+    let revocation = Revocation { of: Revoked::Token, name, at: 1, until: u32::MAX };
+    rig.write_to(Address::Node, Message::Node(ToNode::Revoked(revocation)));
+    assert!(was_reset(&rig, client));
+}
+
+#[test]
+fn a_public_endpoint_ignores_an_invalid_token() {
+    let (mut rig, mut agent) = online_as("ann", "a/tcp");
+    rig.grant = None;
+    let client = rig.ask(0, &with_header(CONNECT, "Proxy-Authorization: Bearer t"));
+    accept(&mut rig, &mut agent);
+    assert_eq!(rig.text(client), ESTABLISHED);
+}
+
+#[test]
+fn a_node_without_authentication_refuses_a_private_endpoint() {
+    let mut rig = Rig::new(1);
+    let agent = rig.accept(0, Port::Upstream);
+    let request = WEBSOCKET.replace("tcp/a", "listener/a/tcp/private").replace(".tcp.", ".rpc.");
+    rig.receive(agent, request.as_bytes());
+    assert!(rig.text(agent).contains("invalid_endpoint"));
 }
 
 #[test]

@@ -42,10 +42,12 @@ pub(super) fn run<P: Platform>(
         screen.using_profile(&profile.name, &profile.url);
         log::using_profile(&profile.name, &profile.url);
         if let [only] = &listeners[..]
-            && only.tcp.is_some()
+            && let Some(tcp) = only.tcp
         {
             let (endpoint, url) = (&only.endpoint, &profile.proxy_url);
-            screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT --url {url}"));
+            // With `--url`, `pico forward` would not use the profile's token.
+            let server = if tcp.private { String::new() } else { format!(" --url {url}") };
+            screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
         }
     }
     drop(listeners);

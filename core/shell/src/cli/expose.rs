@@ -98,10 +98,12 @@ fn single(protocol: &'static str, form: Form) -> Command {
         .action(ArgAction::Append)
         .env("PICO_BASIC_AUTH")
         .hide_env_values(true);
+    let private = flag(PRIVATE, "Allow only clients that are logged in as the same user");
     Command::new(protocol)
         .allow_missing_positional(true)
         .args([endpoint, service])
         .args((protocol == HTTP).then_some(basic_auth))
+        .args((protocol == TCP).then_some(private))
         .args(options())
 }
 
@@ -163,6 +165,13 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
     {
         agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH}: {why}")))?;
     }
+    if matches!(matches.try_get_one::<bool>(PRIVATE), Ok(Some(true))) {
+        if agent.settings.token.is_none() {
+            let why = "--private requires a token; run pico login, or set connect.token-file";
+            return Err(Refusal(why.into()));
+        }
+        agent.set_private();
+    }
     match named {
         Some(Exposed::Http(listener, tls)) => agent.set_only_listener(listener, tls)?,
         Some(Exposed::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
@@ -212,6 +221,7 @@ const ADDR: &str = "addr";
 const BASIC_AUTH: &str = "basic-auth";
 const ENDPOINT: &str = "endpoint";
 const JSON: &str = "json";
+const PRIVATE: &str = "private";
 const QUIET: &str = "quiet";
 
 const SHORT_NOTES: &str = "\
@@ -230,7 +240,7 @@ Examples:
 
 const SHORT_TCP_EXAMPLES: &str = "\
 Examples:
-  pico tcp 22
+  pico tcp 22 --private
   pico tcp 5432 --name db
       Clients connect with pico forward, as in pico forward alice-db 15432";
 

@@ -81,7 +81,7 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
         );
     };
     let hint = match status {
-        401 => "; pass a valid token for the proxy port with --token-file".into(),
+        401 => "; use a profile from pico login, or pass a valid token with --token-file".into(),
         // The upstream and admin ports do not have the path, and a TLS port rejects plain HTTP.
         400 | 404 => format!("; {WRONG_PORT}"),
         _ => String::new(),

@@ -114,7 +114,8 @@ const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
-const NO_TCP: &str = "the server does not support TCP endpoints; upgrade it to a newer version";
+const NO_TCP: &str = "the server does not support TCP endpoints of this kind; upgrade it to a \
+    newer version (a private endpoint also needs a server that requires tokens from agents)";
 
 #[cfg(test)]
 mod tests {

@@ -67,6 +67,7 @@ impl<'a> Callers<'a> {
         let client = heads::connection(&head);
         let peer = listener.in_process.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
+        let is_withdrawn = is_tcp && listener.withdrawn;
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed =
@@ -100,6 +101,7 @@ impl<'a> Callers<'a> {
         match allowed {
             _ if !is_match => self.reset(id, Reason::NotImplemented, false),
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
+            _ if is_withdrawn => self.deny_tcp(id),
             Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
             Err(refused) => self.deny(id, refused),
             Ok(Some(check)) => return self.check_password(id, check),

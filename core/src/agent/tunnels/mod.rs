@@ -284,7 +284,7 @@ impl Tunnels {
         // jump, and its keys or rules can be wrong for a while.
         let lasts = lasts && !self.group(at).was_online;
         // A node without TCP support takes the end of the path for a part of the endpoint ID.
-        if self.group(at).tcp && code == Reason::InvalidEndpoint.told().code {
+        if self.group(at).tcp.is_some() && code == Reason::InvalidEndpoint.told().code {
             let left = &mut self.group_mut(at).unsupported_left;
             if *left != Some(0) {
                 *left = left.map(|left| left - 1);
@@ -396,7 +396,8 @@ impl Tunnels {
         if !other_online {
             self.make_sole_dialer(io, at);
         }
-        let draining_max = if self.group(at).tcp { DRAINING_TCP_MAX } else { DRAINING_MAX };
+        let draining_max =
+            if self.group(at).tcp.is_some() { DRAINING_TCP_MAX } else { DRAINING_MAX };
         let registration = self.get_mut(at);
         registration.extra = false;
         registration.first = registration.first.wrapping_add(1);

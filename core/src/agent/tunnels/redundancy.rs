@@ -12,6 +12,7 @@ use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
+use crate::agent::options::TcpOptions;
 use crate::agent::uplinks::Uplinks;
 use crate::id::Boot;
 use crate::note::Note;
@@ -26,8 +27,8 @@ use core::time::Duration;
 pub(super) struct Group {
     listener: ListenerKey,
     pub(super) endpoint: EndpointId,
-    /// Whether the endpoint is a TCP endpoint.
-    pub(super) tcp: bool,
+    /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
+    pub(super) tcp: Option<TcpOptions>,
     /// How many more nodes without TCP support the listener may reach before it is rejected. `None`
     /// once a node has accepted it.
     pub(super) unsupported_left: Option<u8>,
@@ -61,7 +62,7 @@ impl Group {
         Self {
             listener: key,
             endpoint: listener.endpoint.clone(),
-            tcp: listener.tcp.is_some(),
+            tcp: listener.tcp,
             unsupported_left: Some(UNSUPPORTED_RETRIES),
             service: listener.name.clone(),
             state: State::Active,

@@ -37,6 +37,8 @@ pub(in crate::server) enum Credentials {
     NotRequired,
     /// A bearer token, which must cover the endpoint.
     Token(Token),
+    /// A token that the node does not require, but that can identify a private endpoint's owner.
+    Optional(Token),
     /// A password to compare with a hash, and the refusal to send if it does not match.
     Password(Box<PasswordCheck>, Refusal),
 }
@@ -106,7 +108,7 @@ impl Admission {
             let wants_password = rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)));
             use_proxy_credentials(&mut head.fields, wants_password);
         }
-        match rule {
+        let required = match rule {
             Some(rule) if rule.needs_http() => {
                 let client = self.settings.client(peer, &head.fields).unwrap_or(peer);
                 let rule = Some((rule.endpoint.clone(), client));
@@ -114,7 +116,15 @@ impl Admission {
             }
             Some(rule) => self.by_rule(rule, endpoint, head, peer, known),
             None => self.by_token(head, known),
+        }?;
+        if matches!(required, Credentials::NotRequired)
+            && self.settings.tokens.contains(&Port::Upstream)
+            && let Some(Ok(token)) =
+                [TOKEN_FIELD, "authorization"].iter().find_map(|it| Token::find(&head.fields, it))
+        {
+            return Ok(Credentials::Optional(Token::new(token)));
         }
+        Ok(required)
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no

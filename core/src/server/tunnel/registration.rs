@@ -1,7 +1,9 @@
 //! The registration state of an agent's tunnel.
 
 use crate::auth::Token;
+use crate::head::Fields;
 use crate::history::Cause;
+use crate::http1::rules;
 use crate::id::Boot;
 use crate::note::Note;
 use crate::routing::{AgentState, EndpointId};
@@ -53,6 +55,16 @@ impl Registration {
     /// Returns the subject of the tunnel's token, or an empty string if unknown.
     pub(super) fn subject(&self) -> &str {
         self.lease.as_deref().map_or("", |(_, lease)| lease.access().name())
+    }
+
+    /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
+    pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
+        let is_owner = |(_, lease): &(Token, Lease)| {
+            fields.get(rules::USER) == Some(lease.access().user().as_bytes())
+        };
+        let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
+        fields.retain_by_name(|name| name != rules::USER.as_bytes());
+        is_admitted
     }
 
     /// Returns how long the agent may take to respond: two round trips plus 500 ms.

@@ -49,7 +49,8 @@ impl Agent {
         Self::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", field)
     }
 
-    fn open(
+    /// Opens a tunnel at `target`, with an optional additional header.
+    pub fn open(
         rig: &mut Rig,
         worker: usize,
         port: Port,

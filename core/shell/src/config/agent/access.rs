@@ -5,7 +5,7 @@ use crate::config::endpoints::{add_method, path, unrestricted};
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
-use crate::config::value::{append, networks};
+use crate::config::value::{append, flag, networks};
 use http::Method;
 use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
@@ -24,9 +24,16 @@ pub(crate) struct ServiceAccess {
     users_file: Option<PathBuf>,
     /// The users from the command line, which exclude `users_file`.
     users: Option<Users>,
+    /// Whether a TCP listener admits only the agent's own user.
+    pub(super) private: bool,
 }
 
 impl Agent {
+    /// Makes the TCP listener that is set next private.
+    pub(crate) const fn set_private(&mut self) {
+        self.access.private = true;
+    }
+
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts
     /// `credentials`, as `user:password`. The error never quotes them.
     pub(crate) fn add_user(&mut self, credentials: &str) -> Result<(), String> {
@@ -52,6 +59,7 @@ impl ServiceAccess {
             ("paths", "") => self.paths.clear(),
             ("paths", _) => self.paths.push(path(text)?),
             ("networks", _) => append(&mut self.networks, text, networks)?,
+            ("private", _) => self.private = flag(text)?,
             (_, _) => file(&mut self.users_file, text)?,
         }
         Ok(())
@@ -62,7 +70,7 @@ impl ServiceAccess {
         let mut before = BTreeSet::new();
         for entry in &item.entries {
             let Some(key) = entry.name.strip_prefix("access.") else { continue };
-            let first = before.insert(key).then_some("");
+            let first = (key != "private" && before.insert(key)).then_some("");
             for text in first.into_iter().chain([&*entry.text]) {
                 self.set(key, text).map_err(|why| item.error(entry, why))?;
             }
@@ -75,7 +83,7 @@ impl ServiceAccess {
         let keys = [
             ("methods", !self.methods.is_empty()),
             ("paths", !self.paths.is_empty()),
-            ("users-file", self.users_file.is_some()),
+            ("users-file", self.users_file.is_some() || self.users.is_some()),
         ];
         keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
     }
@@ -87,6 +95,9 @@ impl ServiceAccess {
         endpoint: &EndpointId,
         known: &mut BTreeMap<PathBuf, Users>,
     ) -> Result<Option<EndpointRule>, String> {
+        if self.private {
+            return Err("private: applies only to TCP listeners; use a password for HTTP".into());
+        }
         if *self == Self::default() {
             return Ok(None);
         }

@@ -93,7 +93,7 @@ fn item_listener(
             }
             "host-header" => host_header = Some(entry),
             "endpoint" | "addr" | "access.methods" | "access.paths" | "access.networks"
-            | "access.users-file" => {}
+            | "access.users-file" | "access.private" => {}
             "proxy-protocol" => errors.add(item.error(entry, tcp::ONLY_TCP)),
             "protocol" => {
                 http_version =

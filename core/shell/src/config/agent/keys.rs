@@ -57,6 +57,7 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "access.paths",
         "access.networks",
         "access.users-file",
+        "access.private",
         "tls.root-cas",
         "tls.cert",
         "tls.key",
@@ -230,6 +231,13 @@ const ACCESS: &[Key<Agent>] = &[
         help: "Require HTTP Basic authentication with the users in this file, one name:password \
                per line",
         set: |a, text| a.access.set("users-file", text),
+    },
+    Key {
+        name: "service.access.private",
+        value: "true|false!",
+        default: "false",
+        help: "Allow only TCP clients that present a token of the same user as the agent's token",
+        set: |a, text| a.access.set("private", text),
     },
 ];
 

@@ -95,7 +95,7 @@ impl Agent {
                 "proxy-protocol" => {
                     version = item.parse(entry, errors, proxy_protocol).unwrap_or(version);
                 }
-                "endpoint" | "addr" | "protocol" | "access.networks" => {}
+                "endpoint" | "addr" | "protocol" | "access.networks" | "access.private" => {}
                 other if ServiceHealth::has_key(other) => {}
                 other if KEYS.is_listener_key(other) => errors.add(item.error(entry, ONLY_HTTP)),
                 _ => errors.add(item.unknown_key(entry, KEYS.listener)),
@@ -128,8 +128,9 @@ impl Agent {
         if let Some(key) = access.http_key() {
             return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
         }
+        let (mut options, mut access) = (TcpOptions::default(), access.clone());
+        options.private = std::mem::take(&mut access.private);
         let rule = access.rule(&listener.endpoint, &mut self.users)?;
-        let mut options = TcpOptions::default();
         options.proxy_protocol = proxy_protocol;
         let Service { host, port } = listener.service.clone();
         self.tcp.options.insert((listener.endpoint.clone(), host, port), options);

@@ -116,6 +116,11 @@ impl Exchange {
                 let token = match credentials {
                     Ok(Credentials::NotRequired) => None,
                     Ok(Credentials::Token(token)) => Some(token),
+                    Ok(Credentials::Optional(token)) => {
+                        self.presented = None;
+                        let call = Operation::Call(endpoint, head, end);
+                        return self.admit(client, Port::Upstream, Ok(Some(token)), call);
+                    }
                     Ok(Credentials::Password(check, refusal)) => {
                         // The token of an earlier request does not apply to this one.
                         self.presented = None;

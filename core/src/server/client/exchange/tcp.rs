@@ -59,6 +59,14 @@ impl Exchange {
         let Some(open) = self.call.as_mut().filter(|_| serial == self.serial) else { return };
         match &word {
             Word::Response { head, end: false } if call::is_response(head) => {}
+            Word::Response { head, .. } if call::is_private_refusal(head) => {
+                let reason = if self.presented.is_some() {
+                    Reason::Forbidden
+                } else {
+                    Reason::Unauthenticated
+                };
+                return self.refuse_with(client, reason, &PRIVATE);
+            }
             Word::Response { .. } | Word::Trailers(_) => {
                 return self.refuse(client, Reason::BadResponse);
             }
@@ -76,6 +84,7 @@ impl Exchange {
     }
 }
 
+const PRIVATE: &str = "this endpoint is private: it requires a token of the user who exposes it";
 const SERVES_HTTP: &str =
     "this endpoint serves HTTP, not TCP: send an HTTP request, or expose it with pico agent tcp";
 const SERVES_TCP: &str = "this endpoint serves TCP, not HTTP: connect with pico forward or CONNECT";

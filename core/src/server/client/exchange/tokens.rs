@@ -5,6 +5,7 @@ use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::Record;
 use crate::head::RequestHead;
 use crate::host::Port;
+use crate::http1::rules;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
@@ -148,7 +149,7 @@ impl Exchange {
             self.presented = None;
         }
         match (operation, access) {
-            (Operation::Call(endpoint, head, end), Ok(_)) => {
+            (Operation::Call(endpoint, mut head, end), Ok(_)) => {
                 let now = client.clock.now();
                 let access =
                     self.presented.as_ref().and_then(|presented| presented.access.as_ref());
@@ -156,6 +157,9 @@ impl Exchange {
                 if let Some(call) = &mut self.call {
                     if client.settings.log_requests {
                         call.record.subject = subject.map(Into::into);
+                    }
+                    if let Some(access) = access.filter(|_| call.record.is_tcp()) {
+                        head.fields.push(rules::USER.as_bytes(), access.user().as_bytes());
                     }
                     let key =
                         if call.record.is_tcp() { endpoint.tcp_key() } else { Some(endpoint) };
@@ -195,6 +199,12 @@ impl Exchange {
     ) {
         let presented = self.presented.as_mut().expect("the decision is about this token");
         let access = access.and_then(|access| access.unexpired(client.clock.now()));
+        // A call has a token for the upstream port only if the token is optional.
+        if let (Port::Upstream, Operation::Call(endpoint, ..)) = (presented.at.0, &operation)
+            && access.clone().and_then(|access| access.to(endpoint)).is_err()
+        {
+            return self.admit(client, Port::Proxy, Ok(None), operation);
+        }
         (presented.access, presented.freshness) = (access.clone().ok(), Freshness::Current);
         let token = presented.at.1.clone();
         self.decide(client, operation, access.map(|access| Some((token, access))));

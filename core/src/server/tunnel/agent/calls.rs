@@ -7,6 +7,7 @@ use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
 use crate::server::message::CallId;
 use crate::server::tunnel::streams::queue_timeout;
+use crate::tcp::call::{is_request, private_refusal};
 use crate::time::Instant;
 use crate::tunnel::stage::Stage;
 
@@ -19,7 +20,7 @@ impl AgentConnection {
         &mut self,
         now: Instant,
         call: CallId,
-        word: Word,
+        mut word: Word,
         waits: bool,
         routes: &Routes,
     ) {
@@ -28,6 +29,13 @@ impl AgentConnection {
             if matches!(word, Word::Request { .. }) && registration.record_call(now) {
                 self.actions.push_back(Action::Silent);
                 return self.bounce(call, Reason::NotMine);
+            }
+            if let Word::Request { head, .. } = &mut word
+                && is_request(head)
+                && !registration.admit_user(&mut head.fields)
+            {
+                let refusal = Word::Response { head: private_refusal(), end: true };
+                return self.actions.push_back(Action::Answer(call, refusal));
             }
             let others = || routes.get(&registration.key).len() > 1;
             let until = match (&word, registration.suspected) {
