@@ -120,8 +120,8 @@
   killed-by: { tests: [rpc::calls] }
 - name: pong-for-an-older-ping-is-accepted
   file: core/src/rpc/receive.rs
-  find: if payload == self.heartbeat.pings.to_be_bytes()
-  replace: if payload.len() == self.heartbeat.pings.to_be_bytes().len()
+  find: if payload == u64::from(self.heartbeat.pings).to_be_bytes()
+  replace: if payload.len() == u64::from(self.heartbeat.pings).to_be_bytes().len()
   killed-by: { tests: [rpc::tables, rpc::calls, rpc::vectors] }
 - name: queued-message-counts-as-sent
   file: core/src/rpc/send.rs
@@ -1172,6 +1172,11 @@
   killed-by: { tests: [simulator::scenarios] }
 
 # Private endpoints and guards
+- name: open-agent-serves-beside-a-password
+  file: core/src/guard.rs
+  find: Self::Unstated => other == Self::Exclusive,
+  replace: Self::Unstated => false,
+  killed-by: { tests: [server::guard_precedence] }
 - name: private-endpoint-admits-any-user
   file: core/src/server/tunnel/registration.rs
   find: fields.get(rules::USER) == Some(lease.access().user().as_bytes())

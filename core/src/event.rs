@@ -3,6 +3,7 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
+pub use crate::guard::Restriction;
 pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
 
@@ -11,6 +12,7 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::collections::VecDeque;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 /// An event in a node or an agent, for logs and embedding programs.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +31,16 @@ pub enum Event {
         shortcut: Shortcut,
         /// Why the shortcut closed.
         reason: Reason,
+    },
+    /// An agent has learned who can reach one of its listeners, or that has changed.
+    #[non_exhaustive]
+    AccessChanged {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+        /// Who can reach the listener.
+        access: ListenerAccess,
     },
     /// An agent can no longer resolve a name, and keeps using its last known addresses. The event
     /// is not repeated until a lookup has succeeded.
@@ -143,6 +155,20 @@ pub enum Event {
         /// The maximum number of unexpired revocations.
         limit: usize,
     },
+}
+
+/// Who can reach a listener.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct ListenerAccess {
+    /// The restrictions of the agent and the server together. Without any, anyone can connect.
+    pub restrictions: Vec<Restriction>,
+    /// Whether the server has reported its restrictions and other agents. Older nodes do not.
+    pub complete: bool,
+    /// Whether another agent has registered the same endpoint.
+    pub shared: bool,
+    /// Whether the listener gets no calls, because another agent requires credentials.
+    pub standby: bool,
 }
 
 /// Why a health check failed.

@@ -314,6 +314,7 @@ mod fault;
 mod forward;
 #[doc(hidden)]
 pub mod gossip;
+mod guard;
 pub mod head;
 mod history;
 pub mod host;

@@ -58,6 +58,10 @@ impl<T> PerListener<T> {
         self.0.get_mut(key.0).expect("a listener outlives its connections and calls")
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn keys(&self) -> Vec<ListenerKey> {
         self.0.ids().map(ListenerKey).collect()
     }

@@ -205,6 +205,7 @@ impl Agent {
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
         if let Some(old) = self.listeners.release_id(id) {
             self.listeners.adopt_rule(old, &options);
+            self.tunnels.supersede(old);
             self.handovers.begin(&mut self.io, old, id);
         }
         self.add_listener(id, options);

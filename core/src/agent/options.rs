@@ -59,6 +59,11 @@ pub struct Options {
     pub unresponsive_timeout: Duration,
     /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
     pub log_requests: bool,
+    /// Whether to ask the nodes who can reach each listener, and report that in events.
+    pub report_access: bool,
+    /// Whether an endpoint's agents without a password get no requests while one with a password
+    /// serves it. It is enough that one of the two agents sets this.
+    pub password_wins: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
     /// The ID under which the agent reports its status to the process's admin port, if there is
@@ -87,6 +92,8 @@ impl Options {
             unresponsive_timeout: crate::http2::UNRESPONSIVE_TIMEOUT,
             log_requests: false,
             log_queries: false,
+            report_access: false,
+            password_wins: false,
             worker: None,
             capture: None,
         }

@@ -7,6 +7,7 @@ use super::message::Token;
 use super::options::{Options, TcpOptions};
 use super::settings::authority;
 use super::tunnels::Slot;
+use crate::guard::AccessReport;
 use crate::head::Fields;
 use crate::host::{Action, Event, Fault, Wire};
 use crate::id::{Boot, ConnId, ConnMap};
@@ -81,6 +82,8 @@ pub(super) enum UplinkEvent {
     /// The server accepted the handshake with these headers. The receiver must call
     /// [`Uplinks::open`] or [`Uplinks::remove`].
     Accepted(Fields),
+    /// The node has reported who can reach the endpoint.
+    Access(Box<AccessReport>),
     /// An action of the tunnel's RPC state machine.
     Rpc(rpc::Action<CallId>),
     /// The tunnel must be replaced, because its node requested that or its encryption keys are near
@@ -264,7 +267,7 @@ impl Uplinks {
                 None if core::mem::take(&mut uplink.drained) => {
                     self.close(io, conn, Reason::Closed);
                 }
-                None => return None,
+                None => return tunnel.take_access().map(UplinkEvent::Access),
                 Some(tunnel::Action::Rpc(rpc::Action::Ready(peer))) => {
                     uplink.node = peer.id;
                     if self.paused {

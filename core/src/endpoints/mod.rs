@@ -13,6 +13,7 @@ pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
 
 use crate::auth::EndpointPattern;
+use crate::guard::Restriction;
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
 use crate::reason::Reason;
@@ -111,6 +112,17 @@ impl EndpointRule {
     /// Returns whether the rule restricts methods or paths, which only HTTP requests have.
     pub(crate) const fn needs_http(&self) -> bool {
         !(self.methods.is_empty() && self.paths.is_empty())
+    }
+
+    /// Returns the restrictions that the rule itself imposes, apart from those of the port.
+    pub(crate) fn restrictions(&self) -> impl Iterator<Item = Restriction> {
+        let widest = self.networks.iter().map(IpNet::prefix_len).min();
+        let all = [
+            (Restriction::Password, matches!(self.access, Access::Basic(_))),
+            (Restriction::Networks, widest.is_some_and(|prefix| prefix > 0)),
+            (Restriction::Requests, self.needs_http()),
+        ];
+        all.into_iter().filter_map(|(restriction, applies)| applies.then_some(restriction))
     }
 
     /// Strips headers that override the method or path, which would let a client bypass the rule.

@@ -34,6 +34,8 @@ pub(super) enum Kind {
     Shortcut,
     /// Announces whether the agent's service is healthy. Older peers skip this frame.
     Health,
+    /// Reports to an agent who can reach its endpoint. Older peers skip this frame.
+    Access,
     /// An unknown extension frame, which the receiver must ignore.
     Skippable,
 }
@@ -90,6 +92,7 @@ impl Kind {
             Self::Paused => 0x84,
             Self::Shortcut => 0x85,
             Self::Health => 0x86,
+            Self::Access => 0x87,
             Self::Skippable => SKIPPABLE,
         }
     }
@@ -114,6 +117,7 @@ impl Kind {
             0x84 => Self::Paused,
             0x85 => Self::Shortcut,
             0x86 => Self::Health,
+            0x87 => Self::Access,
             SKIPPABLE.. => Self::Skippable,
             0x0c..SKIPPABLE => return Err(Reason::ProtocolError),
         })
@@ -136,6 +140,7 @@ impl Kind {
             | Self::DrainAck
             | Self::Nodes
             | Self::Urls
+            | Self::Access
             | Self::Token
             | Self::Paused
             | Self::Shortcut
@@ -159,6 +164,7 @@ impl Kind {
             | Self::DrainAck
             | Self::Nodes
             | Self::Urls
+            | Self::Access
             | Self::Token
             | Self::Paused
             | Self::Shortcut
@@ -172,6 +178,7 @@ impl Kind {
         match self {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
+            Self::Access => (2, 2 + 8 * crate::guard::NODES_MAX),
             Self::Token => (1, TOKEN_MAX),
             Self::Paused | Self::Health => (1, 1),
             Self::Shortcut => (9, 9),

@@ -17,8 +17,8 @@ pub(super) struct Heartbeat {
     pub(super) extended: bool,
     /// When to send the next ping.
     pub(super) next_ping: Instant,
-    /// The number of pings sent, which is also the payload of the latest ping.
-    pub(super) pings: u64,
+    /// The number of pings sent (wrapping), which is also the payload of the latest ping.
+    pub(super) pings: u32,
     /// The latest round-trip time, once a pong has arrived.
     pub(super) rtt: Option<Duration>,
     /// The minimum round-trip time measured so far.
@@ -78,9 +78,9 @@ impl<T: Copy> Machine<T> {
     }
 
     pub(super) fn ping(&mut self) {
-        self.heartbeat.pings += 1;
+        self.heartbeat.pings = self.heartbeat.pings.wrapping_add(1);
         self.heartbeat.ping_sent_at = Some(self.clock.now());
-        self.sender.frame(Kind::Ping, StreamId(0), &self.heartbeat.pings.to_be_bytes());
+        self.sender.frame(Kind::Ping, StreamId(0), &u64::from(self.heartbeat.pings).to_be_bytes());
     }
 
     /// On a tunnel without calls, counts one more idle heartbeat interval and frees the stream map

@@ -8,6 +8,7 @@ use super::outgoing::STOP_SENDING;
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
 use super::{Action, Identity, Input, Reset, Role, Word, block};
+use crate::guard::AccessReport;
 use crate::head::RequestHead;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -44,6 +45,8 @@ pub struct Machine<T> {
     pub(super) peer_drains: bool,
     /// The content of the peer's last HEALTH frame, or `true` if it has sent none.
     pub(super) peer_healthy: bool,
+    /// The peer's last ACCESS frame, until it is taken.
+    pub(super) access: Option<Box<AccessReport>>,
     /// The total bytes by which the open streams' receive windows exceed their initial size.
     pub(super) grown: usize,
     /// When window auto-tuning last triggered an RTT measurement.
@@ -120,6 +123,7 @@ impl<T: Copy> Machine<T> {
             our_drain: Drain::No,
             peer_drains: false,
             peer_healthy: true,
+            access: None,
             grown: 0,
             measured: now,
             limits,
@@ -367,6 +371,16 @@ impl<T: Copy> Machine<T> {
     /// Returns `false` while the peer reports that its service is unhealthy.
     pub const fn is_peer_healthy(&self) -> bool {
         self.peer_healthy
+    }
+
+    pub(crate) fn send_access(&mut self, report: &AccessReport) {
+        if self.state != ConnectionState::Closed {
+            self.sender.frame(Kind::Access, StreamId(0), &report.encode());
+        }
+    }
+
+    pub(crate) const fn take_access(&mut self) -> Option<Box<AccessReport>> {
+        self.access.take()
     }
 
     pub(super) fn is_local(&self, id: StreamId) -> bool {

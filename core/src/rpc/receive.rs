@@ -6,6 +6,7 @@ use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
 use crate::auth::Token;
+use crate::guard::AccessReport;
 use crate::head::valid_target;
 use crate::id::{Boot, StreamId};
 use crate::outbox::split_front;
@@ -108,6 +109,10 @@ impl<T: Copy> Machine<T> {
             Kind::DrainAck => self.drain_ack(),
             Kind::Nodes => self.nodes(payload),
             Kind::Urls => self.urls(payload),
+            Kind::Access => {
+                self.access = Some(AccessReport::decode(payload).ok_or(Reason::BadFrame)?.into());
+                Ok(())
+            }
             Kind::Token => self.token(payload),
             Kind::Paused => self.paused(payload),
             Kind::Shortcut => self.shortcut(payload),
@@ -239,7 +244,7 @@ impl<T: Copy> Machine<T> {
     }
 
     fn pong(&mut self, payload: &[u8]) {
-        if payload == self.heartbeat.pings.to_be_bytes()
+        if payload == u64::from(self.heartbeat.pings).to_be_bytes()
             && let Some(sent) = self.heartbeat.ping_sent_at.take()
         {
             let rtt = self.clock.now().since(sent);

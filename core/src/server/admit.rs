@@ -15,6 +15,7 @@ use super::snapshot::Snapshot;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
 use crate::auth::Token;
+use crate::guard::{self, Guard};
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::history::Introduction;
 use crate::host::Port;
@@ -144,11 +145,21 @@ impl Admission {
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
+        let wants_reports = shortcut.is_none() && request.head.fields.get(guard::REPORTS).is_some();
+        if wants_reports {
+            answer.fields.push(guard::REPORTS.as_bytes(), b"1");
+        }
         let origin = AgentOrigin {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
             private: private.is_some(),
+            guard: match (private, tcp) {
+                (Some(_), _) => Guard::Exclusive,
+                (None, Some(_)) => Guard::Unstated,
+                (None, None) => Guard::read(&request.head.fields),
+            },
+            wants_reports,
         };
         Ok(Admitted { endpoint, key, answer, token: None, shortcut, origin })
     }

@@ -13,6 +13,7 @@ use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
+use crate::guard::Guard;
 use crate::head::ResponseHead;
 use crate::history::Introduction;
 use crate::host::{self, Event, Interest, Port};
@@ -291,6 +292,9 @@ pub(super) struct AgentOrigin {
     pub(super) introduction: Introduction,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(super) private: bool,
+    pub(super) guard: Guard,
+    /// Whether the agent has requested access reports.
+    pub(super) wants_reports: bool,
 }
 
 /// The purpose of a connection, which determines how it is counted and in which order it is served.

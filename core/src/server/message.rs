@@ -10,6 +10,7 @@ use crate::auth::{Grant, Revocation, RevokedName, Token};
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::gossip::Ring;
+use crate::guard::{AccessReport, Guard};
 use crate::head::RequestHead;
 use crate::history::Delivery;
 use crate::host::recipient::Recipient;
@@ -39,6 +40,17 @@ pub struct CallId {
     /// The call's serial number: counted from 1 on a client connection, and the stream ID on a
     /// link.
     pub serial: u64,
+}
+
+/// What an agent states about itself that matters to other agents of its endpoint.
+#[derive(Clone, Debug)]
+pub struct Declaration {
+    /// The endpoint's routing key.
+    pub(super) key: EndpointId,
+    pub(super) guard: Guard,
+    pub(super) instance: Option<u64>,
+    /// Whether the agent has requested access reports.
+    pub(super) wants_reports: bool,
 }
 
 /// A call for which an upstream has yet to be chosen.
@@ -90,6 +102,8 @@ pub enum ToNode {
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         holder: Option<Boot>,
     },
+    /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
+    Declared(Place, Declaration),
     /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
     AgentState {
         /// The endpoint that the tunnel serves.
@@ -221,6 +235,8 @@ pub enum ToWorker {
     Suspect(Place),
     /// This tunnel was suspected of being dead, and has now responded or closed.
     Trust(Place),
+    /// Send this report to the tunnel's agent.
+    ReportAccess(ConnId, Box<AccessReport>),
     /// Large bodies congest this target, so prefer other targets.
     Busy(Place),
     /// Ask this many agents to reconnect, to rebalance the cluster.

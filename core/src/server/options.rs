@@ -29,6 +29,8 @@ pub struct Options {
     pub proxy_address: Option<SocketAddr>,
     /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// Whether the proxy port requires client certificates, for the agents' access reports.
+    pub proxy_requires_certificate: bool,
     /// The latency from which a request counts as slow. `None` means one second.
     pub slow_request: Option<Duration>,
 }

@@ -17,6 +17,7 @@ pub use crate::compat::aliases::Shake;
 pub use crate::compat::aliases::Shaken;
 
 use self::send_budget::{BUDGET_MIN, SendBudget};
+use crate::guard::AccessReport;
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -27,6 +28,7 @@ use crate::rpc::{Reset, Word};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use crate::{rpc, ws};
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use bytes::BytesMut;
@@ -156,6 +158,18 @@ impl<T: Copy> Machine<T> {
     /// Returns `false` while the peer reports that its service is unhealthy.
     pub const fn is_peer_healthy(&self) -> bool {
         self.rpc.is_peer_healthy()
+    }
+
+    /// Reports who can reach the tunnel's endpoint, unless the tunnel is closing.
+    pub(crate) fn send_access(&mut self, report: &AccessReport) {
+        if self.stage == Stage::Open {
+            self.rpc.send_access(report);
+        }
+    }
+
+    /// Returns the peer's latest access report, once.
+    pub(crate) const fn take_access(&mut self) -> Option<Box<AccessReport>> {
+        self.rpc.take_access()
     }
 
     /// Returns `true` if the tunnel is neither closing nor closed.

@@ -125,6 +125,7 @@ impl Run {
         (options.fresh_tokens, options.token) = (token.is_some(), token.map(Token));
         let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
         options.instance = self.case.shape.history.then_some(agent_id);
+        options.report_access = self.case.shape.history;
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
         let machine = self.world.add_machine(place, name, |seed, now| {

@@ -34,6 +34,7 @@ fn live_screen_shows_the_endpoint_status_and_requests(on: &'static Runtime) {
     let mut screen = Screen::open(on, &[], &["shop", &service.target(), "--connect.url", &url]);
     screen.wait_for(&format!("Endpoint   shop  ->  http://{}", service.target()));
     screen.wait_for("\u{1b}[32monline\u{1b}[0m   node pico-");
+    screen.wait_for("Access     anyone");
 
     let mut client = server.client();
     assert_eq!(client.call("GET", "/", "shop", "").text(), "one");

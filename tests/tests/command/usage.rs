@@ -258,14 +258,21 @@ fn request_is_proxied_and_server_and_agent_exit_cleanly(on: Pair) {
         Process::start(on.agent, &["agent", "http", "Web", &service, "--connect.url", &url]);
     let said = |line: &str| behind_time(line).unwrap().to_owned();
     assert_eq!(said(&agent.line()), format!("Endpoint   web  ->  http://{service}\n"));
-    assert!(said(&agent.line()).starts_with("Status     web online   node n1   rtt "));
+    // Released agents do not print who has access.
+    let mut next = || loop {
+        let line = said(&agent.line());
+        if !line.starts_with("Access") {
+            break line;
+        }
+    };
+    assert!(next().starts_with("Status     web online   node n1   rtt "));
 
     // The client's worker may learn of the upstream slightly after the agent reports being online.
     let response = (0..1000).map(|_| get(&proxy)).find(|got| !got.contains("no_upstream"));
     let response = response.unwrap();
     assert!(response.starts_with("HTTP/1.1 200 OK\r\n"), "{response}");
     assert!(response.ends_with("\r\n\r\nhello"), "{response}");
-    assert!(said(&agent.line()).starts_with("GET    /x  200  "));
+    assert!(next().starts_with("GET    /x  200  "));
 
     assert_eq!(agent.stop(), Some(0));
     assert_eq!(server.stop(), Some(0));

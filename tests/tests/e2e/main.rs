@@ -4,6 +4,7 @@ mod aborts;
 mod access;
 mod acme;
 mod admin;
+mod agent_access;
 mod agent_admin;
 mod agent_controls;
 mod agent_watch;

@@ -11,6 +11,7 @@ mod error_pages;
 mod eviction;
 mod fairness;
 mod gossip_sync;
+mod guard_precedence;
 mod headers;
 mod health;
 mod history;

@@ -14,6 +14,7 @@ use crate::run::agent::{Ended, Plan};
 use crate::sys::platform::Platform;
 use crate::transport::proxy::ProxyChoice;
 use pico_core::agent::Settings;
+use pico_core::event::Event;
 use pico_core::host::Wire;
 use pico_core::note::Note;
 use std::io;
@@ -34,6 +35,7 @@ pub(super) fn run<P: Platform>(
     }
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
     agent.settings.log_requests &= logged || show != Show::Nothing;
+    agent.report_access = true;
     let set_token = PresentedToken::of(&agent).explain();
     let listeners = agent.options().listeners;
     let inspector = inspector::Bound::new(&mut agent, &listeners)?;
@@ -66,7 +68,13 @@ pub(super) fn run<P: Platform>(
         shown.show(&note);
         log::event(&note);
     });
-    let mut plan = Plan::new(agent, notes)?.with_events(|event| log::agent_event(&event));
+    let shown = Arc::clone(&screen);
+    let mut plan = Plan::new(agent, notes)?.with_events(move |event| {
+        if let Event::AccessChanged { endpoint, service, access, .. } = &event {
+            shown.access(endpoint.as_str(), service, access);
+        }
+        log::agent_event(&event);
+    });
     if let Some(watch) = watch {
         plan = plan.with_reload(watch.into_reload(Arc::clone(&screen), set_token)?);
     }

@@ -143,6 +143,7 @@ pub(super) fn run<P: Platform>(
 ) -> Result<(), Failure> {
     let (mut agent, show) = settings(name, form, matches)?;
     if let (HTTP, Form::Short) = (name, form) {
+        agent.password_wins = true;
         agent.inspector.enabled.get_or_insert_with(|| io::stdout().is_terminal());
     }
     agent::run::<P>(agent, show, Watch::of(matches)?)

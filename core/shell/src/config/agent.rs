@@ -91,6 +91,10 @@ pub struct Agent {
     pub(crate) inspector: InspectorSettings,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
+    /// Whether the agent reports who can reach its listeners, for the screen.
+    pub(crate) report_access: bool,
+    /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
+    pub(crate) password_wins: bool,
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
     pub(crate) in_process: InProcessServices,
@@ -203,6 +207,7 @@ impl Agent {
     pub(crate) fn options(&self) -> Options {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
+        (options.report_access, options.password_wins) = (self.report_access, self.password_wins);
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(listener);
@@ -305,6 +310,8 @@ impl Default for Agent {
             inspector: InspectorSettings::default(),
             warnings: Vec::new(),
             login: None,
+            report_access: false,
+            password_wins: false,
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),

@@ -2,7 +2,7 @@
 
 use super::Part;
 use super::event::PROCESS;
-use pico_core::event::{AgentState, Event, Shortcut};
+use pico_core::event::{AgentState, Event, Restriction, Shortcut};
 use tracing::{info, warn};
 
 /// Logs an event under a component. This is a macro because a `tracing` target is a constant.
@@ -78,6 +78,14 @@ pub fn agent_event(event: &Event) {
     if let Event::LookupFailed { host, fault, .. } = event {
         let hint = "the agent keeps using the last known addresses, and retries the lookup";
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
+    } else if let Event::AccessChanged { endpoint, service, access, .. } = event {
+        if access.standby {
+            let hint = "another agent serves the endpoint with a password or as private";
+            warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "listener on standby");
+        } else if access.shared && access.restrictions.contains(&Restriction::Password) {
+            let hint = "another agent serves the endpoint; make sure that it also has a password";
+            warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "endpoint shared");
+        }
     } else if let Event::ServiceHealthy { endpoint, service, first: true, .. } = event {
         info!(target: PROCESS, %endpoint, service, "service healthy");
     } else if let Event::ServiceHealthy { endpoint, service, .. } = event {

@@ -1,5 +1,6 @@
 //! Keeps each listener online: opens its tunnels, and replaces those that fail or drain.
 
+mod access;
 mod attempts;
 mod backoff;
 mod dials;
@@ -17,6 +18,8 @@ use super::options::Options;
 use super::settings::authority;
 use super::status::Status;
 use super::uplinks::{UplinkEvent, Uplinks};
+use crate::event::Event;
+use crate::guard::REPORTS;
 use crate::head::Fields;
 use crate::history::Introduction;
 use crate::host::Wire;
@@ -48,6 +51,7 @@ pub(super) struct Slot {
 
 /// The registrations of all listeners with the server.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Tunnels {
     pub(super) uplinks: Uplinks,
     groups: PerListener<Group>,
@@ -63,6 +67,8 @@ pub(super) struct Tunnels {
     instance: Option<u64>,
     /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
     fresh_tokens: bool,
+    report_access: bool,
+    password_wins: bool,
     /// The number of listeners that have not been stopped or rejected.
     active: usize,
     /// Whether any listener has ever been online.
@@ -87,6 +93,8 @@ impl Tunnels {
             per_listener: options.tunnels,
             instance: options.instance,
             fresh_tokens: options.fresh_tokens,
+            report_access: options.report_access,
+            password_wins: options.password_wins,
             active: 0,
             ever_online: false,
             changed: false,
@@ -167,6 +175,11 @@ impl Tunnels {
         self.active += 1;
     }
 
+    /// Stops reporting the access of a listener that has a successor.
+    pub(super) fn supersede(&mut self, listener: ListenerKey) {
+        self.groups.at_mut(listener).access.superseded = true;
+    }
+
     pub(super) fn start(&mut self, io: &mut Io, listener: ListenerKey) {
         self.on_timer(io, Slot { nth: 0, listener });
     }
@@ -219,7 +232,11 @@ impl Tunnels {
     /// Starts the handshake, with the additional headers `more`, on a connection that reached the
     /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
     pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, mut more: Fields) {
-        let Group { endpoint, tcp, outage, .. } = self.groups.at(at.listener);
+        let Group { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
+        access.guard(self.password_wins).write(&mut more);
+        if self.report_access {
+            more.push(REPORTS.as_bytes(), b"1");
+        }
         if let instance @ Some(_) = self.instance {
             Introduction { instance, outage: outage.report(io.now()) }.write(&mut more);
         }
@@ -232,7 +249,8 @@ impl Tunnels {
     /// Handles a change of a connection that was dialed for the registration `at`.
     pub(super) fn handle(&mut self, io: &mut Io, conn: ConnId, at: Slot, event: UplinkEvent) {
         match event {
-            UplinkEvent::Accepted(_) => self.on_accepted(io, at, conn),
+            UplinkEvent::Accepted(answer) => self.on_accepted(io, at, conn, &answer),
+            UplinkEvent::Access(report) => self.group_mut(at).access.receive(conn, *report),
             UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)) => self.on_round_trip(io, at, conn, rtt),
             UplinkEvent::Rpc(rpc::Action::Nodes(nodes)) => self.on_cluster_size(io, at, nodes),
             UplinkEvent::Rpc(rpc::Action::Urls(urls)) => self.group_mut(at).set_urls(io, urls),
@@ -249,11 +267,26 @@ impl Tunnels {
             UplinkEvent::Refused(refusal, token) => self.on_refused(io, at, conn, &refusal, token),
             UplinkEvent::Closed(why) => self.on_closed(io, at, conn, why),
         }
+        if self.report_access {
+            self.update_access(io, at);
+        }
+    }
+
+    /// Reports who can reach a listener, if that has changed.
+    fn update_access(&mut self, io: &mut Io, at: Slot) {
+        let is_alone = self.groups.len() == 1;
+        let group = self.group_mut(at);
+        let online = group.all().filter(|one| one.is_online()).filter_map(Registration::conn);
+        let online: Vec<_> = online.collect();
+        if let Some(access) = group.access.poll(&online, is_alone) {
+            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+            io.events.push(Event::AccessChanged { endpoint, service, access });
+        }
     }
 
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
-    fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+    fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId, answer: &Fields) {
         self.group_mut(at).unsupported_left = None;
         let boot = self.uplinks.get(conn).and_then(|uplink| uplink.boot);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, boot);
@@ -266,6 +299,9 @@ impl Tunnels {
             // If a second tunnel meant for the same node reached a new node instead, keep it as a
             // regular tunnel.
             self.get_mut(at).extra = false;
+        }
+        if self.report_access {
+            self.group_mut(at).access.open(conn, boot, answer.get(REPORTS).is_some());
         }
         self.uplinks.open(io, conn);
     }
@@ -435,6 +471,7 @@ impl Tunnels {
     /// Handles the close of an established connection to the server.
     fn on_closed(&mut self, io: &mut Io, at: Slot, conn: ConnId, why: Why) {
         self.dials.require_trial();
+        self.group_mut(at).access.close(conn);
         let registration = self.get_mut(at);
         let was_draining = registration.old.contains(&conn);
         registration.old.retain(|old| *old != conn);

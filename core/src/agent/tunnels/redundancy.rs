@@ -7,6 +7,7 @@
 //! them.
 
 use super::Slot;
+use super::access::AccessView;
 use super::backoff::Served;
 use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
@@ -38,6 +39,7 @@ pub(super) struct Group {
     /// Whether the listener has ever been online.
     pub(super) was_online: bool,
     pub(super) outage: CurrentOutage,
+    pub(super) access: AccessView,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
     urls: Vec<String>,
@@ -68,6 +70,7 @@ impl Group {
             state: State::Active,
             was_online: false,
             outage: CurrentOutage::default(),
+            access: AccessView::new(listener),
             registrations: (0..count).map(registration).collect(),
             urls: Vec::new(),
             urls_changed: false,

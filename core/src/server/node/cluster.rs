@@ -6,6 +6,7 @@ use super::revocations::legacy;
 use super::seeds::Seeds;
 use crate::auth::Revocation;
 use crate::gossip::{self, Machine as Gossip, State};
+use crate::guard::Guard;
 use crate::host::{Action, Fault, Input, Wire};
 use crate::http1::client;
 use crate::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side, WorkerId};
@@ -15,7 +16,9 @@ use crate::note::{Distrust, Gone, Missing, Note};
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::records::{self, Summary};
-use crate::routing::{AvailabilityKey, Change, Peer, PeerHealth, Peers, Place, Upstream};
+use crate::routing::{
+    AvailabilityKey, Change, EndpointId, Peer, PeerHealth, Peers, Place, Upstream,
+};
 use crate::seed::Seed;
 use crate::server::admin::{RequestId, Response};
 use crate::server::message::{Message, ToWorker};
@@ -72,6 +75,8 @@ pub(super) struct Cluster {
 pub(super) enum Event {
     /// A route has changed.
     Route(Change),
+    /// The strongest guard among another node's agents of an endpoint has changed.
+    Guard(EndpointId, Boot, Option<Guard>),
     /// This many of another node's tunnels for an endpoint are available, or all if `None`.
     Available(AvailabilityKey, Place, Option<u32>),
     /// Another node advertises this revocation.
@@ -345,6 +350,9 @@ impl Cluster {
         let place = Place::Node(boot);
         if let Some(key) = AvailabilityKey::read(&op.endpoint) {
             return Some(Event::Available(key, place, u32::from(op.weight).checked_sub(1)));
+        }
+        if let Some((key, guard)) = super::guards::read_entry(&op) {
+            return Some(Event::Guard(key, boot, guard));
         }
         if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
             return legacy::read(&op).map(Event::Revoked);

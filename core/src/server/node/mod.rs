@@ -4,6 +4,7 @@ mod acme;
 mod admin;
 mod balance;
 mod cluster;
+mod guards;
 mod health;
 mod history;
 mod lifecycle;
@@ -22,6 +23,7 @@ use super::acme_client::ToAcme;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
 use super::message::{Message, ToDriver, ToNode, ToWorker};
+use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
 use crate::event::{self, Events};
@@ -43,6 +45,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use cluster::{Cluster, Event};
+use guards::Guards;
 use health::Health;
 use lifecycle::Lifecycle;
 use pending_calls::PendingCalls;
@@ -73,6 +76,7 @@ pub struct Node {
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
+    guards: Guards,
     health: Health,
     traffic: crate::traffic::Store,
     /// The latency from which a request is slow.
@@ -89,6 +93,7 @@ pub struct Node {
     actions: VecDeque<Action<Message>>,
     events: Events,
     settings: Arc<Settings>,
+    options: Arc<Options>,
 }
 
 impl Node {
@@ -117,6 +122,7 @@ impl Node {
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
             suspected: BTreeSet::new(),
+            guards: Guards::default(),
             health: Health::default(),
             traffic: crate::traffic::Store::default(),
             slow_request: assembly.options.slow_request(),
@@ -131,6 +137,7 @@ impl Node {
             actions: VecDeque::new(),
             events: Events::default(),
             settings,
+            options: Arc::clone(&assembly.options),
         };
         node.traffic.label_endpoints(assembly.endpoint_metrics);
         if let Some(Stored { wall, records, revocations }) = assembly.storage.clone() {
@@ -174,10 +181,12 @@ impl Node {
 
     fn receive(&mut self, now: Instant, message: ToNode) {
         match message {
-            ToNode::Changed(change) => self.change(&change),
+            ToNode::Changed(change) => self.on_upstream(&change, Self::change),
+            ToNode::Declared(place, declaration) => self.guards.declare(place, declaration),
             ToNode::Shortcut { endpoint, place, holder } => {
                 self.forget_health(&endpoint, place);
-                self.routes.set_shortcut(endpoint, place, holder);
+                self.routes.set_shortcut(endpoint.clone(), place, holder);
+                self.review_shortcut(&endpoint, place, holder.is_some());
                 self.trust(place);
                 self.changed = true;
             }
@@ -205,7 +214,10 @@ impl Node {
             ToNode::Certificates(update) => self.update_certificates(update),
             // Programs that use the released API send the same rules once per worker.
             ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.rules) => {}
-            ToNode::Rules(rules) => self.publish(|snapshot| snapshot.rules = rules),
+            ToNode::Rules(rules) => {
+                self.publish(|snapshot| snapshot.rules = rules);
+                self.review_all_guards();
+            }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {
@@ -338,7 +350,9 @@ impl Node {
         self.balance.apply(&mut self.routes, change);
         let (Change::Put(key, _) | Change::Remove(key, _)) = change;
         self.report_route(key);
-        if let Change::Remove(endpoint, place) = change {
+        if let Change::Remove(endpoint, place) = change
+            && !self.guards.is_standby(endpoint, *place)
+        {
             self.forget_health(endpoint, *place);
             self.traffic.on_upstream_removed(endpoint, &self.routes);
         }
@@ -393,7 +407,8 @@ impl Node {
 
     fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Route(change) => self.change_elsewhere(&change),
+            Event::Route(change) => self.on_upstream(&change, Self::change_elsewhere),
+            Event::Guard(key, node, guard) => self.on_guard_entry(&key, node, guard),
             Event::Available(key, place, count) => {
                 self.routes.set_available(key, place, count);
                 self.changed = true;

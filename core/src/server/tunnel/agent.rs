@@ -10,6 +10,7 @@ use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
 use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
+use crate::guard::{AccessReport, Guard};
 use crate::history::{Cause, TunnelChange};
 use crate::host::{Event, Fault, Port};
 use crate::http1::server as http1;
@@ -25,7 +26,7 @@ use crate::seed::Seed;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
-use crate::server::message::CallId;
+use crate::server::message::{CallId, Declaration};
 use crate::server::status::{ShortcutKind, TunnelRow};
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, stage::Stage};
@@ -136,6 +137,24 @@ impl AgentConnection {
     /// Sends the agent a frame that belongs to no call, if the tunnel is open.
     pub(in crate::server) fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
         self.stage.rpc(now, input);
+    }
+
+    /// Reports to the agent who can reach its endpoint, if the tunnel is open.
+    pub(in crate::server) fn send_access(&mut self, report: &AccessReport) {
+        if let Stage::Open(tunnel) = &mut self.stage {
+            tunnel.send_access(report);
+        }
+    }
+
+    /// Returns what the agent has stated in its handshake, if anything.
+    pub(in crate::server) fn declaration(&self) -> Option<Declaration> {
+        let Registration { key, origin, .. } = self.registration.as_deref()?;
+        (origin.wants_reports || origin.guard != Guard::Unstated).then(|| Declaration {
+            key: key.clone(),
+            guard: origin.guard,
+            instance: origin.introduction.instance,
+            wants_reports: origin.wants_reports,
+        })
     }
 
     /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.

@@ -54,10 +54,13 @@ impl Worker {
     pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, holder: Option<Boot>) {
         self.serving.insert((endpoint.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
+        let place = Place::Tunnel { worker: self.id, conn };
+        if let Some(declaration) = self.agent(conn).and_then(AgentConnection::declaration) {
+            self.send_to_node(ToNode::Declared(place, declaration));
+        }
         if let Some(holder) = holder {
             return self.add_substitute(conn, endpoint, holder);
         }
-        let place = Place::Tunnel { worker: self.id, conn };
         self.send_urls(conn, &endpoint);
         let upstream = routing::Upstream { place, weight: 1 };
         self.send_to_node(ToNode::Changed(Change::Put(endpoint, upstream)));

@@ -449,6 +449,9 @@ impl Worker {
             ToWorker::OfferShortcut { tunnel, first, wanted } => {
                 self.offer_shortcut(tunnel, first, wanted);
             }
+            ToWorker::ReportAccess(conn, report) => {
+                self.with_agent(conn, |agent, _| agent.send_access(&report));
+            }
             ToWorker::Peers(peers) => self.update_peers(peers),
             ToWorker::SyncResponse { to, bytes } => {
                 self.reply(to, answer::ok(b"application/octet-stream", &bytes));

@@ -131,7 +131,7 @@ impl Worker {
 
     /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
     fn splice(&mut self, conn: ConnId, admitted: Admitted) {
-        let (now, Admitted { endpoint, answer, token, shortcut, .. }) =
+        let (now, Admitted { endpoint, answer, token, shortcut, origin, .. }) =
             (self.clock.now(), admitted);
         let may = self.shortcuts.may_splice(&endpoint) && self.tunnels_of(&endpoint) > 0;
         if let Some(shortcut) =
@@ -142,6 +142,7 @@ impl Worker {
         {
             let mut more = Fields::new();
             shortcut.push(&mut more);
+            origin.guard.write(&mut more);
             more.push(AGENT_ADDRESS.as_bytes(), peer.to_string().as_bytes());
             if let Some((token, _)) = token {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());

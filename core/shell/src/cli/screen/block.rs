@@ -4,13 +4,16 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Listed, Shared, describe_outage, millis, node_only_notes, plain, refusal, url};
+use super::{
+    Listed, Shared, access, describe_outage, millis, node_only_notes, plain, refusal, url,
+};
 use crate::cli::table::wrapped;
 use crate::log::escape;
 use crate::log::units::size;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
+use pico_core::event::ListenerAccess;
 use pico_core::note::{Note, Request};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -40,12 +43,13 @@ struct Row {
     listed: Listed,
     /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
+    access: Option<ListenerAccess>,
     status: Status,
 }
 
 impl Row {
     const fn connecting(listed: Listed) -> Self {
-        Self { listed, urls: Vec::new(), status: Status::Connecting }
+        Self { listed, urls: Vec::new(), access: None, status: Status::Connecting }
     }
 }
 
@@ -93,6 +97,17 @@ impl Block {
             self.rows.drain(..).map(|row| (row.listed.clone(), row)).collect();
         let row = |listed| old.remove(&listed).unwrap_or_else(|| Row::connecting(listed));
         self.rows = listed.into_iter().map(row).collect();
+    }
+
+    /// Records who can reach a listener. Returns the lines to print above the block, which has no
+    /// space for them if there are several listeners.
+    pub(super) fn set_access(&mut self, listed: &Listed, access: ListenerAccess) -> Vec<String> {
+        let Listed { endpoint, service } = listed;
+        let lines = access::lines(&(self.shared.name(endpoint, service) + ": "), &access);
+        if let Some(row) = self.row(endpoint, service) {
+            row.access = Some(access);
+        }
+        if self.rows.len() > 1 { lines } else { Vec::new() }
     }
 
     /// Updates the status block for an agent event. Returns the line to print above the block, if
@@ -203,8 +218,10 @@ impl Block {
 
     fn render_listener(&self, row: &Row, now: Instant, viewport: Viewport) -> Vec<String> {
         let Listed { endpoint, service } = &row.listed;
-        let status_lines =
+        let mut status_lines =
             wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
+        let access = row.access.iter().flat_map(|access| access::lines("", access));
+        status_lines.extend(access.flat_map(|line| wrap_line(&line, viewport)));
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
             let public = plain::public(&row.urls, service);

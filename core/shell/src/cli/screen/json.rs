@@ -4,6 +4,7 @@ use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
 use crate::log::outage::micros;
 use crate::run::agent_reload::Change;
 use crate::sys::clock::Clock;
+use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::note::{Note, Request};
 use serde_json::{Value, json};
 
@@ -30,6 +31,20 @@ pub(super) fn using_proxy(proxy: &str, from: &str) -> String {
 /// Formats the `inspector` event, which announces the URL of the request inspector.
 pub(super) fn inspector(url: &str) -> String {
     stamped(json!({ "event": "inspector", "url": url }))
+}
+
+/// Formats the `access` event, which describes who can reach a listener.
+pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
+    let ListenerAccess { restrictions, complete, shared, standby, .. } = access;
+    let is_public = !standby && restrictions.iter().all(|it| *it == Restriction::Requests);
+    let fields = json!({
+        "clients": if is_public { "anyone" } else { "restricted" },
+        "restrictions": restrictions.iter().map(|it| it.name()).collect::<Vec<_>>(),
+        "complete": complete,
+        "shared": shared,
+        "standby": standby,
+    });
+    stamped(of_listener("access", endpoint, service, fields))
 }
 
 /// Formats the `paused` or `resumed` event.

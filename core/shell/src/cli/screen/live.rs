@@ -7,6 +7,7 @@ use crate::log::escape;
 use crate::sys::clock::Clock;
 use crate::sys::thread::spawn;
 use console::{Term, measure_text_width, truncate_str};
+use pico_core::event::ListenerAccess;
 use pico_core::note::Note;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,6 +26,8 @@ pub(crate) struct Live {
 pub(super) enum Event {
     /// An event from the agent.
     Note(Box<Note>),
+    /// Who can reach a listener.
+    Access(Listed, ListenerAccess),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
     /// A line to keep in the status block, below the listeners.
@@ -145,6 +148,11 @@ impl Painter {
                 if let Some(line) = self.block.note(self.clock.now(), &note, viewport) {
                     let line = format!("  {}   {line}", Clock::time_of_day());
                     self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
+                }
+            }
+            Event::Access(listed, access) => {
+                for line in self.block.set_access(&listed, access) {
+                    self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }
             Event::Paused(paused) => self.block.paused = paused,

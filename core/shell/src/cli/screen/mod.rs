@@ -1,6 +1,7 @@
 //! The agent's status display on standard output: a live screen on a terminal, plain lines or JSON
 //! otherwise, or nothing.
 
+mod access;
 mod block;
 mod json;
 mod keys;
@@ -15,6 +16,7 @@ use crate::sys::clock::Clock;
 use live::{Event, Live};
 use outages::Outages;
 use pico_core::Reason;
+use pico_core::event::ListenerAccess;
 use pico_core::internal::agent::ListenerOptions;
 use pico_core::note::{Note, Request};
 use std::collections::BTreeSet;
@@ -179,6 +181,24 @@ impl Screen {
             Self::Live(live) => live.send(Event::Paused(paused)),
             Self::Plain(..) => log::print(&stamped(words)),
             Self::Json => log::print(&json::paused(paused)),
+            Self::Nothing => {}
+        }
+    }
+
+    /// Shows who can reach a listener.
+    pub(crate) fn access(&self, endpoint: &str, service: &str, access: &ListenerAccess) {
+        match self {
+            Self::Live(live) => {
+                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                live.send(Event::Access(listed, access.clone()));
+            }
+            Self::Plain(shared, _) => {
+                let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
+                for line in access::lines(&(shared.name(endpoint, service) + ": "), access) {
+                    log::print(&stamped(&line));
+                }
+            }
+            Self::Json => log::print(&json::access(endpoint, service, access)),
             Self::Nothing => {}
         }
     }

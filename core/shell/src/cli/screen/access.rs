@@ -1,0 +1,41 @@
+//! Describes who can reach a listener.
+
+use pico_core::event::{ListenerAccess, Restriction};
+
+/// Returns the lines for a listener. `name` precedes each text, and may be empty.
+pub(super) fn lines(name: &str, access: &ListenerAccess) -> Vec<String> {
+    let mut lines = vec![format!("Access     {name}{}", describe(access))];
+    if access.shared && !access.standby {
+        lines.push(format!("Shared     {name}{SHARED}"));
+    }
+    lines
+}
+
+fn describe(access: &ListenerAccess) -> String {
+    let has = |restriction| access.restrictions.contains(&restriction);
+    if access.standby {
+        return "nobody, while another agent serves this name and requires credentials".into();
+    }
+    if has(Restriction::Blocked) {
+        return "nobody: the server's rule for this name rejects this kind of listener".into();
+    }
+    let conditions = [
+        (has(Restriction::Private), "with your token (private)"),
+        (has(Restriction::Token) && !has(Restriction::Private), "with a token"),
+        (has(Restriction::Password), "with a password"),
+        (has(Restriction::Certificate), "with a client certificate"),
+        (has(Restriction::Networks), "from the allowed networks"),
+    ];
+    let conditions: Vec<_> = conditions.iter().filter(|it| it.0).map(|it| it.1).collect();
+    let clients = if conditions.is_empty() {
+        "anyone who can reach the server".into()
+    } else {
+        format!("only clients {}", conditions.join(" and "))
+    };
+    let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
+    format!("{clients}{requests}{}", if access.complete { "" } else { INCOMPLETE })
+}
+
+const SHARED: &str = "another agent also serves this name, with its own access rules";
+const INCOMPLETE: &str =
+    "; this older server does not report its own rules, or who else serves this name";

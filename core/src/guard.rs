@@ -1,0 +1,131 @@
+//! What agents and nodes report to each other about who can reach an endpoint (`spec/guards.md`).
+
+use crate::head::Fields;
+use crate::id::Boot;
+use alloc::vec::Vec;
+
+/// How an agent protects its endpoint, which decides among agents with the same endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub(crate) enum Guard {
+    /// The agent has no password, and yields to any agent that has one.
+    Yield,
+    /// The agent states nothing, as older agents do.
+    #[default]
+    Unstated,
+    Password,
+    /// The agent requires credentials, and displaces the agents that do not.
+    Exclusive,
+}
+
+impl Guard {
+    /// Reads the guard from the headers of a registration.
+    pub(crate) fn read(fields: &Fields) -> Self {
+        let stated = NAMES.iter().find(|(_, name)| fields.get(GUARD) == Some(name.as_bytes()));
+        stated.map_or(Self::Unstated, |(guard, _)| *guard)
+    }
+
+    pub(crate) fn write(self, fields: &mut Fields) {
+        if let Some((_, name)) = NAMES.iter().find(|(guard, _)| *guard == self) {
+            fields.push(GUARD.as_bytes(), name.as_bytes());
+        }
+    }
+
+    /// Returns whether this agent must get no calls while an agent with the `other` guard serves.
+    pub(crate) fn yields_to(self, other: Self) -> bool {
+        match self {
+            Self::Yield => other >= Self::Password,
+            Self::Unstated => other == Self::Exclusive,
+            Self::Password | Self::Exclusive => false,
+        }
+    }
+}
+
+/// A limit on the clients that can reach an endpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Restriction {
+    /// The server's rule rejects every client of this listener.
+    Blocked,
+    /// Clients need a token of the agent's own user.
+    Private,
+    /// Clients need a token.
+    Token,
+    /// Clients need a password.
+    Password,
+    /// Clients need a TLS client certificate.
+    Certificate,
+    /// Only some networks are allowed.
+    Networks,
+    /// Only some methods or paths are allowed.
+    Requests,
+}
+
+impl Restriction {
+    /// All restrictions, in the order of their bits in an ACCESS frame.
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Blocked,
+        Self::Private,
+        Self::Token,
+        Self::Password,
+        Self::Certificate,
+        Self::Networks,
+        Self::Requests,
+    ];
+
+    /// Returns the name used in JSON output.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Blocked => "blocked",
+            Self::Private => "private",
+            Self::Token => "token",
+            Self::Password => "password",
+            Self::Certificate => "certificate",
+            Self::Networks => "networks",
+            Self::Requests => "requests",
+        }
+    }
+}
+
+/// The content of an ACCESS frame: one node's view of a tunnel's endpoint.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct AccessReport {
+    /// The restrictions that the node enforces.
+    pub restrictions: Vec<Restriction>,
+    /// Whether the node knows that another agent has registered the endpoint.
+    pub shared: bool,
+    /// Whether the tunnel gets no calls, because it yields to another agent.
+    pub standby: bool,
+    /// The other nodes that hold tunnels for the endpoint, unless `shared` is set.
+    pub nodes: Vec<Boot>,
+}
+
+impl AccessReport {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let has = Restriction::ALL.map(|one| u8::from(self.restrictions.contains(&one)));
+        let restrictions = has.iter().rev().fold(0, |bits, bit| bits << 1 | bit);
+        let flags = u8::from(self.shared) | u8::from(self.standby) << 1;
+        let nodes = self.nodes.iter().flat_map(|boot| boot.0.to_be_bytes());
+        [restrictions, flags].into_iter().chain(nodes).collect()
+    }
+
+    pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
+        let ([bits, flags], rest) = payload.split_first_chunk::<2>()?;
+        let (nodes, []) = rest.as_chunks::<8>() else { return None };
+        let all = Restriction::ALL.into_iter().enumerate();
+        Some(Self {
+            restrictions: all.filter(|(at, _)| (bits >> at) & 1 == 1).map(|(_, it)| it).collect(),
+            shared: flags & 1 != 0,
+            standby: flags & 2 != 0,
+            nodes: nodes.iter().map(|bytes| Boot(u64::from_be_bytes(*bytes))).collect(),
+        })
+    }
+}
+
+/// The handshake header with which an agent requests ACCESS frames, and a node confirms them.
+pub(crate) const REPORTS: &str = "x-pico-access";
+/// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
+pub(crate) const NODES_MAX: usize = 32;
+
+const GUARD: &str = "x-pico-guard";
+const NAMES: [(Guard, &str); 3] =
+    [(Guard::Yield, "yield"), (Guard::Password, "password"), (Guard::Exclusive, "exclusive")];

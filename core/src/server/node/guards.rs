@@ -1,0 +1,241 @@
+//! Keeps agents without a password out of the routes while an agent with one serves their endpoint,
+//! and reports to agents who can reach them (`spec/guards.md`).
+
+use super::Node;
+use crate::endpoints::{Access, EndpointRule, passthrough};
+use crate::gossip;
+use crate::guard::{AccessReport, Guard, NODES_MAX, Restriction};
+use crate::host::Port;
+use crate::id::Boot;
+use crate::routing::{Change, EndpointId, Place, Routes, Upstream};
+use crate::server::message::{Declaration, ToWorker};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::vec::Vec;
+
+/// The guards of the cluster's agents, and the targets that are on standby because of them.
+#[derive(Default, Debug)]
+pub(super) struct Guards {
+    /// The local tunnels whose agents have stated anything, each with its latest report.
+    tunnels: BTreeMap<Place, (Declaration, Option<AccessReport>)>,
+    /// The directory entries of the other nodes.
+    nodes: BTreeMap<(EndpointId, Boot), Guard>,
+    /// This node's directory entries.
+    advertised: BTreeMap<EndpointId, Guard>,
+    standby: BTreeMap<EndpointId, BTreeMap<Place, Target>>,
+}
+
+/// What a place is in the routes.
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    /// An upstream with this weight.
+    Upstream(u32),
+    /// A shortcut that bypasses this node.
+    Shortcut(Boot),
+}
+
+impl Guards {
+    pub(super) fn declare(&mut self, place: Place, declaration: Declaration) {
+        self.tunnels.insert(place, (declaration, None));
+    }
+
+    pub(super) fn is_standby(&self, key: &EndpointId, place: Place) -> bool {
+        self.standby.get(key).is_some_and(|all| all.contains_key(&place))
+    }
+
+    fn end_standby(&mut self, key: &EndpointId, place: Place) {
+        if let Some(all) = self.standby.get_mut(key) {
+            all.remove(&place);
+            if all.is_empty() {
+                self.standby.remove(key);
+            }
+        }
+    }
+
+    fn guard(&self, key: &EndpointId, place: Place) -> Guard {
+        let stated = match place {
+            Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.guard),
+            Place::Node(boot) => self.nodes.get(&(key.clone(), boot)).copied(),
+        };
+        stated.unwrap_or_default()
+    }
+
+    /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
+    fn targets(&self, key: &EndpointId, routes: &Routes) -> Vec<(Place, Target)> {
+        let standby = self.standby.get(key).into_iter().flatten().map(|(at, it)| (*at, *it));
+        let upstreams = routes.get(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
+        let shortcuts = routes.substitutes(key).iter().map(|it| (it.0, Target::Shortcut(it.1)));
+        standby.chain(upstreams).chain(shortcuts).collect()
+    }
+
+    /// Returns the part of a report that describes the other agents of an endpoint.
+    fn other_agents(&self, key: &EndpointId, upstreams: &[Place]) -> AccessReport {
+        let entries = self.nodes.range((key.clone(), Boot(0))..=(key.clone(), Boot(u64::MAX)));
+        let mut nodes: BTreeSet<_> = entries.map(|((_, boot), _)| *boot).collect();
+        let mut agents = BTreeSet::new();
+        for place in upstreams {
+            match place {
+                Place::Node(boot) => nodes.insert(*boot),
+                Place::Tunnel { .. } => {
+                    agents.insert(self.tunnels.get(place).map(|(agent, _)| agent.instance))
+                }
+            };
+        }
+        let shared = agents.len() > 1 || nodes.len() > NODES_MAX;
+        let nodes = nodes.into_iter().filter(|_| !shared).collect();
+        AccessReport { shared, nodes, ..AccessReport::default() }
+    }
+}
+
+/// Parses a directory entry about guards. The guard is `None` if the entry was removed.
+pub(super) fn read_entry(op: &gossip::directory::Op) -> Option<(EndpointId, Option<Guard>)> {
+    let key = op.endpoint.as_str().strip_prefix(PREFIX)?.parse().ok()?;
+    Some((key, WEIGHTS.iter().find(|(_, weight)| *weight == op.weight).map(|(guard, _)| *guard)))
+}
+
+impl Node {
+    /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
+    pub(super) fn on_upstream(&mut self, change: &Change, apply: fn(&mut Self, &Change)) {
+        let (Change::Put(key, Upstream { place, .. }) | Change::Remove(key, place)) = change;
+        self.guards.end_standby(key, *place);
+        if let Change::Remove(..) = change {
+            self.guards.tunnels.remove(place);
+        }
+        apply(self, change);
+        self.review_guards(key);
+    }
+
+    /// Reviews an endpoint after one of its shortcuts has opened or closed.
+    pub(super) fn review_shortcut(&mut self, key: &EndpointId, place: Place, is_open: bool) {
+        if !is_open {
+            self.guards.end_standby(key, place);
+            self.guards.tunnels.remove(&place);
+        }
+        self.review_guards(key);
+    }
+
+    /// Handles a change of another node's directory entry.
+    pub(super) fn on_guard_entry(&mut self, key: &EndpointId, node: Boot, guard: Option<Guard>) {
+        match guard {
+            Some(guard) => self.guards.nodes.insert((key.clone(), node), guard),
+            None => self.guards.nodes.remove(&(key.clone(), node)),
+        };
+        self.review_guards(key);
+    }
+
+    /// Updates the agents' reports after the endpoint rules have changed.
+    pub(super) fn review_all_guards(&mut self) {
+        let keys = self.guards.tunnels.values().map(|(agent, _)| agent.key.clone());
+        for key in keys.collect::<BTreeSet<_>>() {
+            self.review_guards(&key);
+        }
+    }
+
+    /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
+    /// so they never see a new target that has to yield.
+    fn review_guards(&mut self, key: &EndpointId) {
+        let targets = self.guards.targets(key, &self.routes);
+        let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
+        let upstreams: Vec<_> = upstreams.map(|(place, _)| *place).collect();
+        let best = upstreams.iter().map(|at| self.guards.guard(key, *at)).max().unwrap_or_default();
+        // The entry precedes the removal of a route and outlasts its return, so that other nodes
+        // never conclude that the agent on standby is gone.
+        if best >= Guard::Password {
+            self.advertise_guard(key, &upstreams, best);
+        }
+        for (place, target) in targets {
+            let yields = self.guards.guard(key, place).yields_to(best);
+            if yields != self.guards.is_standby(key, place) {
+                self.set_standby(key, place, target, yields);
+            }
+        }
+        self.advertise_guard(key, &upstreams, best);
+        if upstreams.iter().any(|place| self.guards.tunnels.contains_key(place)) {
+            self.report_access(key, &upstreams);
+        }
+    }
+
+    fn set_standby(&mut self, key: &EndpointId, place: Place, target: Target, standby: bool) {
+        if standby {
+            self.guards.standby.entry(key.clone()).or_default().insert(place, target);
+        } else {
+            self.guards.end_standby(key, place);
+        }
+        let change = match target {
+            Target::Upstream(_) if standby => Change::Remove(key.clone(), place),
+            Target::Upstream(weight) => Change::Put(key.clone(), Upstream { place, weight }),
+            Target::Shortcut(holder) => {
+                self.changed = true;
+                return self.routes.set_shortcut(key.clone(), place, (!standby).then_some(holder));
+            }
+        };
+        if place.is_remote() {
+            self.route(&change);
+        } else {
+            self.change(&change);
+        }
+    }
+
+    fn advertise_guard(&mut self, key: &EndpointId, upstreams: &[Place], best: Guard) {
+        let entry = |place: &Place| match self.guards.guard(key, *place) {
+            guard @ (Guard::Password | Guard::Exclusive) => Some(guard),
+            guard @ (Guard::Yield | Guard::Unstated) => {
+                guard.yields_to(best).then_some(Guard::Unstated)
+            }
+        };
+        let guard = upstreams.iter().filter(|place| !place.is_remote()).filter_map(entry).max();
+        let before = match guard {
+            Some(guard) => self.guards.advertised.insert(key.clone(), guard),
+            None => self.guards.advertised.remove(key),
+        };
+        if guard != before
+            && let Ok(endpoint) = format!("{PREFIX}{key}").parse()
+        {
+            let weight = WEIGHTS.iter().find(|it| Some(it.0) == guard).map_or(0, |it| it.1);
+            self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams: weight.into() });
+        }
+    }
+
+    fn report_access(&mut self, key: &EndpointId, upstreams: &[Place]) {
+        let mut report = self.guards.other_agents(key, upstreams);
+        report.restrictions = self.restrictions(key);
+        for &place in upstreams {
+            report.standby = self.guards.is_standby(key, place);
+            if let Place::Tunnel { worker, conn } = place
+                && let Some((agent, sent)) = self.guards.tunnels.get_mut(&place)
+                && agent.wants_reports
+                && sent.as_ref() != Some(&report)
+            {
+                *sent = Some(report.clone());
+                self.send_to_worker(worker, ToWorker::ReportAccess(conn, report.clone().into()));
+            }
+        }
+    }
+
+    /// Returns the restrictions that this node enforces on every way to an endpoint.
+    fn restrictions(&self, key: &EndpointId) -> Vec<Restriction> {
+        let (id, is_tcp) = (key.without_protocol(), key.tcp_name().is_some());
+        let rule = self.snapshot.rules.of(&id);
+        let passes_through = passthrough::applies(&self.snapshot.rules, &id);
+        let is_blocked =
+            if is_tcp { rule.is_some_and(EndpointRule::needs_http) } else { passes_through };
+        let needs_token = self.settings.tokens.contains(&Port::Proxy)
+            && rule.is_none_or(|rule| rule.access == Access::Token);
+        let has_port = || self.options.fixed_ports.iter().any(|(_, other)| *other == id);
+        let needs_certificate =
+            self.options.proxy_requires_certificate && !(is_tcp && (passes_through || has_port()));
+        let of_port = [
+            is_blocked.then_some(Restriction::Blocked),
+            needs_token.then_some(Restriction::Token),
+            needs_certificate.then_some(Restriction::Certificate),
+        ];
+        let of_rule = rule.into_iter().flat_map(EndpointRule::restrictions);
+        of_port.into_iter().flatten().chain(of_rule).collect()
+    }
+}
+
+/// The start of the name of a directory entry about guards.
+const PREFIX: &str = "~pw.";
+/// The weight of such an entry. The first stands for tunnels on standby.
+const WEIGHTS: [(Guard, u8); 3] =
+    [(Guard::Unstated, 1), (Guard::Password, 2), (Guard::Exclusive, 3)];

@@ -1,0 +1,57 @@
+//! Who can reach an agent, and what the agent reports about that (`spec/guards.md`).
+
+use crate::cluster::node;
+use crate::tokens::Folder;
+use pico_sim::e2e::{Process, Runtime, Server, Service, until};
+use serde_json::{Value, json};
+
+pico_sim::once!(
+    a_password_displaces_an_open_agent_on_another_node,
+    the_agent_reports_the_restrictions_of_the_server,
+);
+
+fn agent(on: &Runtime, server: &Server, arguments: &[&str]) -> Process {
+    let url = format!("--connect.url=http://{}", server.upstream);
+    on.run(&[arguments, &[&url, "--connect.tunnels=1", "--json"]].concat())
+}
+
+/// Waits for the next `access` event whose `field` has this value.
+fn expect(agent: &mut Process, field: &str, value: &Value) {
+    agent.wait_for_next(field, |line| {
+        let event: Value = serde_json::from_str(line).ok()?;
+        (event["event"] == "access" && event[field] == *value).then_some(())
+    });
+}
+
+fn a_password_displaces_an_open_agent_on_another_node(on: &'static Runtime) {
+    let (near, service) = (node(on, "n1", &[]), Service::start("one"));
+    let far = node(on, "n2", &[&near]);
+    let target = service.target();
+    let mut open = agent(on, &near, &["http", &target, "--name=shop"]);
+    expect(&mut open, "shared", &json!(false));
+    let mut guarded = agent(on, &far, &["http", &target, "--name=shop", "--basic-auth=a:b"]);
+    expect(&mut guarded, "shared", &json!(true));
+    expect(&mut open, "standby", &json!(true));
+    let status = |server: &Server| server.client().call("GET", "/", "shop", "").status;
+    until("the password to apply", || (0..10).all(|_| [&near, &far].map(status) == [401; 2]));
+    guarded.terminate();
+    expect(&mut open, "shared", &json!(false));
+    until("the first agent to serve again", || status(&far) == 200);
+}
+
+fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {
+    let folder = Folder::new();
+    let rules = "- {endpoint: a, networks: 192.0.2.0/24, methods: GET}\n\
+                 - {endpoint: b, networks: 0.0.0.0/0, passthrough: true, access: public}";
+    let server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rules)]);
+    let service = Service::start("one");
+    for (protocol, name, restrictions) in [
+        ("http", "a", json!(["networks", "requests"])),
+        ("tcp", "a", json!(["blocked"])),
+        ("http", "b", json!(["blocked"])),
+        ("tcp", "b", json!([])),
+    ] {
+        let mut agent = agent(on, &server, &[protocol, &service.target(), "--name", name]);
+        expect(&mut agent, "restrictions", &restrictions);
+    }
+}
