@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 pico_sim::once!(
     a_password_displaces_an_open_agent_on_another_node,
     the_agent_reports_the_restrictions_of_the_server,
+    a_guard_that_cannot_apply_is_a_usage_error,
 );
 
 fn agent(on: &Runtime, server: &Server, arguments: &[&str]) -> Process {
@@ -53,5 +54,18 @@ fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {
     ] {
         let mut agent = agent(on, &server, &[protocol, &service.target(), "--name", name]);
         expect(&mut agent, "restrictions", &restrictions);
+    }
+}
+
+fn a_guard_that_cannot_apply_is_a_usage_error(on: &Runtime) {
+    let url = format!("--connect.url=http://{}", pico_sim::e2e::dead_address());
+    for (command, variable, value) in [
+        ("tcp 1", "PICO_BASIC_AUTH", "a:b"),
+        ("agent tcp a 1", "PICO_BASIC_AUTH", "a:b"),
+        ("tcp 1", "PICO_SERVICE_ACCESS_PATHS", "/a"),
+        ("http 1", "PICO_SERVICE_ACCESS_PRIVATE", "true"),
+    ] {
+        let output = on.command().args(command.split(' ')).arg(&url).env(variable, value).output();
+        assert_eq!(output.expect("pico runs").status.code(), Some(2), "{command} {variable}");
     }
 }

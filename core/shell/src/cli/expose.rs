@@ -141,6 +141,11 @@ pub(super) fn run<P: Platform>(
     form: Form,
     matches: &ArgMatches,
 ) -> Result<(), Failure> {
+    if name == TCP && std::env::var_os("PICO_BASIC_AUTH").is_some() {
+        let why = "PICO_BASIC_AUTH cannot be enforced on a TCP listener; unset it, and use \
+                   --private or service.access.networks";
+        return Err(Refusal(why.into()).into());
+    }
     let (mut agent, show) = settings(name, form, matches)?;
     if let (HTTP, Form::Short) = (name, form) {
         agent.password_wins = true;

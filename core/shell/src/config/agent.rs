@@ -192,6 +192,11 @@ impl Agent {
     }
 
     fn clear_listeners(&mut self) {
+        if self.settings.service_rules.iter().any(Option::is_some) || self.tcp.has_private() {
+            let why = "this command ignores the file's listeners, including their own access keys; \
+                       only service.access applies. To run the listeners, use pico agent start";
+            self.warnings.push(why.into());
+        }
         self.settings.listeners.clear();
         self.settings.service_wires.clear();
         self.settings.service_protocols.clear();

@@ -31,6 +31,10 @@ impl TcpListeners {
         self.options.get(&(listener.endpoint.clone(), host, port)).copied()
     }
 
+    pub(super) fn has_private(&self) -> bool {
+        self.options.values().any(|tcp| tcp.private)
+    }
+
     pub(super) fn clear(&mut self) {
         self.options.clear();
     }
