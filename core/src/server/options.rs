@@ -1,14 +1,18 @@
 //! Node settings that are not part of the stable API.
 
 use super::error_page::ErrorPage;
+use super::settings::Settings;
 use crate::head::Fields;
+use crate::host::Port;
+use crate::quotas::{Claim, Owner, Quota};
 use crate::routing::{EndpointId, HEADER};
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use ipnet::IpNet;
 
-/// The settings of a node that [`Settings`](super::Settings) cannot hold, because that struct is
+/// The settings of a node that [`Settings`] cannot hold, because that struct is
 /// released and cannot gain fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -22,6 +26,9 @@ pub struct Options {
     pub admin_hosts: Option<Vec<String>>,
     /// Whether the gossip port accepts only queries for an IP address or `localhost`.
     pub check_gossip_host: bool,
+    /// The networks of proxies that forward TCP connections unchanged. Their HTTP headers come from
+    /// clients, and so are not trusted.
+    pub layer4_proxies: Vec<IpNet>,
     /// How long a connection to a TCP endpoint may carry no data before it is reset.
     pub tcp_idle_timeout: Option<Duration>,
     /// The address to which the proxy port is bound. TCP services receive it as the destination of
@@ -36,6 +43,33 @@ pub struct Options {
 }
 
 impl Options {
+    /// Returns the networks of the layer 4 proxies, which default to the trusted proxies.
+    pub fn layer4_networks<'a>(&'a self, settings: &'a Settings) -> &'a [IpNet] {
+        if self.layer4_proxies.is_empty() {
+            &settings.trusted_proxies
+        } else {
+            &self.layer4_proxies
+        }
+    }
+
+    pub(super) fn is_layer4_proxy(&self, settings: &Settings, peer: IpAddr) -> bool {
+        let peer = peer.to_canonical();
+        self.layer4_networks(settings).iter().any(|network| network.contains(&peer))
+    }
+
+    /// Returns what a connection from `peer` must reserve of the per-address quota of `port`.
+    /// Proxies are exempt, because they connect on behalf of many clients.
+    pub(super) fn connection_claim(
+        &self,
+        settings: &Settings,
+        port: Port,
+        peer: IpAddr,
+    ) -> Option<Claim> {
+        let quota = Quota::of_port(port).filter(|quota| settings.quotas.get(*quota).is_some())?;
+        let is_proxy = settings.trusts(peer) || self.is_layer4_proxy(settings, peer);
+        (!is_proxy).then(|| Claim { quota, owner: Owner::at(peer) })
+    }
+
     pub(super) fn slow_request(&self) -> Duration {
         self.slow_request.unwrap_or(crate::traffic::SLOW_DEFAULT)
     }

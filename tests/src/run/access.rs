@@ -12,7 +12,7 @@ use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::passwords::PasswordResult;
-use pico_core::internal::server::{Message, ToDriver, ToNode, ToWorker};
+use pico_core::internal::server::{Message, Options, ToDriver, ToNode, ToWorker};
 use pico_core::quotas::Quotas;
 use pico_core::server::Settings;
 use pico_core::{Dice, Instant, Seed};
@@ -108,7 +108,8 @@ impl Run {
         for worker in &machines[1..] {
             self.world.update_wires(*worker, |wires| {
                 let passthrough = Arc::clone(&passthrough);
-                preface::install(wires, settings, headers, fixed_ports.clone(), passthrough)
+                let (options, ports) = (Options::default(), fixed_ports.clone());
+                preface::install(wires, settings, &options, headers, ports, passthrough)
             });
         }
         for (recipient, part) in [(Recipient::Passwords, "hasher"), (Recipient::Preface, "preface")]

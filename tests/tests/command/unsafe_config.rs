@@ -12,6 +12,7 @@ pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_causes_a_warning,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
+    trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     secret_given_as_a_file_name_is_not_printed,
 );
@@ -100,6 +101,29 @@ fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime
         let (code, output) = folder.check(&format!("upstream.auth.keys-file: keys\n{more}"), "");
         let warned = output.split_once(" port accepts tokens in plain text");
         assert_eq!((code, warned.and_then(|(start, _)| start.rsplit(' ').next())), (0, port));
+    }
+}
+
+fn trust_in_the_headers_of_a_layer4_proxy_causes_a_warning(on: &'static Runtime) {
+    let folder = Folder::new(on, "layer4");
+    let fixed = "proxy.tcp: [{ bind-addr: ':22', endpoint: a, proxy-protocol: true }]";
+    let both = "proxy.proxy-protocol: true\nupstream.proxy-protocol: true";
+    for (trusted, layer4, ports, warns) in [
+        ("10.0.0.0/8", "", "", false),
+        ("10.0.0.1", "", fixed, true),
+        ("10.0.0.1", "", "proxy.proxy-protocol: true", true),
+        ("10.0.0.1", "", "upstream.proxy-protocol: true", true),
+        ("10.0.0.1", "", both, false),
+        ("10.0.0.0/8", "", both, true),
+        ("", "10.0.0.1", fixed, false),
+        ("10.0.0.1", "10.0.0.1", fixed, false),
+        ("10.0.0.0/8", "10.0.0.1", "", true),
+    ] {
+        let config = format!(
+            "proxy.trusted-proxies: [{trusted}]\nproxy.layer4-proxies: [{layer4}]\n{ports}"
+        );
+        let (code, output) = folder.check(&config, "");
+        assert_eq!((code, output.contains("X-Forwarded-For")), (0, warns), "{config}: {output}");
     }
 }
 

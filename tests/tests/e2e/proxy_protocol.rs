@@ -14,12 +14,12 @@ use std::process::Command;
 pico_sim::once!(
     proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding,
     rejections_are_logged_once_and_health_checks_never,
-    only_trusted_proxies_can_connect,
+    only_layer4_proxies_can_connect,
     v1_and_v2_headers_from_haproxy_are_accepted_before_tls,
 );
 
 const ENABLED: [&str; 4] =
-    ["--proxy.trusted-proxies", "127.0.0.0/8", "--proxy.proxy-protocol", "true"];
+    ["--proxy.layer4-proxies", "127.0.0.0/8", "--proxy.proxy-protocol", "true"];
 const REQUEST: &str = "GET /head HTTP/1.1\r\nhost: app.example.com\r\n\
                        x-forwarded-for: 192.0.2.99\r\n\r\n";
 
@@ -45,6 +45,7 @@ fn proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding(on: &Runtim
     }
     let code = |from| connect(server.proxy, encode_v2, from).response("GET").code();
     assert_eq!(code("198.51.100.1:1"), "forbidden");
+    assert_eq!(code("127.0.0.2:1"), "forbidden", "X-Forwarded-For is not trusted");
     assert_eq!(code("192.0.2.7:2"), "quota_exceeded");
 }
 
@@ -70,18 +71,19 @@ fn rejections_are_logged_once_and_health_checks_never(on: &Runtime) {
     }
 }
 
-fn only_trusted_proxies_can_connect(on: &Runtime) {
-    let mut server = Server::start(on, &[&ENABLED[2..], &[ENABLED[0], "192.0.2.1"]].concat());
+fn only_layer4_proxies_can_connect(on: &Runtime) {
+    let lists = [ENABLED[0], "192.0.2.1", "--proxy.trusted-proxies", "127.0.0.1"];
+    let mut server = Server::start(on, &[&ENABLED[2..], &lists].concat());
     assert_eq!(connect(server.proxy, encode_v1, "192.0.2.1:1").until_closed(), b"");
     assert_eq!(closing_answer(server.proxy, REQUEST.as_bytes()), b"");
     server.process.wait_for("the remedy", |line| {
-        (line.contains("connection rejected") && line.contains("proxy.trusted-proxies"))
+        (line.contains("connection rejected") && line.contains("proxy.layer4-proxies"))
             .then_some(())
     });
     for key in ["--proxy.proxy-protocol", "--upstream.proxy-protocol"] {
         let ended = on.run(&["config", "show", "server", key, "true"]).wait();
         assert_eq!(ended.status.code(), Some(2));
-        assert!(ended.stderr[0].contains("set proxy.trusted-proxies"), "{:?}", ended.stderr);
+        assert!(ended.stderr[0].contains("set proxy.layer4-proxies"), "{:?}", ended.stderr);
     }
 }
 

@@ -6,6 +6,7 @@ mod error_page;
 mod fixed_ports;
 mod history;
 mod keys;
+mod proxies;
 mod quotas;
 mod warnings;
 
@@ -251,23 +252,6 @@ impl Server {
         }
         self.node.limits = Arc::new(self.limits.clone());
         self.node.log_requests = self.logs.levels.of(Part::Request) >= Level::Info;
-    }
-
-    fn check_proxy_protocol(&self, errors: &mut ConfigErrors) {
-        if !self.node.trusted_proxies.is_empty() || errors.mentions("proxy.trusted-proxies") {
-            return;
-        }
-        let keys = [
-            ("proxy.proxy-protocol", self.proxy_protocol.proxy),
-            ("upstream.proxy-protocol", self.proxy_protocol.upstream),
-            ("proxy.tcp", self.fixed_ports.iter().any(|port| port.proxy_protocol)),
-        ];
-        for (key, _) in keys.iter().filter(|(_, enabled)| *enabled) {
-            errors.add(format!(
-                "{key}: the PROXY protocol is accepted only from trusted proxies; set \
-                 proxy.trusted-proxies to the load balancer's addresses"
-            ));
-        }
     }
 }
 

@@ -5,6 +5,7 @@ use crate::transport::wire::preface::{
     FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
 };
 use pico_core::host::Port;
+use pico_core::internal::server::Options;
 use pico_core::routing::EndpointId;
 use pico_core::server::Settings;
 use std::sync::Arc;
@@ -16,14 +17,14 @@ use std::sync::Arc;
 pub fn install(
     mut wires: Wires,
     node: &Settings,
+    options: &Options,
     proxy_protocol: ProxyProtocol,
     fixed_ports: Vec<(EndpointId, bool)>,
     passthrough: Arc<Passthrough>,
 ) -> Wires {
     let connections = node.limits.connections;
-    let header = |name| -> Arc<dyn Preface> {
-        Arc::new(ProxyHeader::new(name, node.trusted_proxies.clone()))
-    };
+    let proxies = options.layer4_networks(node);
+    let header = |name| -> Arc<dyn Preface> { Arc::new(ProxyHeader::new(name, proxies.to_vec())) };
     for (port, name, enabled) in [
         (Port::Proxy, "proxy", proxy_protocol.proxy),
         (Port::Redirect, "redirect", proxy_protocol.proxy),

@@ -341,10 +341,10 @@ impl Plan {
         let seed = self.seed.fork_at("wires", at);
         let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
         let wires = self.wires.fork(seed).secured(tls_ports, limits.connections);
-        let Server { node, proxy_protocol, fixed_ports, .. } = &self.server;
+        let Server { node, options, proxy_protocol, fixed_ports, .. } = &self.server;
         let fixed = fixed_ports.iter().map(|it| (it.endpoint.clone(), it.proxy_protocol)).collect();
         let passthrough = Arc::clone(&self.passthrough);
-        let wires = prefaces::install(wires, node, *proxy_protocol, fixed, passthrough);
+        let wires = prefaces::install(wires, node, options, *proxy_protocol, fixed, passthrough);
         let notes = Arc::clone(&self.notes);
         Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, post, me) })
     }

@@ -18,15 +18,12 @@ use core::net::IpAddr;
 
 impl Worker {
     /// Asks the control plane to check a new connection against the per-address connection quota,
-    /// if one is configured. Trusted proxies are exempt, because they connect on behalf of many
-    /// clients.
+    /// if one applies.
     pub(super) fn claim_connection(&mut self, conn: ConnId, port: Port, peer: IpAddr) {
-        let quota = Quota::of_port(port).filter(|quota| self.settings.quotas.get(*quota).is_some());
-        let Some(quota) = quota.filter(|_| !self.settings.trusts(peer)) else { return };
+        let Some(claim) = self.options.connection_claim(&self.settings, port, peer) else { return };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Pending;
         }
-        let claim = Claim { quota, owner: Owner::at(peer) };
         self.send_to_node(ToNode::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 

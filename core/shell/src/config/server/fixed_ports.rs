@@ -150,7 +150,7 @@ mod tests {
             ("bind-addr=:1,endpoint=a,bind-addr=:2", "duplicate key bind-addr"),
             ("bind-addr=127.0.0.1:8001,endpoint=db", "proxy.bind-addr already uses"),
             ("bind-addr=127.0.0.1:1,endpoint=a;bind-addr=:1,endpoint=b", "endpoint a already uses"),
-            ("bind-addr=:1,endpoint=db,proxy-protocol=true", "set proxy.trusted-proxies"),
+            ("bind-addr=:1,endpoint=db,proxy-protocol=true", "set proxy.layer4-proxies"),
         ] {
             let why = load(text).unwrap_err();
             assert!(why.contains(cause), "{text}: {why}");

@@ -236,16 +236,24 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         name: "proxy.trusted-proxies",
         value: "NETWORK...",
         default: "",
-        help: "Network (CIDR) of a proxy or load balancer whose X-Forwarded-* and PROXY protocol \
-               headers are trusted",
+        help: "Network (CIDR) of an HTTP proxy or load balancer whose X-Forwarded-* headers are \
+               trusted",
         set: |s, text| append(&mut s.node.trusted_proxies, text, networks),
+    },
+    Key {
+        name: "proxy.layer4-proxies",
+        value: "NETWORK...",
+        default: "(proxy.trusted-proxies)",
+        help: "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
+               trusted, and its health checks of fixed ports do not reach services",
+        set: |s, text| append(&mut s.options.layer4_proxies, text, networks),
     },
     Key {
         name: "proxy.proxy-protocol",
         value: "true|false",
         default: "false",
         help: "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
-               proxy and redirect ports. Only proxy.trusted-proxies can then connect",
+               proxy and redirect ports. Only proxy.layer4-proxies can then connect",
         set: |s, text| flag(text).map(|found| s.proxy_protocol.proxy = found),
     },
     Key {
@@ -318,7 +326,7 @@ const UPSTREAM: &[Key<Server>] = &[
         value: "true|false",
         default: "false",
         help: "Read the agent's address from a PROXY protocol header (version 1 or 2). Only \
-               proxy.trusted-proxies can then connect",
+               proxy.layer4-proxies can then connect",
         set: |s, text| flag(text).map(|found| s.proxy_protocol.upstream = found),
     },
     Key {

@@ -16,6 +16,7 @@ impl Server {
         all.extend(self.plain_text_tokens().map(Warning::Setting));
         all.extend(self.unusable_fixed_ports().map(Warning::Setting));
         all.extend(self.client_ca_bypasses().map(Warning::Setting));
+        all.extend(self.forgeable_headers().map(Warning::Setting));
         all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
         all.extend(plain.map(|port| Warning::AcceptsPlain(port.name())));

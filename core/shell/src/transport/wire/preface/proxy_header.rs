@@ -13,7 +13,7 @@ pub struct ProxyProtocol {
     pub upstream: bool,
 }
 
-/// Requires every connection to come from a trusted proxy and to start with a PROXY protocol
+/// Requires every connection to come from a layer 4 proxy and to start with a PROXY protocol
 /// header, whose source address then replaces the peer's.
 #[derive(Debug)]
 pub(crate) struct ProxyHeader {
@@ -69,7 +69,7 @@ impl Preface for ProxyHeader {
 const UNTRUSTED: (&str, &str) = (
     "the port requires the PROXY protocol, and the peer is not a trusted proxy",
     "connect through the load balancer; if this peer is the load balancer, add its address to \
-     proxy.trusted-proxies",
+     proxy.layer4-proxies (default: proxy.trusted-proxies)",
 );
 const MISSING: (&str, &str) = (
     "the connection does not start with a PROXY protocol header",
