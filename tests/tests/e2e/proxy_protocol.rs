@@ -29,6 +29,13 @@ fn connect(to: SocketAddr, encode: fn(SocketAddr, SocketAddr) -> Vec<u8>, from: 
     client
 }
 
+/// Returns whether a readiness check that starts with `header` succeeds.
+fn is_ready(server: &Server, header: &[u8]) -> bool {
+    let mut client = Client::connect(server.admin);
+    client.send([header, b"GET /ready HTTP/1.0\r\n\r\n"].concat()).unwrap();
+    client.next_head().word(1) == "200"
+}
+
 fn proxy_header_address_is_used_for_rules_quotas_logs_and_forwarding(on: &Runtime) {
     let (folder, service) = (Folder::new(), Service::start("app"));
     let rules = "- endpoint: app\n  networks: [192.0.2.0/24, \"2001:db8::/32\"]\n";
@@ -57,6 +64,11 @@ fn rejections_are_logged_once_and_health_checks_never(on: &Runtime) {
             assert_eq!(closing_answer(port, check), b"");
         }
     }
+    let named = encode_v2("192.0.2.7:1".parse().unwrap(), server.admin);
+    for header in [&b""[..], b"PROXY UNKNOWN\r\n", b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0", &named] {
+        assert_eq!(closing_answer(server.admin, header), b"");
+        assert!(is_ready(&server, header));
+    }
     for wrong in [REQUEST, REQUEST, "PROXY TCP4 192.0.2.7\r\n", "PROXY TCP4"] {
         assert_eq!(closing_answer(server.proxy, wrong.as_bytes()), b"");
     }
@@ -76,6 +88,7 @@ fn only_layer4_proxies_can_connect(on: &Runtime) {
     let mut server = Server::start(on, &[&ENABLED[2..], &lists].concat());
     assert_eq!(connect(server.proxy, encode_v1, "192.0.2.1:1").until_closed(), b"");
     assert_eq!(closing_answer(server.proxy, REQUEST.as_bytes()), b"");
+    assert!(is_ready(&server, b"") && !is_ready(&server, b"PROXY UNKNOWN\r\n"));
     server.process.wait_for("the remedy", |line| {
         (line.contains("connection rejected") && line.contains("proxy.layer4-proxies"))
             .then_some(())

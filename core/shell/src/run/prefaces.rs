@@ -34,6 +34,11 @@ pub fn install(
             wires = wires.with_preface(port, header(name), connections);
         }
     }
+    // Some load balancers also send the header in their checks of `/ready`.
+    if proxy_protocol.proxy || proxy_protocol.upstream || fixed_ports.iter().any(|port| port.1) {
+        let header = ProxyHeader::new("admin", proxies.to_vec()).optional();
+        wires = wires.with_preface(Port::Admin, Arc::new(header), connections);
+    }
     for (index, (endpoint, has_header)) in fixed_ports.into_iter().enumerate() {
         let mut prefaces = Vec::from_iter(has_header.then(|| header("tcp")));
         prefaces.push(Arc::new(FixedEndpoint(endpoint)));

@@ -27,6 +27,16 @@ impl ProxyHeader {
         Self { port, trusted }
     }
 
+    /// Makes the header optional, for a port that does not use the client's address.
+    pub(crate) const fn optional(self) -> impl Preface {
+        OptionalHeader(self)
+    }
+
+    fn trusts(&self, facts: &Facts) -> bool {
+        let peer = facts.peer.ip().to_canonical();
+        self.trusted.iter().any(|network| network.contains(&peer))
+    }
+
     const fn rejection(&self, (why, hint): (&'static str, &'static str)) -> Rejection {
         Rejection { port: self.port, why, hint }
     }
@@ -38,8 +48,7 @@ impl Preface for ProxyHeader {
     }
 
     fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
-        let peer = facts.peer.ip().to_canonical();
-        if !self.trusted.iter().any(|network| network.contains(&peer)) {
+        if !self.trusts(facts) {
             return Verdict::Reject(self.rejection(UNTRUSTED));
         }
         match parse(bytes) {
@@ -63,6 +72,30 @@ impl Preface for ProxyHeader {
 
     fn incomplete(&self) -> Option<Rejection> {
         Some(self.rejection(INCOMPLETE))
+    }
+}
+
+/// Skips a layer 4 proxy's header, if there is one. The addresses are ignored, because a client
+/// could have sent the header through a proxy that adds none.
+#[derive(Debug)]
+struct OptionalHeader(ProxyHeader);
+
+impl Preface for OptionalHeader {
+    fn limit(&self) -> usize {
+        HEADER_MAX
+    }
+
+    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
+        if !self.0.trusts(facts) {
+            return Verdict::Continue(0);
+        }
+        match parse(bytes) {
+            Ok(Parsed::Need(total)) => Verdict::Need(total),
+            Ok(Parsed::Header { length, .. }) => Verdict::Continue(length),
+            Err(Error::Missing) => Verdict::Continue(0),
+            Err(Error::Malformed) => Verdict::Reject(self.0.rejection(MALFORMED)),
+            Err(Error::TooLarge) => Verdict::Reject(self.0.rejection(TOO_LARGE)),
+        }
     }
 }
 
