@@ -441,6 +441,11 @@
   find: call.abandon(&mut client.call_actions);
   replace: let _ = Call::abandon;
   killed-by: { tests: [server::calls] }
+- name: health-check-of-a-fixed-port-reaches-the-service
+  file: core/src/server/client/tcp.rs
+  find: "Event::Eof => self.stream.refuse(now),"
+  replace: "Event::Eof => self.begin(now),"
+  killed-by: { tests: [server::tcp] }
 - name: a-route-stays-when-its-tunnel-dies
   file: core/src/server/tunnel/agent.rs
   find: |-

@@ -33,7 +33,7 @@ impl Run {
         let (id, way) = (record.id, self.tcp_way(record.id));
         let has_token = !way.is_direct() && !self.work.plan(id).is(Kind::Unauthorized);
         let visitor = self.tcp_visitor(id);
-        let address = if self.sends_proxy_header(way) {
+        let address = if self.sends_proxy_header(way) && !self.is_unnamed(id) {
             proxied_address(id)
         } else if self.tcp_front(way) == Role::Balancer {
             Member { role: Role::Balancer, at: 0 }.ip()
@@ -107,7 +107,9 @@ impl Run {
             if way == TcpWay::FixedPort { fixed_port(ip, index) } else { (ip, PORTS[0].1).into() };
 
         let mut bytes = Vec::new();
-        if self.sends_proxy_header(way) {
+        if self.is_unnamed(id) {
+            bytes.extend(b"PROXY UNKNOWN\r\n");
+        } else if self.sends_proxy_header(way) {
             let encode = if id.is_multiple_of(2) { encode_v1 } else { encode_v2 };
             bytes = encode(SocketAddr::new(proxied_address(id), 50_000), to);
         }
@@ -146,6 +148,13 @@ impl Run {
         } else {
             Role::Node
         }
+    }
+
+    /// Returns whether a connection's PROXY protocol header names no client, so that the node first
+    /// treats the connection as a possible health check.
+    fn is_unnamed(&self, id: u64) -> bool {
+        let way = self.tcp_way(id);
+        way == TcpWay::FixedPort && self.sends_proxy_header(way) && id % 5 == 4
     }
 
     fn sends_proxy_header(&self, way: TcpWay) -> bool {

@@ -8,8 +8,7 @@ use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
 use pico_sim::actors::tcp::opening;
 use pico_sim::case::TcpWay;
 use pico_sim::e2e::{
-    Client, Head, PATIENCE, Process, Runtime, Scripted, Server, closing_answer, listening,
-    reserved_address, until,
+    Client, Head, PATIENCE, Process, Runtime, Scripted, Server, listening, reserved_address, until,
 };
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ServerConfig, ServerConnection};
@@ -95,14 +94,12 @@ fn fixed_port_applies_rules_and_quotas_to_the_proxy_protocol_address(on: &Runtim
         client.send(encode_v2(from.parse().unwrap(), public)).unwrap();
         client
     };
-    assert_eq!(closing_answer(db, b"PROXY UNKNOWN\r\n"), b"");
     let (_client, mut served) = (connect("192.0.2.7:1"), service.accept());
     assert_eq!(served.until(b"\n"), b"PROXY TCP4 192.0.2.7 203.0.113.1 1 5432\r\n");
     for refused in ["192.0.2.7:2", "198.51.100.1:1"] {
         assert_eq!(connect(refused).until_closed(), b"");
     }
     assert!(service.is_left_alone());
-    // The first denial is not that of the health check.
     let denial = |line: &str| line.contains("forbidden").then(|| line.to_owned());
     assert!(server.process.wait_for("a denial", denial).contains("198.51.100.1"));
 }

@@ -208,6 +208,53 @@ fn a_node_without_authentication_refuses_a_private_endpoint() {
     assert!(rig.text(agent).contains("invalid_endpoint"));
 }
 
+/// Accepts a connection on a fixed port from an address in the network of the layer 4 proxies.
+/// `proxy` is the sender of a PROXY protocol header that named this address.
+fn through_layer4_proxy(proxy: Option<&str>) -> (Rig, Agent, At) {
+    let (mut options, mut info) = (Options::default(), ConnectionInfo::default());
+    options.layer4_proxies.push("192.0.2.0/24".parse().unwrap());
+    let mut rig = Rig::new(1).with_options(options);
+    let agent = Agent::online(&mut rig, 0, "a/tcp");
+    rig.notes.clear();
+    (info.endpoint, info.proxy) = ("a".parse().ok(), proxy.map(|it| it.parse().unwrap()));
+    let client = rig.accept_with(0, Port::Proxy, info);
+    (rig, agent, client)
+}
+
+#[test]
+fn health_check_of_a_fixed_port_is_not_forwarded_logged_or_counted() {
+    for proxy in [None, Some("[::ffff:192.0.2.7]:9")] {
+        for (close, gets_fin) in [(Rig::eof as fn(&mut Rig, At), true), (Rig::lose, false)] {
+            let (mut rig, mut agent, check) = through_layer4_proxy(proxy);
+            rig.pass(Duration::from_millis(249));
+            close(&mut rig, check);
+            rig.pass(Duration::from_secs(1));
+            agent.pump(&mut rig);
+            assert!(agent.called.is_empty() && rig.notes.is_empty(), "{:?}", rig.notes);
+            assert_eq!(
+                (rig.finished.contains(&check), rig.workers[0].connections()),
+                (gets_fin, 1)
+            );
+            assert_eq!(rig.workers[0].tally().requests.failed.get(Reason::Canceled), 0);
+        }
+    }
+}
+
+#[test]
+fn client_of_a_layer4_proxy_waits_only_if_it_is_silent_and_unnamed() {
+    for (proxy, sent, wait) in [(None, "", 250), (None, "hi", 0), (Some("192.0.2.9:9"), "", 0)] {
+        let (mut rig, mut agent, client) = through_layer4_proxy(proxy);
+        if !sent.is_empty() {
+            rig.receive(client, sent.as_bytes());
+        }
+        rig.pass(Duration::from_millis(wait));
+        let stream = accept(&mut rig, &mut agent);
+        agent.say(&mut rig, stream, data(b"greeting", false));
+        assert_eq!(rig.text(client), "greeting");
+        assert_eq!(body(&agent.heard(&mut rig, stream)), sent.as_bytes());
+    }
+}
+
 #[test]
 fn a_websocket_is_accepted_only_once_the_service_is_connected() {
     let (mut rig, mut agent) = online(Settings::default());

@@ -5,7 +5,7 @@ use super::exchange::Exchange;
 use crate::auth::{Revocation, Token};
 use crate::call::{Call, Placement};
 use crate::head::{Fields, ResponseHead};
-use crate::host::{Event, Port};
+use crate::host::{ConnectionInfo, Event, Port};
 use crate::http1::put_response;
 use crate::http1::server::{self as http1, Request};
 use crate::machine::next_action;
@@ -30,6 +30,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
+use core::time::Duration;
 use http::StatusCode;
 
 /// A client connection whose bytes are forwarded to a TCP endpoint, as a single call.
@@ -47,6 +48,8 @@ pub(in crate::server) struct TcpConnection {
 
 #[derive(Debug)]
 enum Stage {
+    /// The connection may be a load balancer's health check. It waits for data until this time.
+    Screening(Box<TcpRequest>, Instant),
     /// The connection waits for [`Connection::start`].
     New(Box<TcpRequest>),
     /// The connection waits for the agent. Holds the response that accepts a WebSocket.
@@ -61,15 +64,25 @@ impl TcpConnection {
     pub(in crate::server) fn direct(
         client: Client,
         endpoint: EndpointId,
-        is_postgres: bool,
+        info: &ConnectionInfo,
     ) -> Self {
+        let (peer, now) = (client.peer.ip().to_canonical(), client.clock.now());
+        // PROXY protocol version 1 has no LOCAL command, so a check names the proxy as its source.
+        let may_be_check = info.server_name.is_none()
+            && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
+            && client.admission.options.is_layer4_proxy(&client.settings, peer);
         let limits = Arc::clone(&client.settings.limits);
-        let input = if is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
+        let input = if info.is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
         let stream = Stream::new(input, Outbox::new(), limits);
-        Self {
-            postgres: is_postgres.then(Negotiation::default),
-            ..Self::new(client, Exchange::default(), stream, TcpRequest::direct(endpoint))
-        }
+        let request = Box::new(TcpRequest::direct(endpoint));
+        let stage = if may_be_check {
+            Stage::Screening(request, now + SCREENING_TIMEOUT)
+        } else {
+            Stage::New(request)
+        };
+        let (exchange, postgres) =
+            (Exchange::default(), info.is_postgres.then(Negotiation::default));
+        Self { stream, exchange, client, way: Way::Direct, stage, postgres, wall: None }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -86,10 +99,6 @@ impl TcpConnection {
             stream.event(client.clock.now(), event);
         }
         let request = client.admission.tcp_request(request);
-        Self::new(client, exchange, stream, request)
-    }
-
-    fn new(client: Client, exchange: Exchange, stream: Stream, request: TcpRequest) -> Self {
         let (way, stage) = (request.way, Stage::New(Box::new(request)));
         Self { stream, exchange, client, way, stage, postgres: None, wall: None }
     }
@@ -97,6 +106,22 @@ impl TcpConnection {
     /// Returns whether the client would take a FIN for the end of the service's data.
     pub(in crate::server) const fn is_raw(&self) -> bool {
         matches!((self.way, &self.stage), (Way::Direct, _) | (Way::Connect, Stage::Established))
+    }
+
+    /// Returns when a silent connection stops counting as a possible health check.
+    const fn screening_deadline(&self) -> Option<Instant> {
+        if let Stage::Screening(_, until) = self.stage { Some(until) } else { None }
+    }
+
+    /// Starts the admission and the call of a connection that has not started yet.
+    fn begin(&mut self, now: Instant) {
+        let (Stage::New(mut request) | Stage::Screening(mut request, _)) =
+            core::mem::replace(&mut self.stage, Stage::Closed)
+        else {
+            return debug_assert!(false, "a connection has one call");
+        };
+        self.stage = Stage::Connecting(request.accept.take());
+        self.with(now, |exchange, client| exchange.begin_tcp(client, *request));
     }
 
     /// Runs `act` on the exchange, and processes the resulting output.
@@ -250,22 +275,29 @@ impl TcpConnection {
 impl Connection for TcpConnection {
     fn start(&mut self, now: Instant) {
         self.client.clock.advance(now);
-        if !matches!(self.stage, Stage::New(_)) {
-            return;
-        }
-        if let Stage::New(mut request) = core::mem::replace(&mut self.stage, Stage::Closed) {
-            self.stage = Stage::Connecting(request.accept.take());
-            self.with(now, |exchange, client| exchange.begin_tcp(client, *request));
+        if matches!(self.stage, Stage::New(_)) {
+            self.begin(now);
         }
     }
 
     fn event(&mut self, now: Instant, event: Event) {
+        if matches!(self.stage, Stage::Screening(..)) {
+            match event {
+                Event::Received(_) => self.begin(now),
+                // Answer with FIN, because a reset could fail the check.
+                Event::Eof => self.stream.refuse(now),
+                Event::Truncated | Event::Sent(_) | Event::Lost(_) => {}
+            }
+        }
         self.stream.event(self.client.clock.advance(now), event);
         self.pump();
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.client.clock.advance(now);
+        if self.screening_deadline().is_some_and(|due| due <= now) {
+            self.begin(now);
+        }
         if self.idle_deadline().is_some_and(|due| due <= now) {
             self.abort(Reason::IdleTimeout);
         }
@@ -281,7 +313,7 @@ impl Connection for TcpConnection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self.idle_deadline().or(self.exchange.deadline());
+        let own = self.screening_deadline().or(self.idle_deadline()).or(self.exchange.deadline());
         own.into_iter().chain(self.postgres_deadline()).chain(self.stream.deadline()).min()
     }
 
@@ -372,3 +404,8 @@ impl Connection for TcpConnection {
         usize::from(self.exchange.is_open())
     }
 }
+
+/// How long a load balancer's connection may be silent before it is forwarded, because the service
+/// may speak first. A health check closes at once, and this leaves time for one retransmission of
+/// its FIN (at least 200 ms on Linux).
+const SCREENING_TIMEOUT: Duration = Duration::from_millis(250);

@@ -209,12 +209,10 @@ impl Worker {
                     client.redirect = Some(self.settings.redirect.unwrap_or(443));
                 }
                 client.local = info.local.or(self.options.proxy_address);
-                match info.endpoint {
-                    Some(endpoint) => Kind::Tcp(Box::new(TcpConnection::direct(
-                        client,
-                        endpoint,
-                        info.is_postgres,
-                    ))),
+                match info.endpoint.clone() {
+                    Some(endpoint) => {
+                        Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint, &info)))
+                    }
                     None => Kind::Http1(Box::new(Http1Connection::new(client))),
                 }
             }

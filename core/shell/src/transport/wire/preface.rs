@@ -59,8 +59,6 @@ pub struct Facts {
     pub peer: SocketAddr,
     /// Additional facts for the state machine.
     pub info: ConnectionInfo,
-    /// Whether a proxy opened the connection for itself, and not for a client.
-    pub is_health_check: bool,
 }
 
 /// The decision of a [`Preface`].
@@ -133,7 +131,7 @@ pub(super) struct Stage {
 
 impl Stage {
     pub(super) fn new(remaining: VecDeque<Arc<dyn Preface>>, peer: SocketAddr) -> Self {
-        let facts = Facts { peer, info: ConnectionInfo::default(), is_health_check: false };
+        let facts = Facts { peer, info: ConnectionInfo::default() };
         Self {
             remaining,
             inbox: Inbox::default(),

@@ -14,11 +14,7 @@ impl Preface for FixedEndpoint {
         1
     }
 
-    fn inspect(&self, bytes: &[u8], facts: &mut Facts) -> Verdict {
-        // A health check that only connects must not reach the service, or be logged as denied.
-        if facts.is_health_check && bytes.is_empty() {
-            return Verdict::Need(1);
-        }
+    fn inspect(&self, _: &[u8], facts: &mut Facts) -> Verdict {
         facts.info.endpoint = Some(self.0.clone());
         Verdict::Continue(0)
     }

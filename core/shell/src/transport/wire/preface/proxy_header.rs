@@ -54,13 +54,9 @@ impl Preface for ProxyHeader {
         match parse(bytes) {
             Ok(Parsed::Need(total)) => Verdict::Need(total),
             Ok(Parsed::Header { length, addresses }) => {
-                // Version 1 has no LOCAL command, so a health check reports its own addresses.
-                match addresses.filter(|addresses| addresses.source != facts.peer) {
-                    Some(addresses) => {
-                        facts.peer = addresses.source;
-                        facts.info.local = Some(addresses.destination);
-                    }
-                    None => facts.is_health_check = true,
+                if let Some(addresses) = addresses {
+                    facts.peer = addresses.source;
+                    facts.info.local = Some(addresses.destination);
                 }
                 Verdict::Continue(length)
             }
