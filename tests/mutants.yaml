@@ -446,6 +446,11 @@
   find: "Event::Eof => self.stream.refuse(now),"
   replace: "Event::Eof => self.begin(now),"
   killed-by: { tests: [server::tcp] }
+- name: agent-on-the-proxy-port-escapes-its-connection-quota
+  file: core/src/server/tunnel/agent/opening.rs
+  find: "connection.filter(|_| admitted.origin.on_proxy_port)"
+  replace: "connection.filter(|_| false)"
+  killed-by: { tests: [server::quotas] }
 - name: a-route-stays-when-its-tunnel-dies
   file: core/src/server/tunnel/agent.rs
   find: |-

@@ -35,7 +35,8 @@ pub enum Quota {
     TokenRequests,
     /// Requests per second to one endpoint.
     EndpointRequests,
-    /// Concurrent connections from one address to the upstream port.
+    /// Concurrent connections from one address to the upstream port, plus its tunnels on the proxy
+    /// port.
     AgentConnections,
     /// Concurrent tunnels opened with one token.
     TokenTunnels,

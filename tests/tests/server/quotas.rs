@@ -68,6 +68,21 @@ fn per_address_connection_quota_applies_across_workers() {
 }
 
 #[test]
+fn agents_share_one_connection_quota_on_both_ports() {
+    let mut rig = Rig::with(2, bounded(&[(Quota::AgentConnections, 2)]));
+    let _first = Agent::online(&mut rig, 0, "a");
+    let second = Agent::online_at_proxy(&mut rig, 1, "a");
+    for port in [Port::Upstream, Port::Proxy] {
+        let refused = rig.accept(0, port);
+        rig.receive(refused, REGISTER.as_bytes());
+        assert_eq!(status(&mut rig, refused), 429);
+        rig.lose(refused);
+    }
+    rig.lose(second.at);
+    let _third = Agent::online_at_proxy(&mut rig, 0, "a");
+}
+
+#[test]
 fn connections_far_beyond_the_quota_are_closed_without_a_response() {
     let mut rig = Rig::with(2, bounded(&[(Quota::ClientConnections, 3)]));
     let all: Vec<At> = (0..100).map(|at| rig.accept(at % 2, Port::Proxy)).collect();

@@ -294,9 +294,11 @@ impl Node {
             Usage::Claimed(worker, conn, endpoint, claims) => {
                 let ruling = self.quotas.claim((worker, conn), claims.clone());
                 // An agent that lost its network reconnects before its old tunnels time out. So
-                // before refusing a tunnel, ping the endpoint's other tunnels.
-                if let Some(endpoint) =
-                    endpoint.filter(|_| ruling.is_err() && self.quotas.can_defer())
+                // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
+                // until they close, even if they are dead.
+                let may_fit =
+                    ruling.as_ref().is_err_and(|it| it.claim.quota != Quota::AgentConnections);
+                if let Some(endpoint) = endpoint.filter(|_| may_fit && self.quotas.can_defer())
                     && self.suspect_others(&endpoint, Place::Tunnel { worker, conn })
                 {
                     return self.quotas.defer(now, endpoint, (worker, conn), claims);

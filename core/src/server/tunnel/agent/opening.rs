@@ -22,6 +22,7 @@ use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 
@@ -64,7 +65,11 @@ impl AgentConnection {
     /// Registers an agent, after asking the control plane if any tunnel quota applies.
     pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
-        let claims = self.admission.settings.quotas.tunnel(&admitted.endpoint, subject);
+        let (settings, options) = (&self.admission.settings, &self.admission.options);
+        // The upstream port has already counted its connections when it accepted them.
+        let connection = options.connection_claim(settings, Port::Upstream, self.peer.ip());
+        let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
+        claims.extend(settings.quotas.tunnel(&admitted.endpoint, subject));
         if claims.is_empty() {
             return self.register(now, admitted);
         }
