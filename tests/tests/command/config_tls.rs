@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 pico_sim::once!(
     all_server_tls_errors_are_reported_with_line_and_column,
+    bypasses_of_agent_certificates_are_refused_or_cause_warnings,
     a_redirect_needs_a_certificate,
     bypasses_of_the_client_ca_cause_warnings,
     service_tls_settings_require_an_https_address_and_readable_files,
@@ -83,6 +84,32 @@ fn bypasses_of_the_client_ca_cause_warnings(on: &'static Runtime) {
     are(&wrong(on, &dir, &[tls, tcp, rules].concat()), &[]);
     let warnings = [("", "not apply to the ports in proxy.tcp"), ("", "TLS passthrough")];
     are(&wrong(on, &dir, &[tls, mtls, tcp, rules].concat()), &warnings);
+}
+
+fn bypasses_of_agent_certificates_are_refused_or_cause_warnings(on: &'static Runtime) {
+    let (dir, ca) = (folder(on, "agents"), Authority::new("any"));
+    let pair = ca.issue(&["a"]);
+    fs::write(dir.join("a.pem"), pair.cert + &pair.key).unwrap();
+    fs::write(dir.join("ca.pem"), &ca.pem).unwrap();
+    fs::write(dir.join("other.pem"), &Authority::new("other").pem).unwrap();
+    let base = "proxy.agents: true\nproxy.tls.cert: a.pem\n\
+                upstream.tls: { cert: a.pem, client-ca: ca.pem }\n";
+    let error = [("1:15: proxy.agents", "upstream.tls.client-ca")];
+    for (more, expected) in [
+        ("", &error[..]),
+        ("proxy.tls.client-ca: ca.pem\nproxy.tls.client-auth: optional", &error),
+        ("proxy.tls.client-ca: ca.pem", &[]),
+        ("upstream.tls.client-auth: optional", &[]),
+        ("proxy.tls.client-ca: other.pem", &[("", "warning: upstream.tls.client-ca")]),
+        (
+            "proxy.tls.client-ca: ca.pem\ncluster.insecure: true",
+            &[("", "warning: cluster.insecure")],
+        ),
+    ] {
+        let mut lines = wrong(on, &dir, &[base, more].concat());
+        lines.retain(|line| line.contains("bypass") || line.contains("does not apply"));
+        are(&lines, expected);
+    }
 }
 
 fn a_redirect_needs_a_certificate(on: &'static Runtime) {

@@ -130,8 +130,13 @@ fn reload_enables_tls_passthrough_and_existing_connections_get_421(on: &Runtime)
     let pair = ca.issue(&["localhost"]);
     let (cert, rules) =
         (folder.write("cert", &(pair.cert + &pair.key)), folder.write("rules", "[]"));
-    let mut server =
-        Server::start(on, &["--proxy.tls.cert", &cert, "--proxy.endpoints-file", &rules]);
+    let args = [
+        ["--proxy.tls.cert", &cert],
+        ["--proxy.tls.client-ca", &folder.write("ca", &ca.pem)],
+        ["--proxy.tls.client-auth", "optional"],
+        ["--proxy.endpoints-file", &rules],
+    ];
+    let mut server = Server::start(on, args.as_flattened());
     let _agent = agent(on, &server, &service, &[]);
     let proxy = server.proxy;
     let mut reload = |rules| {
@@ -152,6 +157,9 @@ fn reload_enables_tls_passthrough_and_existing_connections_get_421(on: &Runtime)
 
     reload("- {endpoint: other, passthrough: true}");
     assert_eq!(status(&mut ca.connect(proxy).unwrap()), "400");
+    server
+        .process
+        .wait_for("the bypass warning", |it| it.contains("proxy.tls.client-ca").then_some(()));
 }
 
 fn passthrough_needs_no_certificate_on_the_node(on: &Runtime) {

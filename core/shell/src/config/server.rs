@@ -1,6 +1,7 @@
 //! Server (node) configuration.
 
 mod acme;
+mod bypasses;
 mod cluster_keys;
 mod error_page;
 mod fixed_ports;
@@ -240,6 +241,7 @@ impl Server {
                     .into(),
             );
         }
+        self.check_agent_certificates(errors);
         self.check_proxy_protocol(errors);
         self.check_fixed_ports(errors);
         self.history.check(errors);

@@ -12,6 +12,7 @@ use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
+use pico_core::internal::passthrough;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::collections::BTreeMap;
 use std::io;
@@ -39,6 +40,9 @@ pub(super) fn watch(
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
     let mut unusable = 0;
+    // If passthrough is already in use, the node has logged this warning at startup.
+    let mut bypass =
+        server.passthrough_bypass().filter(|_| !passthrough::is_used(&server.node.endpoints));
     let poll = move || {
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
@@ -61,7 +65,12 @@ pub(super) fn watch(
             }));
         }
         if let Some(file) = &endpoints {
-            unusable += file.reload_if_changed(|rules| post.to_node(ToNode::Rules(rules)));
+            unusable += file.reload_if_changed(|rules| {
+                if let Some(warning) = bypass.take_if(|_| passthrough::is_used(&rules)) {
+                    log::suspicious_setting(&warning);
+                }
+                post.to_node(ToNode::Rules(rules));
+            });
         }
         if let Some(file) = &error_page {
             unusable += u64::from(file.reload_if_changed(|page| {

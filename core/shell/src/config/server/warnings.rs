@@ -3,7 +3,6 @@
 use super::Server;
 use crate::config::Warning;
 use pico_core::host::Port;
-use pico_core::internal::passthrough;
 use std::net::{IpAddr, SocketAddr};
 
 impl Server {
@@ -15,7 +14,7 @@ impl Server {
         all.extend(ports.flat_map(|port| port.subdomain_warnings()).map(Warning::Setting));
         all.extend(self.plain_text_tokens().map(Warning::Setting));
         all.extend(self.unusable_fixed_ports().map(Warning::Setting));
-        all.extend(self.client_ca_bypasses().map(Warning::Setting));
+        all.extend(self.bypasses().map(Warning::Setting));
         all.extend(self.forgeable_headers().map(Warning::Setting));
         all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
@@ -24,22 +23,6 @@ impl Server {
             all.push(Warning::TokensWithoutKeys);
         }
         all
-    }
-
-    /// Describes each way in which clients reach endpoints without the proxy port's mTLS.
-    fn client_ca_bypasses(&self) -> impl Iterator<Item = String> {
-        let has_ca = self.tls.proxy.client_ca.is_some();
-        let bypasses = [
-            ("the ports in proxy.tcp", !self.fixed_ports.is_empty()),
-            ("endpoints with TLS passthrough", passthrough::is_used(&self.node.endpoints)),
-        ];
-        bypasses.into_iter().filter(move |(_, is_used)| has_ca && *is_used).map(|(what, _)| {
-            format!(
-                "proxy.tls.client-ca does not apply to {what}, which accept clients without a \
-                 certificate; restrict them with networks in proxy.endpoints-file, or \
-                 authenticate clients in the service"
-            )
-        })
     }
 
     /// Describes each port that accepts tokens without TLS on a public address.

@@ -1,0 +1,83 @@
+//! Finds the ways in that bypass a configured guard (`spec/ways-in.md`).
+
+use super::Server;
+use crate::config::ConfigErrors;
+use crate::transport::tls::{ClientAuth, Files};
+use pico_core::internal::passthrough;
+
+impl Server {
+    /// Reports an error if agents can avoid a required certificate by using the proxy port.
+    ///
+    /// The proxy port cannot ask only agents for a certificate: it recognizes them after the TLS
+    /// handshake, and asking every client would make browsers prompt their users.
+    pub(super) fn check_agent_certificates(&self, errors: &mut ConfigErrors) {
+        if self.agents_can_avoid_upstream_mtls() && !requires_certificate(&self.tls.proxy) {
+            errors.add(
+                "proxy.agents: agents on the proxy port would bypass upstream.tls.client-ca; set \
+                 proxy.agents to false and connect agents to the upstream port, or require \
+                 certificates from all clients with proxy.tls.client-ca"
+                    .into(),
+            );
+        }
+    }
+
+    /// Describes each bypass that is allowed, because it can be intended.
+    pub(super) fn bypasses(&self) -> impl Iterator<Item = String> {
+        let fixed = self.client_ca_bypass("the ports in proxy.tcp");
+        let all = [
+            fixed.filter(|_| !self.fixed_ports.is_empty()),
+            self.passthrough_bypass().filter(|_| passthrough::is_used(&self.node.endpoints)),
+            self.agent_ca_bypass(),
+            self.gossip_bypass(),
+        ];
+        all.into_iter().flatten()
+    }
+
+    /// Returns the warning that applies once a rule enables TLS passthrough.
+    pub(crate) fn passthrough_bypass(&self) -> Option<String> {
+        self.client_ca_bypass("endpoints with TLS passthrough")
+    }
+
+    fn client_ca_bypass(&self, what: &str) -> Option<String> {
+        self.tls.proxy.client_ca.is_some().then(|| {
+            format!(
+                "proxy.tls.client-ca does not apply to {what}, which accept clients without a \
+                 certificate; restrict them with networks in proxy.endpoints-file, or \
+                 authenticate clients in the service"
+            )
+        })
+    }
+
+    fn agent_ca_bypass(&self) -> Option<String> {
+        let (proxy, upstream) = (&self.tls.proxy, &self.tls.upstream);
+        let is_same_ca = upstream.client_ca == proxy.client_ca;
+        let is_same_crl = upstream.crl.is_none() || upstream.crl == proxy.crl;
+        let key = if is_same_ca { "crl" } else { "client-ca" };
+        (self.agents_can_avoid_upstream_mtls() && !(is_same_ca && is_same_crl)).then(|| {
+            format!(
+                "upstream.tls.{key} does not apply to agents on the proxy port; set \
+                 proxy.tls.{key} to the same file, or set proxy.agents to false"
+            )
+        })
+    }
+
+    /// A node that requires tokens logs `Warning::TokensWithoutKeys` instead.
+    fn gossip_bypass(&self) -> Option<String> {
+        let has_mtls = self.tls.ports().iter().any(|(.., files)| files.client_ca.is_some());
+        let is_open = self.insecure && self.ring.is_empty() && self.auth_ports.is_empty();
+        (is_open && (has_mtls || self.endpoints.is_some())).then(|| {
+            "cluster.insecure: anyone who can reach the gossip port can bypass client certificates \
+             and endpoint rules; set cluster.keys on all nodes"
+                .into()
+        })
+    }
+
+    /// Returns whether agents need a certificate on the upstream port, and can use the proxy port.
+    fn agents_can_avoid_upstream_mtls(&self) -> bool {
+        self.node.agents_at_proxy && requires_certificate(&self.tls.upstream)
+    }
+}
+
+fn requires_certificate(port: &Files) -> bool {
+    port.client_ca.is_some() && port.client_auth != Some(ClientAuth::Optional)
+}
