@@ -65,6 +65,7 @@ pub mod internal {
     }
 
     pub use crate::auth::verifier::Verifier;
+    pub use crate::config::endpoints::rule_keys;
     pub use crate::state::{FileSystem, StateDir};
 
     /// The implementation of the `pico` crate.

@@ -69,7 +69,7 @@ impl Shape {
 }
 
 /// All quotas and rate limits.
-pub(super) const QUOTAS: [Quota; 8] = [
+pub const QUOTAS: [Quota; 8] = [
     Quota::ClientConnections,
     Quota::AddressRequests,
     Quota::TokenRequests,

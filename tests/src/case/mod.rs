@@ -13,7 +13,7 @@ mod shape;
 mod span;
 mod swarm;
 
-pub use access::TcpWay;
+pub use access::{QUOTAS, TcpWay};
 pub use fault::{Answer, DiskFault, Fault, Intrusion, Traffic, Way};
 pub use file::CaseError;
 pub use link::{Chance, Link};

@@ -47,4 +47,5 @@ mod tcp;
 mod tokens;
 mod traffic;
 mod uploads;
+mod ways_in;
 mod webhook;

@@ -18,6 +18,7 @@ use pico_core::internal::index::PatternIndex;
 use pico_core::internal::passthrough;
 use pico_core::routing::{EndpointId, Hosts};
 use serde::Deserialize;
+use serde::de::value::MapDeserializer;
 use serde_saphyr::Spanned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -177,6 +178,16 @@ impl TryFrom<String> for AccessMode {
 
     fn try_from(text: String) -> Result<Self, String> {
         one_of(&text, &[("token", Self::Token), ("public", Self::Public), ("basic", Self::Basic)])
+    }
+}
+
+/// Returns the keys that a rule can have, so that a test can compare them with the specification.
+pub fn rule_keys() -> Vec<&'static str> {
+    // Serde reveals the fields of a type in the error for an unknown field.
+    let unknown = MapDeserializer::new(std::iter::once(("", ())));
+    match RawRule::deserialize(unknown) {
+        Err(serde_saphyr::Error::SerdeUnknownField { expected, .. }) => expected,
+        Ok(_) | Err(_) => Vec::new(),
     }
 }
 
