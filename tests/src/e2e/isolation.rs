@@ -12,6 +12,9 @@ use std::{env, thread};
 /// program's own process and network, for example under a debugger.
 const IN_PROCESS: &str = "PICO_TEST_IN_PROCESS";
 
+/// Set in a child process that has a network namespace of its own.
+const IN_NAMESPACE: &str = "PICO_TEST_IN_NAMESPACE";
+
 /// Runs `test` in a new process whose network has only a loopback interface.
 ///
 /// The process is the current test program, started again with the name of the calling test. Code
@@ -32,12 +35,31 @@ pub fn isolated(test: impl FnOnce()) {
         .arg(env::current_exe().expect("the test program has a path"))
         .args(["--exact", name, "--nocapture"])
         .env(IN_PROCESS, "1")
+        .env(IN_NAMESPACE, "1")
         .output()
         .expect("unshare starts");
     let stdout = String::from_utf8_lossy(&output.stdout);
     print!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "the isolated test failed ({}), see above", output.status);
     assert!(stdout.contains("test result: ok. 1 passed"), "no test is named {name}");
+}
+
+/// Runs `ip` with each list of arguments in the namespace of an [`isolated`] test. Returns `false`
+/// if the test must be skipped, because it has no namespace or no IPv6.
+pub fn configure_network(commands: &[&str]) -> bool {
+    if env::var_os(IN_NAMESPACE).is_none() {
+        super::skip_without("namespaces");
+        return false;
+    }
+    if std::net::UdpSocket::bind("[::1]:0").is_err() {
+        super::skip_without("IPv6");
+        return false;
+    }
+    for arguments in commands {
+        let status = Command::new("ip").args(arguments.split(' ')).status().expect("ip starts");
+        assert!(status.success(), "ip {arguments} failed");
+    }
+    true
 }
 
 /// Keeps `command` and its children from using or changing the profiles of the user who runs the

@@ -19,7 +19,7 @@ mod service;
 mod wire;
 
 pub use browser::Browser;
-pub use isolation::{hide_profiles, isolated};
+pub use isolation::{configure_network, hide_profiles, isolated};
 pub use load::{Load, Pace, Tally};
 pub use local::{Local, Row};
 pub use pattern::{Check, Pattern};

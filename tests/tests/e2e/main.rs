@@ -17,6 +17,7 @@ mod conformance;
 mod dashboard;
 mod direct_tcp;
 mod dns;
+mod dns_responder;
 mod error_page;
 mod first_run;
 mod folder;

@@ -3,8 +3,10 @@
 pub mod clock;
 #[cfg(unix)]
 pub(crate) mod hangup;
+pub(crate) mod interfaces;
 pub mod listen;
 pub(crate) mod notsent_lowat;
 pub mod platform;
 pub(crate) mod reload;
 pub(crate) mod thread;
+pub(crate) mod udp_server;

@@ -1,25 +1,24 @@
-//! Runs a node's ACME client and its DNS responder, each on a thread of its own
+//! Runs a node's ACME client and its DNS responder, on threads of their own
 //! (`spec/acme-node.md`).
 
 mod client;
 mod dns;
+mod dns_port;
 
 use super::server::bind;
 use super::watch::Watcher;
 use crate::config::Server;
 use crate::driver::mail::Post;
-use crate::log;
 use crate::sys::clock::Clock;
-use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use client::Client;
 pub(super) use client::Event;
 use dns::DnsServer;
+use dns_port::DnsPort;
 use pico_core::Seed;
 use pico_core::internal::server::{Message, Node};
 use std::io;
-use std::net::{TcpListener, UdpSocket};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -31,7 +30,7 @@ pub(super) struct Plan {
     events: Sender<Event>,
     /// The mutex only keeps the node's public `Plan` type `Sync`.
     receiver: Mutex<Receiver<Event>>,
-    dns: Option<(TcpListener, UdpSocket)>,
+    dns: Option<DnsPort>,
 }
 
 /// A running ACME client. Dropping it stops the client.
@@ -44,12 +43,7 @@ impl Plan {
     /// Binds the DNS port. Returns `None` if the node has no automatic certificates.
     pub(super) fn bind(server: &Server) -> Result<Option<Self>, String> {
         let Some(acme) = &server.acme else { return Ok(None) };
-        let dns = acme.dns_address.map(|address| {
-            bind("acme.dns.bind-addr", address, listen::bind_both).map_err(|why| {
-                let is_shared = address.ip().is_unspecified() && address.port() == 53;
-                why + if is_shared { LOCAL_RESOLVER } else { "" }
-            })
-        });
+        let dns = acme.dns_address.map(|at| bind("acme.dns.bind-addr", at, DnsPort::bind));
         let (events, receiver) = channel();
         Ok(Some(Self { events, receiver: Mutex::new(receiver), dns: dns.transpose()? }))
     }
@@ -59,10 +53,7 @@ impl Plan {
     }
 
     pub(super) fn log_port(&self) -> io::Result<()> {
-        if let Some((listener, _)) = &self.dns {
-            log::listening("dns", listener.local_addr()?, false);
-        }
-        Ok(())
+        self.dns.as_ref().map_or(Ok(()), DnsPort::log)
     }
 
     /// Starts the client. The certificates among the records of `node` are in use when this
@@ -90,6 +81,3 @@ impl Drop for Running {
         _ = self.thread.take().map(JoinHandle::join);
     }
 }
-
-const LOCAL_RESOLVER: &str = ". If a local resolver such as systemd-resolved has port 53 on \
-    loopback, bind to this machine's own address instead of all interfaces";
