@@ -1,5 +1,6 @@
-//! Streaming HTTP exchanges with a known address, on a thread of their own.
+//! Streaming HTTP exchanges with known addresses, on a thread of their own.
 
+use super::race::{ATTEMPT_DELAY, Race};
 use super::{Error, machine};
 use crate::driver::process::MachineThread;
 use crate::sys::platform::Platform;
@@ -10,6 +11,7 @@ use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, App, Fault, Input, Io, Wire};
 use pico_core::http1::client as http1;
 use pico_core::id::ConnId;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,39 +40,50 @@ type Event = Result<http1::Action, Error>;
 
 /// A command for the client thread. The `u64` is the ID of the exchange.
 enum Command {
-    /// Sends a request, with an optional body, on a new connection.
-    Send(u64, SocketAddr, RequestHead, Option<BytesMut>, Sender<Event>),
+    /// Sends a request on a new connection.
+    Send(u64, Box<Pending>),
     /// Sends raw bytes on an upgraded connection, followed by a FIN if the flag is set.
     Raw(u64, BytesMut, bool),
     Stop,
 }
 
+/// A request that waits for a connection.
+struct Pending {
+    race: Race,
+    head: RequestHead,
+    body: Option<BytesMut>,
+    events: Sender<Event>,
+}
+
 impl Handle {
     /// Starts the client thread. Connections use plain TCP unless `profile` is given.
-    /// `connect_timeout` includes any proxy and TLS handshakes.
+    /// `connect_timeout` applies to each address, and includes any proxy and TLS handshakes.
     pub(crate) fn start<P: Platform>(
         profile: Option<DialProfile>,
         connect_timeout: Duration,
     ) -> io::Result<Self> {
         let wire = if profile.is_some() { Wire::Profile(0) } else { Wire::Plain };
+        let has_proxy = matches!(profile, Some(DialProfile::Connect(_)));
         let wires = Wires::plain().dialling(profile.into_iter().collect());
         let limits = Arc::new(Limits { dial_timeout: connect_timeout, ..Limits::default() });
-        let client = Client { io: Io::default(), limits, wire };
+        let client =
+            Client { io: Io::default(), limits, wire, has_proxy, pending: BTreeMap::new() };
         let client = MachineThread::start::<P, _>("pico-client", Vec::new(), wires, |_| client)?;
         Ok(Self { client, count: 0 })
     }
 
-    /// Sends a request. A request with an `Upgrade` header asks for a protocol upgrade, and a gRPC
-    /// request uses HTTP/2.
+    /// Sends a request to the address that connects first. A request with an `Upgrade` header asks
+    /// for a protocol upgrade, and a gRPC request uses HTTP/2.
     pub(crate) fn send(
         &mut self,
-        to: SocketAddr,
+        to: &[SocketAddr],
         head: RequestHead,
         body: Option<&[u8]>,
     ) -> Exchange {
         self.count += 1;
         let (id, (sender, events)) = (self.count, channel());
-        self.client.send(Command::Send(id, to, head, body.map(BytesMut::from), sender));
+        let (race, body) = (Race::new(to), body.map(BytesMut::from));
+        self.client.send(Command::Send(id, Box::new(Pending { race, head, body, events: sender })));
         let (body, trailers) = (Vec::new(), Fields::new());
         Exchange { id, head: None, body, trailers, is_complete: false, events }
     }
@@ -108,6 +121,90 @@ struct Client {
     io: Io<Self>,
     limits: Arc<Limits>,
     wire: Wire,
+    has_proxy: bool,
+    pending: BTreeMap<u64, Pending>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// Runs until a connection is established, including any handshakes.
+    Connect(ConnId),
+    /// Runs until the next address is dialed for this exchange.
+    NextAttempt(u64),
+}
+
+impl Client {
+    /// Dials the next address, or reports the failure if all attempts have failed.
+    fn dial_next(&mut self, exchange: u64) {
+        let Self { io, limits, wire, pending, .. } = self;
+        let Some(Pending { race, head, events, .. }) = pending.get_mut(&exchange) else { return };
+        race.start_next(|to| {
+            let (now, kind) = (io.clock.now(), head.fields.get("content-type").unwrap_or_default());
+            let (http2, tls) = (kind.starts_with(b"application/grpc"), *wire != Wire::Plain);
+            let http = machine::Client::new(now, Arc::clone(limits), http2, tls);
+            let conn = io.reserve(http, (exchange, events.clone()));
+            io.actions.push_back(Action::Dial { conn, to, wire: *wire });
+            io.timers.set(Timer::Connect(conn), now + limits.dial_timeout);
+            io.timers.set(Timer::NextAttempt(exchange), now + ATTEMPT_DELAY);
+            conn
+        });
+        if let Some(fault) = race.failure() {
+            _ = events.send(Err(Error::Connect(fault)));
+            pending.remove(&exchange);
+        }
+    }
+
+    /// Handles the end of a TCP handshake.
+    fn on_connected(&mut self, conn: ConnId) {
+        let Some(exchange) = self.io.conns.get(conn).map(|held| held.own.0) else { return };
+        if self.wire == Wire::Plain {
+            self.on_established(conn);
+        } else if self.has_proxy {
+            // Repeating wrong credentials at another address could lock the account.
+            self.cancel_others(exchange, conn);
+        } else {
+            // The TLS handshake can still stall, for example if large packets are lost.
+            let at = self.io.clock.now() + self.limits.slow_dial;
+            self.io.timers.set(Timer::NextAttempt(exchange), at);
+        }
+    }
+
+    /// Sends the request. No other connection has received it, so it is delivered at most once.
+    fn on_established(&mut self, conn: ConnId) {
+        let Some(held) = self.io.conns.get(conn) else { return };
+        let (exchange, stream) = (held.own.0, held.machine.next_stream().unwrap_or_default());
+        self.io.timers.clear(Timer::Connect(conn));
+        self.cancel_others(exchange, conn);
+        let Some(Pending { head, body, .. }) = self.pending.remove(&exchange) else { return };
+        let upgrade = head.fields.get("upgrade").is_some();
+        let end = body.is_none() && !upgrade;
+        let mut say = |input| self.io.say(conn, machine::Input(stream, input));
+        say(http1::Input::Request { head, end, upgrade });
+        say(http1::Input::Credit(self.limits.window_bytes));
+        if let Some(bytes) = body {
+            say(http1::Input::Data { bytes, end: true });
+        }
+        self.run(conn);
+    }
+
+    fn cancel_others(&mut self, exchange: u64, conn: ConnId) {
+        self.io.timers.clear(Timer::NextAttempt(exchange));
+        let Some(pending) = self.pending.get_mut(&exchange) else { return };
+        for other in pending.race.cancel_others(conn) {
+            self.io.timers.clear(Timer::Connect(other));
+            self.close(other);
+        }
+    }
+
+    /// Handles a failed attempt, whose connection is already closed.
+    fn on_failure(&mut self, exchange: u64, conn: ConnId, fault: Fault) {
+        self.io.timers.clear(Timer::Connect(conn));
+        if let Some(pending) = self.pending.get_mut(&exchange) {
+            pending.race.on_failure(conn, fault);
+            // A timer defers the dial until the closed connection is no longer being polled.
+            self.io.timers.set(Timer::NextAttempt(exchange), self.io.clock.now());
+        }
+    }
 }
 
 impl App for Client {
@@ -115,8 +212,7 @@ impl App for Client {
     /// The ID of the exchange that the connection carries, and the channel for its events. Sending
     /// fails if the exchange has been dropped, which is not an error.
     type Own = (u64, Sender<Event>);
-    /// A connection has a timer until it is established, including any handshakes.
-    type Key = ConnId;
+    type Key = Timer;
     type Letter = Command;
 
     fn io(&self) -> &Io<Self> {
@@ -128,24 +224,9 @@ impl App for Client {
     }
 
     fn react(&mut self, input: Input<Command>) {
-        if let Input::Letter(Command::Send(exchange, to, head, body, events)) = input {
-            let kind = head.fields.get("content-type").unwrap_or_default();
-            let (http2, tls) = (kind.starts_with(b"application/grpc"), self.wire != Wire::Plain);
-            let (now, limits) = (self.io.clock.now(), Arc::clone(&self.limits));
-            let http = machine::Client::new(now, limits, http2, tls);
-            let stream = http.next_stream().unwrap_or_default();
-            let conn = self.io.reserve(http, (exchange, events));
-            self.io.actions.push_back(Action::Dial { conn, to, wire: self.wire });
-            self.io.timers.set(conn, now + self.limits.dial_timeout);
-            let upgrade = head.fields.get("upgrade").is_some();
-            let end = body.is_none() && !upgrade;
-            // The request is buffered until the connection is established.
-            let mut say = |input| self.io.say(conn, machine::Input(stream, input));
-            say(http1::Input::Request { head, end, upgrade });
-            say(http1::Input::Credit(self.limits.window_bytes));
-            if let Some(bytes) = body {
-                say(http1::Input::Data { bytes, end: true });
-            }
+        if let Input::Letter(Command::Send(exchange, pending)) = input {
+            self.pending.insert(exchange, *pending);
+            self.dial_next(exchange);
         } else if let Input::Letter(Command::Raw(exchange, bytes, end)) = input {
             let of = self.io.conns.iter().find(|(_, held)| held.own.0 == exchange);
             if let Some(conn) = of.map(|(conn, _)| conn) {
@@ -155,19 +236,24 @@ impl App for Client {
         } else if let Input::Letter(Command::Stop) = input {
             self.io.actions.push_back(Action::Done);
         } else if let Input::Negotiated { conn, .. } = input {
-            self.io.timers.clear(conn);
-        } else if let (Input::Connected { conn, .. }, Wire::Plain) = (&input, self.wire) {
-            self.io.timers.clear(*conn);
+            self.on_established(conn);
+        } else if let Input::Connected { conn, .. } = input {
+            self.on_connected(conn);
         } else if let Input::Unreachable { conn, fault } = input
             && let Some(held) = self.io.forget(conn)
         {
-            _ = held.own.1.send(Err(Error::Connect(fault)));
+            self.on_failure(held.own.0, conn, fault);
         }
     }
 
-    fn fire(&mut self, conn: ConnId) {
-        if let Some(held) = self.close(conn) {
-            _ = held.own.1.send(Err(Error::Connect(Fault::TimedOut)));
+    fn fire(&mut self, timer: Timer) {
+        match timer {
+            Timer::Connect(conn) => {
+                if let Some(held) = self.close(conn) {
+                    self.on_failure(held.own.0, conn, Fault::TimedOut);
+                }
+            }
+            Timer::NextAttempt(exchange) => self.dial_next(exchange),
         }
     }
 
@@ -176,10 +262,13 @@ impl App for Client {
             self.io.say(conn, machine::Input(stream, http1::Input::Credit(bytes.len())));
         }
         let Some(held) = self.io.conns.get(conn) else { return };
-        if let http1::Action::Failed { reason, .. } = action {
-            let is_connecting = self.io.timers.get(conn).is_some();
+        if self.pending.contains_key(&held.own.0) {
+            // Without a request, the only actions are those that close the connection.
+            let (exchange, fault) = (held.own.0, held.fault.unwrap_or(Fault::Reset));
+            self.close(conn);
+            self.on_failure(exchange, conn, fault);
+        } else if let http1::Action::Failed { reason, .. } = action {
             _ = held.own.1.send(Err(match held.fault {
-                fault if is_connecting => Error::Connect(fault.unwrap_or(Fault::Reset)),
                 Some(fault @ (Fault::Tls(_) | Fault::Proxy(_))) => Error::Transport(fault),
                 Some(_) | None => Error::Failed(reason),
             }));
@@ -192,38 +281,4 @@ impl App for Client {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use pico_core::note::TlsError;
-    use pico_core::{Instant, Machine as _};
-
-    /// Returns the error of a request whose TLS connection breaks with `fault`, or else is silent.
-    fn error(negotiated: bool, fault: Option<Fault>) -> Option<Error> {
-        let (now, peer) = (Instant::ZERO, SocketAddr::from(([127, 0, 0, 1], 1)));
-        let mut client =
-            Client { io: Io::default(), limits: Arc::default(), wire: Wire::Profile(0) };
-        let (sender, events) = channel();
-        let head = RequestHead::new(http::Method::POST, b"/", Fields::new());
-        client.handle(now, Input::Letter(Command::Send(1, peer, head, None, sender)));
-        let Some(Action::Dial { conn, .. }) = client.poll() else { panic!("expected a dial") };
-        client.handle(now, Input::Connected { conn, peer });
-        if negotiated {
-            client.handle(now, Input::Negotiated { conn, certificate: None });
-        }
-        match fault {
-            Some(fault) => client.handle(now, Input::Lost { conn, fault }),
-            None => client.tick(now + client.limits.dial_timeout),
-        }
-        events.try_iter().find_map(Result::err)
-    }
-
-    #[test]
-    fn only_a_failed_or_stalled_handshake_counts_as_a_failure_to_connect() {
-        let broken = Some(Fault::Tls(TlsError::Broken));
-        assert!(matches!(error(false, None), Some(Error::Connect(Fault::TimedOut))));
-        assert!(matches!(error(false, Some(Fault::Reset)), Some(Error::Connect(Fault::Reset))));
-        assert!(matches!(error(false, broken), Some(Error::Connect(Fault::Tls(_)))));
-        assert!(error(true, None).is_none());
-        assert!(matches!(error(true, broken), Some(Error::Transport(_))));
-    }
-}
+mod tests;

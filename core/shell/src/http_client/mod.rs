@@ -3,6 +3,7 @@
 
 pub(crate) mod exchange;
 pub(crate) mod machine;
+mod race;
 mod request;
 mod url;
 
@@ -135,23 +136,12 @@ impl Client {
     ) -> Result<Response, Error> {
         let (host, port, profile) = self.route(&request.url, tls)?;
         let addresses = self.look_up(host, port, left())?;
-        // Divide the time among the addresses, because the first may be unreachable.
+        // Divide the time among the addresses, which also bounds the parallel attempts.
         let count = u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
         let share = left().min(self.connect_timeout) / count;
         let mut handle = (self.start)(profile, share.max(CONNECT_TIMEOUT_MIN))?;
         let body = Some(&*request.body).filter(|body| !body.is_empty());
-        let mut fault = Fault::Unreachable;
-        for address in addresses {
-            match self.read(handle.send(address, request.head(), body), left) {
-                // The proxy's other addresses would refuse the same request and credentials.
-                error @ Err(Error::Connect(Fault::Proxy(_))) => return error,
-                // A TLS error is more useful than the failure of a later address.
-                Err(Error::Connect(_)) if matches!(fault, Fault::Tls(_)) => {}
-                Err(Error::Connect(latest)) => fault = latest,
-                result => return result,
-            }
-        }
-        Err(Error::Connect(fault))
+        self.read(handle.send(&addresses, request.head(), body), left)
     }
 
     fn look_up(

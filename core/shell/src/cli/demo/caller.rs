@@ -89,7 +89,7 @@ impl Caller {
             fields.push(b"Content-Type", b"application/grpc");
             fields.push(b"TE", b"trailers");
         }
-        self.client.send(self.to, RequestHead::new(method, target.as_bytes(), fields), body)
+        self.client.send(&[self.to], RequestHead::new(method, target.as_bytes(), fields), body)
     }
 
     /// Sends raw bytes on an upgraded connection.
