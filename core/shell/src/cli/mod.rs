@@ -21,6 +21,7 @@ mod local_node;
 mod login;
 mod man;
 mod pause;
+mod public_address;
 mod revoke;
 mod screen;
 mod server;

@@ -1,7 +1,7 @@
 //! `pico init`.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::Runtime;
+use pico_sim::e2e::{Runtime, configure_network};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -10,6 +10,7 @@ pico_sim::once!(
     the_configuration_is_valid_and_secure_from_any_directory,
     nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid,
     no_file_is_overwritten,
+    nat_and_a_public_ipv6_address_are_detected,
     private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
     interactive_prompt_accepts_the_terms_only_on_yes,
 );
@@ -90,6 +91,22 @@ fn private_acme_ca_without_the_issuer_ca_flag_causes_a_warning(on: &'static Runt
             machine.run("config check --config pico.yaml").ok(),
             machine.run("config check pico.yaml").ok()
         );
+    }
+}
+
+fn nat_and_a_public_ipv6_address_are_detected(on: &'static Runtime) {
+    if !configure_network(&[
+        "address add 10.0.0.7 dev lo",
+        "route add default dev lo src 10.0.0.7",
+        "address add 2001:db8::7/64 dev lo nodad",
+        "route add local 2001:db8::1 dev lo",
+    ]) {
+        return;
+    }
+    let out = Machine::new(on, "init-nat").run("init example.com --accept-terms").ok();
+    let out = out.split_whitespace().collect::<Vec<_>>().join(" ");
+    for text in ["*.example.com. A <", "*.example.com. AAAA 2001:db8::7", "NAT", "to 10.0.0.7"] {
+        assert!(out.contains(text), "{text}: {out}");
     }
 }
 

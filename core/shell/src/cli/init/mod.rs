@@ -5,13 +5,13 @@ mod plan;
 
 use super::invite_format::{read_certificates, to_pem};
 use super::local_node::{CA_FILE_NAME, FILE_NAME};
-use super::{flag, option};
+use super::{flag, option, public_address};
 use crate::config::{Refusal, SERVER_KEYS};
 use crate::driver::process;
 use crate::http_client::Url;
 use crate::log;
 use crate::run::Failure;
-use crate::sys::listen::source_ip;
+use crate::sys::interfaces;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
@@ -19,8 +19,8 @@ use pico_core::internal::acme::{certificate_name, is_private};
 use plan::{CLUSTER_KEYS, Plan, TOKEN_KEYS};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{self, Path, PathBuf};
+use std::net::IpAddr;
+use std::path::{self, PathBuf};
 
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
 /// and the help.
@@ -127,11 +127,15 @@ fn plan(matches: &ArgMatches) -> Result<Plan, Failure> {
     text.and_then(check_literal).map_err(|why| Refusal(format!("--{DIR}: {why}")))?;
     let given = matches.get_many::<IpAddr>(ADDRESS).unwrap_or_default();
     let mut addresses: Vec<_> = given.copied().collect();
+    let mut behind_nat = public_address::behind_nat();
     if addresses.is_empty() {
-        addresses.extend(own_address().filter(|ip| is_public(*ip)).map(IpAddr::from));
+        addresses = public_address::detect();
+    } else {
+        let own = interfaces::addresses().unwrap_or_default();
+        behind_nat.take_if(|_| addresses.iter().all(|ip| ip.is_ipv6() || own.contains(ip)));
     }
     if !keys.contains_key(DNS_COMMAND) {
-        keys.entry(DNS_ADDRESS).or_insert_with(dns_address);
+        keys.entry(DNS_ADDRESS).or_insert_with(|| ":53".to_owned());
     }
     for (key, default) in
         [(PROXY_ADDRESS, ":443"), (REDIRECT_ADDRESS, ":80"), (UPSTREAM_ADDRESS, "127.0.0.1:8002")]
@@ -139,7 +143,7 @@ fn plan(matches: &ArgMatches) -> Result<Plan, Failure> {
         keys.entry(key).or_insert_with(|| default.to_owned());
     }
     let domain = matches.get_one::<String>(DOMAIN).cloned().unwrap_or_default();
-    Ok(Plan { domain, directory, addresses, keys })
+    Ok(Plan { domain, directory, addresses, behind_nat, keys })
 }
 
 /// Checks a value as the server will, and returns the text for the configuration file.
@@ -195,29 +199,6 @@ fn ask(plan: &mut Plan) -> Result<(), Failure> {
     }
     let answer = log::ask(&format!("Do you agree to {terms}? [y/N] "))?.to_lowercase();
     if ["y", "yes"].contains(&answer.as_str()) { Ok(()) } else { Err(refusal()) }
-}
-
-/// Returns the default address for DNS challenges. systemd-resolved occupies port 53 on a loopback
-/// address, which rules out listening on all interfaces.
-fn dns_address() -> String {
-    let has_resolver = Path::new("/run/systemd/resolve/stub-resolv.conf").exists();
-    let own = has_resolver.then(own_address).flatten();
-    own.map_or_else(|| ":53".to_owned(), |ip| SocketAddr::from((ip, 53)).to_string())
-}
-
-/// Returns the IPv4 address of the interface that has the default route. Connecting a UDP socket
-/// only consults the routing table, and sends nothing.
-fn own_address() -> Option<Ipv4Addr> {
-    match source_ip(Ipv4Addr::UNSPECIFIED.into(), Ipv4Addr::new(192, 0, 2, 1).into()).ok()? {
-        IpAddr::V4(ip) => Some(ip),
-        IpAddr::V6(_) => None,
-    }
-}
-
-/// Returns `false` for an address behind NAT, including the shared range of RFC 6598.
-fn is_public(ip: Ipv4Addr) -> bool {
-    let is_shared = matches!(ip.octets(), [100, 64..128, ..]);
-    !(ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_shared)
 }
 
 fn domain(text: &str) -> Result<String, String> {

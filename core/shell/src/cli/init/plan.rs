@@ -19,6 +19,8 @@ pub(super) struct Plan {
     pub(super) directory: PathBuf,
     /// The public addresses of this machine, as far as they are known.
     pub(super) addresses: Vec<IpAddr>,
+    /// This machine's private address, if IPv4 clients reach it through NAT.
+    pub(super) behind_nat: Option<IpAddr>,
     /// The values of the configuration keys that flags can set.
     pub(super) keys: BTreeMap<&'static str, String>,
 }
@@ -128,8 +130,9 @@ To add a second node, which shares the certificates and accepts the same invites
         let domain = &self.domain;
         let record = |ip: &IpAddr| (if ip.is_ipv4() { "A" } else { "AAAA" }, ip.to_string());
         let mut addresses: Vec<_> = self.addresses.iter().map(record).collect();
-        if addresses.is_empty() {
-            addresses.push(("A", "<this machine's public IP address>".into()));
+        let lacks_ipv4 = self.behind_nat.is_some() && !self.addresses.iter().any(IpAddr::is_ipv4);
+        if addresses.is_empty() || lacks_ipv4 {
+            addresses.insert(0, ("A", "<this machine's public IP address>".into()));
         }
         let zone = format!("_acme-challenge.{domain}.");
         let (mut text, width) = (String::new(), zone.len());
@@ -155,6 +158,13 @@ To add a second node, which shares the certificates and accepts the same invites
     /// Returns the advice that applies only to some machines.
     fn notes(&self) -> String {
         let mut text = String::new();
+        if let Some(own) = self.behind_nat {
+            let _ = writeln!(
+                text,
+                "\n   This machine is behind NAT. The A records need the public address, and the \
+                 router or\n   cloud provider must forward these ports to {own}."
+            );
+        }
         let is_low =
             |(key, address): (&&str, &String)| key.ends_with("-addr") && port(address) < 1024;
         if !self.is_system() && !is_root() && self.keys.iter().any(is_low) {
