@@ -1,8 +1,12 @@
 //! `pico doctor`, with a mock DNS server.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{Pebble, Process, Runtime, Scripted, dead_address, reserved_address, until};
-use std::net::{SocketAddr, UdpSocket};
+use pico_sim::e2e::{
+    Head, Pebble, Process, Runtime, Scripted, configure_network, dead_address, reserved_address,
+    until,
+};
+use std::io::{BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -11,21 +15,26 @@ pico_sim::once!(
     first_missing_dns_record_is_reported,
     cluster_certificate_and_port_failures_are_reported,
     clock_skew_is_reported,
+    missing_records_of_a_second_wildcard_are_reported,
+    caa_records_must_allow_the_ca,
+    program_on_a_port_of_a_stopped_node_is_reported,
+    cdn_other_web_server_and_nat_are_reported_as_causes,
     a_broken_custom_domain_fails_after_all_other_checks,
     failed_cluster_join_postpones_acme_orders_and_is_reported,
     generated_config_passes_unless_acme_validation_fails,
 );
 
-const A: u8 = 1;
-const NS: u8 = 2;
-const DOMAIN: (&str, u8, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
-const WILDCARD: (&str, u8, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
-const DELEGATION: (&str, u8, &[u8]) = ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
-const UNANSWERED: (&str, u8, &[u8]) = ("_acme-challenge.pico.test", NS, b"");
+const A: u16 = 1;
+const NS: u16 = 2;
+const CAA: u16 = 257;
+const DOMAIN: (&str, u16, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
+const WILDCARD: (&str, u16, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
+const DELEGATION: (&str, u16, &[u8]) = ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
+const UNANSWERED: (&str, u16, &[u8]) = ("_acme-challenge.pico.test", NS, b"");
 
 /// Starts a DNS server with these records: each has a name, a type and data. A record without data
 /// causes SERVFAIL.
-fn dns(records: &[(&'static str, u8, &'static [u8])]) -> SocketAddr {
+fn dns(records: &[(&'static str, u16, &'static [u8])]) -> SocketAddr {
     let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), records.to_vec());
     let address = socket.local_addr().unwrap();
     thread::spawn(move || {
@@ -39,13 +48,15 @@ fn dns(records: &[(&'static str, u8, &'static [u8])]) -> SocketAddr {
             let names = [labels.join("."), format!("*.{}", labels[1..].join("."))];
             response[2] |= 0x80;
             for &(name, kind, data) in &records {
-                if kind == buffer[at + 2] && names.contains(&name.to_owned()) {
+                if kind.to_be_bytes() == buffer[at + 1..at + 3] && names.contains(&name.to_owned())
+                {
                     if data.is_empty() {
                         response[3] |= 2;
                         continue;
                     }
                     let length = u8::try_from(data.len()).unwrap();
-                    response.extend([0xc0, 12, 0, kind, 0, 1, 0, 0, 0, 0, 0, length]);
+                    let [high, low] = kind.to_be_bytes();
+                    response.extend([0xc0, 12, high, low, 0, 1, 0, 0, 0, 0, 0, length]);
                     response.extend(data);
                     response[7] += 1;
                 }
@@ -162,6 +173,102 @@ fn failed_cluster_join_postpones_acme_orders_and_is_reported(on: &'static Runtim
     drop((agent, server));
 
     logs(&mut start(&format!("'{gossip}'")), &["ordering a certificate"]);
+}
+
+/// Replaces text in the node's configuration.
+fn edit(host: &Machine, from: &str, to: &str) {
+    let text = fs::read_to_string(host.path("pico.yaml")).unwrap();
+    fs::write(host.path("pico.yaml"), text.replace(from, to)).unwrap();
+}
+
+fn address_of(host: &Machine, key: &str) -> SocketAddr {
+    setting(&host.run("config show --config pico.yaml --json").ok(), key)[0].parse().unwrap()
+}
+
+/// Starts a web server that responds with status 404 and `header`.
+fn web_server(address: SocketAddr, header: &'static str) {
+    let listener = TcpListener::bind(address).unwrap();
+    thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            _ = Head::read(&mut BufReader::new(&stream));
+            _ = write!(stream, "HTTP/1.1 404 Not Found\r\n{header}\r\ncontent-length: 0\r\n\r\n");
+        }
+    });
+}
+
+fn missing_records_of_a_second_wildcard_are_reported(on: &'static Runtime) {
+    let host = Machine::new(on, "wildcard-host");
+    host.init("pico.test").ok();
+    edit(&host, "\"*.pico.test\"]", "\"*.pico.test\", \"*.shop.pico.test\"]");
+    let mut records = vec![DOMAIN, WILDCARD, DELEGATION];
+    fails(&doctor(&host, dns(&records)), "DNS", "*.shop.pico.test. A 127.0.0.1");
+    records.push(("*.shop.pico.test", A, DOMAIN.2));
+    fails(&doctor(&host, dns(&records)), "DNS", "_acme-challenge.shop.pico.test. NS");
+    records.push(("_acme-challenge.shop.pico.test", NS, DELEGATION.2));
+    fails(&doctor(&host, dns(&records)), "Ports", "not running");
+}
+
+fn caa_records_must_allow_the_ca(on: &'static Runtime) {
+    const OURS: &str = "\0\x05issueletsencrypt.org";
+    const OTHER: &str = "\0\x05issueother.test";
+    let host = Machine::new(on, "caa-host");
+    host.init("pico.example.com").ok();
+    // The node never starts, and the name of the default CA is known without a request.
+    edit(&host, "  directory:", "#");
+    let check = |own: &[&'static str], parent: &'static [u8]| {
+        let mut records = vec![
+            ("pico.example.com", A, DOMAIN.2),
+            ("*.pico.example.com", A, DOMAIN.2),
+            ("_acme-challenge.pico.example.com", NS, DELEGATION.2),
+            ("example.com", CAA, parent),
+            DOMAIN,
+        ];
+        records.extend(own.iter().map(|data| ("pico.example.com", CAA, data.as_bytes())));
+        doctor(&host, dns(&records))
+    };
+    fails(&check(&[], OTHER.as_bytes()), "DNS", " example.com. CAA 0 issue \"letsencrypt.org\"");
+    fails(&check(&[], b"\x80\x03tbsx"), "DNS", "remove the CAA record tbs");
+    fails(&check(&[OURS, "\0\x09issuewild;"], OURS.as_bytes()), "DNS", "CAA 0 issuewild");
+    let http_only = "\0\x05ISSUELetsEncrypt.org; validationmethods=http-01";
+    fails(&check(&[http_only], OURS.as_bytes()), "DNS", "for *.pico.example.com");
+    for own in [&[OTHER, OURS][..], &["\0\x05iodefmailto:ops@example.com"]] {
+        fails(&check(own, OTHER.as_bytes()), "Ports", "not running");
+    }
+}
+
+fn program_on_a_port_of_a_stopped_node_is_reported(on: &'static Runtime) {
+    let host = Machine::new(on, "conflict-host");
+    host.init("pico.test").ok();
+    web_server(address_of(&host, "proxy.redirect-addr"), "server: nginx");
+    let run = doctor(&host, dns(&[DOMAIN, WILDCARD, UNANSWERED]));
+    fails(&run, "Ports", "(proxy.redirect-addr) is in use by another program (server: nginx)");
+}
+
+fn cdn_other_web_server_and_nat_are_reported_as_causes(on: &'static Runtime) {
+    if !configure_network(&[
+        "address add 10.0.0.7 dev lo",
+        "route add default dev lo src 10.0.0.7",
+        "route add unreachable 203.0.113.7",
+    ]) {
+        return;
+    }
+    let host = Machine::new(on, "obstacles-host");
+    host.init("pico.test").ok();
+    let [http, https] =
+        ["proxy.redirect-addr", "proxy.bind-addr"].map(|it| address_of(&host, it).port());
+    let mut server = host.start("server --config pico.yaml --workers 1");
+    server.wait_for("an order", |line| line.contains("ordering a certificate").then_some(()));
+    let check = |ip: &'static [u8], zone| {
+        doctor(&host, dns(&[("pico.test", A, ip), ("*.pico.test", A, ip), zone]))
+    };
+    web_server(([127, 0, 0, 2], http).into(), "via: 1.1 edge");
+    fails(&check(&[127, 0, 0, 2], UNANSWERED), "DNS", "CDN or reverse proxy (via: 1.1 edge)");
+    for port in [http, https] {
+        web_server(([127, 0, 0, 3], port).into(), "server: nginx");
+    }
+    fails(&check(&[127, 0, 0, 3], DELEGATION), "Ports", "another program (server: nginx)");
+    fails(&check(&[203, 0, 113, 7], DELEGATION), "Ports", "hairpinning");
+    fails(&check(&[10, 0, 0, 7], UNANSWERED), "DNS", "set acme.dns.bind-addr");
 }
 
 fn clock_skew_is_reported(on: &'static Runtime) {

@@ -1,6 +1,7 @@
 //! Interprets a node's `/status/certificates`.
 
-use super::Problem;
+use super::dns::Resolver;
+use super::{Problem, caa};
 use crate::cli::admin::Session;
 use crate::sys::clock::Clock;
 use pico_core::internal::certificates::{Page, Row};
@@ -13,7 +14,7 @@ pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
 }
 
 /// Describes a certificate that is not valid, or whose last order failed.
-pub(super) fn problem(row: &Row) -> Option<Problem> {
+pub(super) fn problem(row: &Row, resolver: &Resolver) -> Option<Problem> {
     let Row { name, state, .. } = row;
     let next = match (&row.ordering_node, row.next_attempt.and_then(Clock::utc)) {
         (Some(node), _) => format!("; {node} is ordering it now"),
@@ -22,6 +23,10 @@ pub(super) fn problem(row: &Row) -> Option<Problem> {
     };
     Some(match (state.as_str(), &row.last_error) {
         ("valid", _) => return None,
+        (_, Some(error)) if caa::is_cause_of(error) => Problem::new(
+            format!("the CAA check for {name} failed at the CA: {error}{next}"),
+            caa::rejection_fix(name, resolver),
+        ),
         (_, Some(error)) => Problem::new(
             format!("ordering the certificate for {name} failed: {error}{next}"),
             format!(

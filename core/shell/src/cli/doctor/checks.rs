@@ -1,15 +1,18 @@
 //! The checks of `pico doctor`. Each relies on the ones before it.
 
 use super::dns::{self, Delegation, Resolver};
-use super::domains::Domains;
+use super::domains::{Domains, LOOKUPS_MAX};
+use super::obstacles::Obstacles;
 use super::origin::Origin;
+use super::probe::{ACCESS_DENIED, connect};
 use super::subject::Subject;
-use super::tunnel::TestTunnel;
-use super::{Outcome, Problem, certificates, cluster};
+use super::tunnel::{Open, TestTunnel};
+use super::{Outcome, Problem, caa, certificates, cluster};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
 use crate::cli::endpoint_name;
-use crate::cli::local_node::{CA_FILE_NAME, LocalNode, SYSTEM_DIRECTORY, reachable};
+use crate::cli::local_node::{CA_FILE_NAME, LocalNode, reachable};
+use crate::config::Acme;
 use crate::http_client::{Client, Error, Request, Response, Url};
 use crate::log::tls::last_outbound_rejection;
 use crate::run::Failure;
@@ -21,8 +24,9 @@ use pico_core::host::Fault;
 use pico_core::internal::certificates::Row;
 use pico_core::internal::passthrough;
 use pico_core::note::TlsError;
-use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -34,13 +38,15 @@ pub(super) struct Checks {
     client: Client,
     /// The endpoint for the test request, or `None` if the token allows only fixed names.
     endpoint: Option<String>,
-    /// The server's URL for agents, followed by its other public URLs.
+    /// The server's URL for agents, followed by its other public URLs. The URL for
+    /// endpoints is the last.
     origins: Vec<Origin>,
     /// Each delegated challenge zone, with the addresses of its servers if they are known.
     zones: Vec<(String, Vec<IpAddr>)>,
     custom: Domains,
+    acme: Option<Acme>,
     new_client: fn() -> Client,
-    open_tunnel: fn(&Subject, &str, Option<IpAddr>) -> Result<TestTunnel, Problem>,
+    open_tunnel: Open,
 }
 
 impl Checks {
@@ -69,6 +75,7 @@ impl Checks {
             origins,
             zones: Vec::new(),
             custom: Domains::default(),
+            acme: None,
             new_client: Client::new::<P>,
             open_tunnel: TestTunnel::open::<P>,
         })
@@ -86,10 +93,12 @@ impl Checks {
         })?;
         self.custom.hosts =
             passthrough::exact_hosts(&server.node.endpoints).map(String::from).collect();
+        self.acme = server.acme;
         Ok(Outcome::Passed(format!("{path} is valid")))
     }
 
-    /// Checks that the server's names resolve, and that the challenge zones are delegated.
+    /// Checks that the server's names resolve, that the challenge zones are delegated, and that
+    /// CAA records allow the CA.
     pub(super) fn dns(&mut self) -> Result<Outcome, Problem> {
         if let Some(skipped) = self.behind_proxy() {
             return Ok(skipped);
@@ -103,6 +112,10 @@ impl Checks {
             }
         }
         self.origins = origins;
+        for origin in self.other_wildcards()? {
+            found.push(format!("{} is {}", origin.name, list(&origin.addresses)));
+            self.origins.insert(1, origin);
+        }
         let node = self.subject.node().filter(|node| node.get(DNS_ADDRESS).is_some());
         let wildcards = node.iter().flat_map(|node| node.acme_domains());
         for domain in wildcards.filter_map(|name| name.strip_prefix("*.")) {
@@ -112,10 +125,35 @@ impl Checks {
             found.push(text);
             self.zones.push((zone, addresses));
         }
+        found.extend(self.check_caa(self.acme_domains())?);
         if found.is_empty() {
             return Ok(Outcome::Skipped("the server has no host name".into()));
         }
         Ok(Outcome::Passed(found.join("; ")))
+    }
+
+    /// Resolves the wildcards in `acme.domains` other than that of the public URL. A wildcard that
+    /// covers custom domains needs no record of its own.
+    fn other_wildcards(&self) -> Result<Vec<Origin>, Problem> {
+        let is_needed = |domain: &&str| {
+            let is_below = |host: &String| host.split_once('.').is_some_and(|it| it.1 == *domain);
+            !is_below(&self.public().name) && !self.custom.hosts.iter().any(is_below)
+        };
+        let domains = self.acme_domains().filter_map(|name| name.strip_prefix("*."));
+        domains.filter(is_needed).map(|it| self.public().for_wildcard(it, &self.resolver)).collect()
+    }
+
+    fn check_caa<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str>,
+    ) -> Result<Option<String>, Problem> {
+        let Some(acme) = &self.acme else { return Ok(None) };
+        caa::check(names, &self.resolver, || {
+            if acme.has_public_ca() {
+                return vec!["letsencrypt.org".into()];
+            }
+            self.get_directory().map(|it| caa::identities(&it.body)).unwrap_or_default()
+        })
     }
 
     /// Describes the delegation of `zone`, and returns the addresses of its servers.
@@ -124,11 +162,21 @@ impl Checks {
         let delegation = self.resolver.delegation(zone);
         // A stopped node does not answer for its zone. The check of the ports reports that.
         if matches!(delegation, Ok(Delegation::Unanswered) | Err(_))
-            && self.check_running().is_err()
+            && self.subject.node().is_some_and(|it| connect(reachable(it.server.admin)).is_err())
         {
             return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
         }
-        match delegation.map_err(|why| resolver_failed(zone, &why))? {
+        let cause = || {
+            let addresses = self.resolver.addresses(expected).ok()?;
+            addresses.iter().find_map(|ip| self.obstacles().of_name_server(expected, *ip))
+        };
+        let unanswered = |why: &dyn Display| {
+            let fix = format!("open port 53 (UDP and TCP) in the firewall, and check {record}");
+            Problem::new(format!("the DNS server cannot resolve {zone} ({why})"), fix)
+                .caused_by(cause())
+        };
+        // The resolver has answered for other names, so a timeout is that of the delegation.
+        match delegation.map_err(|why| unanswered(&why))? {
             Delegation::Servers(servers) => {
                 let addresses = servers.iter().map(|server| self.resolve(server, server));
                 let addresses = addresses.collect::<Result<Vec<_>, _>>()?.concat();
@@ -144,10 +192,7 @@ impl Checks {
             Delegation::Alias(target) => {
                 Ok((format!("{zone} is an alias for {target}"), self.resolve(expected, expected)?))
             }
-            Delegation::Unanswered => Err(Problem::new(
-                format!("the DNS server cannot resolve {zone} (SERVFAIL)"),
-                format!("open port 53 (UDP and TCP) in the firewall, and check {record}"),
-            )),
+            Delegation::Unanswered => Err(unanswered(&"SERVFAIL")),
             Delegation::Missing => Err(Problem::new(
                 format!("{zone} is not delegated, so the CA cannot validate the wildcard"),
                 format!("create {record} If it exists, {PROPAGATION}"),
@@ -157,7 +202,7 @@ impl Checks {
 
     /// Checks that every address of the server accepts connections on every public port.
     pub(super) fn ports(&mut self) -> Result<Outcome, Problem> {
-        self.check_running()?;
+        self.obstacles().check_running()?;
         if let Some(skipped) = self.behind_proxy() {
             return Ok(skipped);
         }
@@ -165,11 +210,15 @@ impl Checks {
         for Origin { addresses, port, .. } in &self.origins {
             targets.extend(addresses.iter().map(|ip| SocketAddr::from((*ip, *port))));
         }
-        let redirect = self.subject.node().and_then(|node| node.server.redirect);
-        if let Some((bound, origin)) = redirect.zip(self.origins.last()) {
-            let port = self.public_port(bound.port(), 80);
-            targets.extend(origin.addresses.iter().map(|ip| SocketAddr::from((*ip, port))));
+        let mut plain = BTreeMap::new();
+        if let Some(port) = self.obstacles().http_port {
+            // The upstream port may have addresses of its own.
+            let proxies = self.origins.iter().filter(|origin| origin.port == self.public().port);
+            for Origin { addresses, host, .. } in proxies {
+                plain.extend(addresses.iter().map(|ip| (SocketAddr::new(*ip, port), host.clone())));
+            }
         }
+        targets.extend(plain.keys());
         let mut reached = BTreeSet::new();
         for target in targets {
             let Err(why) = reached.get(&target).map_or_else(|| connect(target), |_| Ok(())) else {
@@ -182,23 +231,30 @@ impl Checks {
                     .contains(&why.kind());
             if !(target.is_ipv6() && is_unroutable && reached.iter().any(SocketAddr::is_ipv4)) {
                 let what = format!("cannot connect to {target}: {why}");
-                return Err(Problem::new(what, self.firewall_fix(target, "TCP")));
+                let cause = self.obstacles().of_connection(target);
+                return Err(Problem::new(what, self.firewall_fix(target, "TCP")).caused_by(cause));
             }
         }
         for origin in &mut self.origins {
             origin.addresses.retain(|ip| reached.contains(&(*ip, origin.port).into()));
         }
         let mut found = format!("connected to {}", list(&reached));
-        let bound = self.subject.node().and_then(|node| node.get(DNS_ADDRESS));
-        let bound = bound.and_then(|address| address.rsplit(':').next()?.parse().ok());
-        let port = self.public_port(bound.unwrap_or(dns::PORT), dns::PORT);
+        let obstacles = self.obstacles();
+        for (target, host) in plain.iter().filter(|(target, _)| reached.contains(*target)) {
+            obstacles.check_http(host, *target)?;
+        }
+        let bound = obstacles.dns_address.map_or(dns::PORT, |address| address.port());
+        let port = self.public_port(bound, dns::PORT);
         for (zone, addresses) in &self.zones {
             let has_ipv6 = reached.iter().any(SocketAddr::is_ipv6);
             let usable = addresses.iter().filter(|ip| ip.is_ipv4() || has_ipv6);
             for server in usable.map(|ip| SocketAddr::from((*ip, port))) {
                 dns::check_authority(zone, server).map_err(|why| {
                     let what = format!("{server} does not answer for {zone} over {why}");
+                    let host = self.acme.as_ref().and_then(|acme| acme.name_server.as_deref());
+                    let host = host.unwrap_or(zone.trim_start_matches("_acme-challenge."));
                     Problem::new(what, self.firewall_fix(server, "UDP and TCP"))
+                        .caused_by(obstacles.of_name_server(host, server.ip()))
                 })?;
             }
         }
@@ -215,8 +271,9 @@ impl Checks {
         let (known, custom): (Vec<_>, _) = all.into_iter().partition(|row| self.is_own(row));
         self.custom.certificates = custom;
         if let Some((row, problem)) =
-            known.iter().find_map(|row| Some((row, certificates::problem(row)?)))
+            known.iter().find_map(|row| Some((row, certificates::problem(row, &self.resolver)?)))
         {
+            let problem = problem.caused_by(self.obstacles().of_order(row, &self.resolver));
             return Err(match (&mut self.admin, self.subject.node()) {
                 (Some(admin), Some(node)) if row.file.is_none() => {
                     cluster::blame_join(problem, admin, &node.server, &self.resolver)
@@ -230,7 +287,10 @@ impl Checks {
             // Behind a proxy, the addresses are unknown.
             for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
                 let origin = Origin { addresses, ..origin.clone() };
-                self.get(&origin, &[]).map_err(|error| self.handshake_problem(&origin, &error))?;
+                self.get(&origin, &[]).map_err(|error| {
+                    self.handshake_problem(&origin, &error)
+                        .caused_by(self.obstacles().of_request(&origin))
+                })?;
             }
             names.insert(origin.name);
         }
@@ -357,12 +417,14 @@ impl Checks {
         }
         let server = &self.origins[0];
         let address = server.addresses.first().filter(|_| !self.resolver.is_system());
-        let tunnel = (self.open_tunnel)(&self.subject, &endpoint, address.copied())?;
+        let tunnel = (self.open_tunnel)(&self.subject, &endpoint, address.copied(), &|| {
+            self.obstacles().of_request(server)
+        })?;
         let profile = &self.subject.profile;
         let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
         let mut headers = Vec::new();
         headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
-        let origin = self.origins[self.origins.len() - 1].clone();
+        let origin = self.public().clone();
         let mut response = self.get(&origin, &headers);
         for _ in 0..RETRIES {
             let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
@@ -385,7 +447,10 @@ impl Checks {
             let fix = "check that all addresses in DNS belong to one cluster, and that no \
                 endpoint rule or token requirement blocks the request";
             let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
-            return Err(Problem::new(what, self.subject.for_operator(fix)));
+            // The test service must not answer the probe.
+            drop(tunnel);
+            let cause = self.obstacles().of_request(&origin);
+            return Err(Problem::new(what, self.subject.for_operator(fix)).caused_by(cause));
         }
         Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
     }
@@ -400,7 +465,30 @@ impl Checks {
         let origins = self.origins.iter().filter(|_| is_needed);
         let server: BTreeSet<_> =
             origins.flat_map(|it| self.resolver.addresses(&it.host).unwrap_or_default()).collect();
-        self.custom.check(&Vec::from_iter(server), &self.resolver)
+        let outcome = self.custom.check(&Vec::from_iter(server), &self.resolver)?;
+        if self.behind_proxy().is_none() {
+            self.check_caa(self.custom.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name))?;
+        }
+        Ok(outcome)
+    }
+
+    fn public(&self) -> &Origin {
+        &self.origins[self.origins.len() - 1]
+    }
+
+    fn acme_domains(&self) -> impl Iterator<Item = &str> {
+        self.acme.iter().flat_map(|acme| &acme.domains).map(String::as_str)
+    }
+
+    fn obstacles(&self) -> Obstacles<'_> {
+        let redirect = self.subject.node().and_then(|node| node.server.redirect);
+        Obstacles {
+            subject: &self.subject,
+            public: self.public(),
+            http_port: redirect.map(|bound| self.public_port(bound.port(), 80)),
+            dns_address: self.acme.as_ref().and_then(|acme| acme.dns_address),
+            new_client: self.new_client,
+        }
     }
 
     /// Returns the addresses of `host`, whose DNS record is called `name`.
@@ -412,25 +500,6 @@ impl Checks {
             return Err(Problem::new(format!("{name} does not resolve"), fix));
         }
         Ok(addresses)
-    }
-
-    /// Checks that the node on this machine, if that is the subject, has been started.
-    fn check_running(&self) -> Result<(), Problem> {
-        let Some(node) = self.subject.node() else { return Ok(()) };
-        let admin = reachable(node.server.admin);
-        connect(admin).map_err(|why| {
-            let fix = if node.path.starts_with(SYSTEM_DIRECTORY) {
-                "run systemctl restart pico-server; journalctl -u pico-server shows errors".into()
-            } else {
-                format!("run pico server --config {}", quoted(&node.path))
-            };
-            Problem::new(
-                format!(
-                    "the node is not running: cannot connect to its admin port, {admin}: {why}"
-                ),
-                fix,
-            )
-        })
     }
 
     /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
@@ -478,10 +547,6 @@ impl Checks {
     }
 }
 
-fn connect(address: SocketAddr) -> io::Result<()> {
-    TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).map(drop)
-}
-
 pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
     let fix = "check the network and the domain's name servers, or pass another --dns-server";
     Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
@@ -494,11 +559,8 @@ pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
 const DNS_ADDRESS: &str = "acme.dns.bind-addr";
 const RULES_FILE: &str = "upstream.auth.rules-file";
 const AUTHORIZATION: &str = "x-pico-authorization";
-const PROPAGATION: &str = "wait until DNS caches expire";
-/// The TLS alert of a node that has no certificate for the requested name.
-const ACCESS_DENIED: u8 = 49;
+pub(super) const PROPAGATION: &str = "wait until DNS caches expire";
 /// The largest accepted difference between clocks in seconds, which is what tokens tolerate.
 const SKEW_MAX: u64 = pico_core::internal::revocations::CLOCK_SKEW;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRIES: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);

@@ -1,5 +1,6 @@
 //! The DNS queries of `pico doctor`.
 
+use super::caa;
 use crate::driver::names::resolve_blocking;
 use crate::driver::srv;
 use crate::sys::platform::Platform;
@@ -93,6 +94,20 @@ impl Resolver {
         } else {
             Delegation::Missing
         })
+    }
+
+    /// Returns the CAA records of `domain`, or of its target if it is an alias.
+    pub(super) fn caa(&self, domain: &str) -> io::Result<Vec<caa::Record>> {
+        let bytes = self.query(domain, TYPE::CAA)?;
+        let response = parse(&bytes)?;
+        // An authoritative server refuses queries for the domains above its zones.
+        if ![RCODE::NoError, RCODE::NameError, RCODE::Refused].contains(&response.rcode()) {
+            return Err(io::Error::other(format!("it returned {:?}", response.rcode())));
+        }
+        let records = response.answers.iter().filter_map(|record| {
+            if let RData::CAA(data) = &record.rdata { Some(caa::Record::new(data)) } else { None }
+        });
+        Ok(records.collect())
     }
 
     /// Returns the first response from any of the name servers. Each gets two attempts, because a

@@ -27,7 +27,9 @@ impl Domains {
             .collect();
         for row in &self.certificates {
             if broken.iter().all(|(name, _)| **name != row.name) {
-                broken.extend(certificates::problem(row).map(|problem| (&row.name, problem)));
+                broken.extend(
+                    certificates::problem(row, resolver).map(|problem| (&row.name, problem)),
+                );
             }
         }
         let mut broken = broken.into_iter();
@@ -67,4 +69,4 @@ fn dns_problem(host: &str, server: &[IpAddr], resolver: &Resolver) -> Option<Pro
 }
 
 /// Maximum number of hosts that are resolved, one after the other.
-const LOOKUPS_MAX: usize = 200;
+pub(super) const LOOKUPS_MAX: usize = 200;

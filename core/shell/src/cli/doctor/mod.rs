@@ -1,12 +1,15 @@
 //! `pico doctor`: checks a server from its own machine or from a user's, and names the first
 //! problem and its fix.
 
+mod caa;
 mod certificates;
 mod checks;
 mod cluster;
 mod dns;
 mod domains;
+mod obstacles;
 mod origin;
+mod probe;
 mod subject;
 mod tunnel;
 
@@ -41,6 +44,13 @@ type Check = fn(&mut Checks) -> Result<Outcome, Problem>;
 impl Problem {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { what: what.into(), fix: fix.into() }
+    }
+
+    /// Adds the likely cause, if there is one. Its fix comes first.
+    fn caused_by(self, cause: Option<Self>) -> Self {
+        let Some(cause) = cause else { return self };
+        let what = format!("{}. The likely cause is that {}", self.what, cause.what);
+        Self::new(what, format!("{}. Otherwise, {}", cause.fix, self.fix))
     }
 }
 

@@ -1,5 +1,8 @@
 //! One of the URLs at which `pico doctor` expects the server.
 
+use super::Problem;
+use super::checks::{PROPAGATION, list, resolver_failed};
+use super::dns::Resolver;
 use crate::config::Refusal;
 use crate::parse::address::{format_host_port, split_tls};
 use std::net::IpAddr;
@@ -20,6 +23,32 @@ impl Origin {
         let ((host, port), _, secure) = split_tls(url, &["http"]).map_err(Refusal)?;
         let host = host.to_ascii_lowercase();
         Ok(Self { name: host.clone(), host, port, secure, addresses: Vec::new() })
+    }
+
+    /// Resolves a name below `domain`, which the server of this origin also serves.
+    pub(super) fn for_wildcard(&self, domain: &str, resolver: &Resolver) -> Result<Self, Problem> {
+        let (name, host) = (format!("*.{domain}"), format!("pico-doctor.{domain}"));
+        let addresses = resolver.addresses(&host).map_err(|why| resolver_failed(&name, &why))?;
+        if !addresses.is_empty() {
+            return Ok(Self { host, name, addresses, ..self.clone() });
+        }
+        let (mut what, mut missing) = (format!("{name} does not resolve"), vec![name]);
+        if self.name.strip_prefix('*').is_some_and(|parent| domain.ends_with(parent)) {
+            what = format!(
+                "{what}: {} no longer applies once any record exists at or below {domain}",
+                self.name
+            );
+            if resolver.addresses(domain).is_ok_and(|all| all.is_empty()) {
+                missing.push(domain.into());
+            }
+        }
+        let records = missing.iter().flat_map(|name| {
+            let kind = |ip: &IpAddr| if ip.is_ipv4() { "A" } else { "AAAA" };
+            self.addresses.iter().map(move |ip| format!("{name}. {} {ip}", kind(ip)))
+        });
+        let fix =
+            format!("create the DNS records: {}. If they exist, {PROPAGATION}", list(records));
+        Err(Problem::new(what, fix))
     }
 
     pub(super) fn url(&self) -> String {

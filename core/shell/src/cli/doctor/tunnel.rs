@@ -28,13 +28,18 @@ pub(super) struct TestTunnel {
     notes: Receiver<Note>,
 }
 
+/// [`TestTunnel::open`] for one runtime.
+pub(super) type Open =
+    fn(&Subject, &str, Option<IpAddr>, &dyn Fn() -> Option<Problem>) -> Result<TestTunnel, Problem>;
+
 impl TestTunnel {
     /// Registers `endpoint` and waits until it is online. `address` replaces the DNS lookup of the
-    /// server.
+    /// server. `find_cause` explains a failure other than a rejection by a node.
     pub(super) fn open<P: Platform>(
         subject: &Subject,
         endpoint: &str,
         address: Option<IpAddr>,
+        find_cause: &dyn Fn() -> Option<Problem>,
     ) -> Result<Self, Problem> {
         let tunnel = Self::start::<P>(subject, endpoint, address).map_err(|why| {
             let fix = "check the URL and the CA file that the error names, and that this user can \
@@ -45,17 +50,18 @@ impl TestTunnel {
             "check that proxy.agents is true, and that any load balancer forwards WebSocket",
         );
         loop {
-            let (why, status) = match tunnel.notes.recv_timeout(TIMEOUT) {
+            let (why, status, cause) = match tunnel.notes.recv_timeout(TIMEOUT) {
                 Ok(Note::Online { .. }) => return Ok(tunnel),
                 Ok(Note::Rejected { status, code, .. }) => {
-                    (refusal(status, &code, endpoint), status)
+                    let cause = code.is_empty().then(find_cause).flatten();
+                    (refusal(status, &code, endpoint), status, cause)
                 }
                 Ok(Note::Offline { why, .. }) => {
                     let status = if let Why::Status(it) = why { it } else { 0 };
-                    (describe_outage(why, endpoint), status)
+                    (describe_outage(why, endpoint), status, find_cause())
                 }
                 Ok(_) => continue,
-                Err(_) => ("timed out".into(), 0),
+                Err(_) => ("timed out".into(), 0, find_cause()),
             };
             let fix = match (status, subject.node()) {
                 (401 | 403, Some(_)) => {
@@ -64,7 +70,7 @@ impl TestTunnel {
                 (401 | 403, None) => "ask the operator for a new invite, and run pico login".into(),
                 _ => other,
             };
-            return Err(Problem::new(format!("cannot open a tunnel: {why}"), fix));
+            return Err(Problem::new(format!("cannot open a tunnel: {why}"), fix).caused_by(cause));
         }
     }
 

@@ -1,0 +1,245 @@
+//! Finds what stands between the internet and a node: a CDN, NAT or another program.
+//!
+//! CDNs, load balancers and NAT are also parts of working setups, so they are reported only as the
+//! cause of a check that has failed.
+
+use super::dns::{self, Resolver};
+use super::origin::Origin;
+use super::probe::{self, Responder, connect};
+use super::subject::Subject;
+use super::{Problem, caa};
+use crate::cli::cert::quoted;
+use crate::cli::local_node::{SYSTEM_DIRECTORY, reachable};
+use crate::cli::public_address::{behind_nat, is_public};
+use crate::config::Server;
+use crate::http_client::Client;
+use crate::sys::interfaces;
+use pico_core::internal::certificates::Row;
+use std::net::{IpAddr, SocketAddr};
+
+/// What is known about the path to a server.
+pub(super) struct Obstacles<'a> {
+    pub(super) subject: &'a Subject,
+    /// The URL of an endpoint that does not exist, so that no service answers a probe.
+    pub(super) public: &'a Origin,
+    /// The public port for plain HTTP, if the node has one.
+    pub(super) http_port: Option<u16>,
+    /// The listen address of the DNS responder.
+    pub(super) dns_address: Option<SocketAddr>,
+    pub(super) new_client: fn() -> Client,
+}
+
+impl Obstacles<'_> {
+    /// Checks that the node on this machine, if that is the subject, has been started.
+    pub(super) fn check_running(&self) -> Result<(), Problem> {
+        let Some(node) = self.subject.node() else { return Ok(()) };
+        let admin = reachable(node.server.admin);
+        connect(admin).map_err(|why| {
+            if let Some(conflict) = self.port_conflict(&node.server) {
+                return conflict;
+            }
+            let fix = if node.path.starts_with(SYSTEM_DIRECTORY) {
+                "run systemctl restart pico-server; journalctl -u pico-server shows errors".into()
+            } else {
+                format!("run pico server --config {}", quoted(&node.path))
+            };
+            Problem::new(
+                format!(
+                    "the node is not running: cannot connect to its admin port, {admin}: {why}"
+                ),
+                fix,
+            )
+        })
+    }
+
+    /// Reports a program that listens on a port of `server`, which is not running.
+    fn port_conflict(&self, server: &Server) -> Option<Problem> {
+        let all = interfaces::addresses().unwrap_or_default();
+        // The DNS responder shares its port with local resolvers.
+        let main: Vec<_> = interfaces::default_sources().collect();
+        let ports = [
+            ("proxy.bind-addr", Some(server.proxy), &all, SHARE_HTTPS),
+            ("proxy.redirect-addr", server.redirect, &all, SHARE_HTTP),
+            ("acme.dns.bind-addr", self.dns_address, &main, "set acme.dns.command instead"),
+        ];
+        let conflicts = ports.into_iter().filter_map(|(key, bound, own, alternative)| {
+            let (bound, port) = (bound?, bound?.port());
+            let ips = own.iter().copied().chain([bound.ip()]);
+            let mut ips = ips.filter(|ip| !ip.is_unspecified() && covers(bound, *ip));
+            let at = (ips.find(|ip| connect((*ip, port).into()).is_ok())?, port).into();
+            let is_http = Some(bound) != self.dns_address;
+            let responder =
+                is_http.then(|| self.identify(&self.public.host, at, bound == server.proxy));
+            let program = match responder {
+                Some(Responder::Pico) => "another Pico process".into(),
+                Some(Responder::Proxy(evidence) | Responder::Other { evidence, .. }) => {
+                    format!("another program ({evidence})")
+                }
+                Some(Responder::Unknown) | None => "another program".into(),
+            };
+            let what = format!("port {port} ({key}) is in use by {program}");
+            Some((what, format!("{}, or {alternative}", stop_program(port))))
+        });
+        let (what, fix): (Vec<_>, Vec<_>) = conflicts.unzip();
+        let text = format!("the node cannot start: {}", what.join(", and "));
+        (!what.is_empty()).then(|| Problem::new(text, fix.join("; ")))
+    }
+
+    /// Checks that no other program answers plain HTTP instead of the node. A redirect is accepted,
+    /// because CAs follow it.
+    pub(super) fn check_http(&self, host: &str, at: SocketAddr) -> Result<(), Problem> {
+        match self.identify(host, at, false) {
+            Responder::Other { evidence, is_redirect: false } => {
+                Err(self.other_program(at, &evidence))
+            }
+            Responder::Other { .. }
+            | Responder::Pico
+            | Responder::Proxy(_)
+            | Responder::Unknown => Ok(()),
+        }
+    }
+
+    /// Explains why a request to `origin` has failed.
+    pub(super) fn of_request(&self, origin: &Origin) -> Option<Problem> {
+        let mut all = origin.addresses.iter().map(|ip| SocketAddr::from((*ip, origin.port)));
+        all.find_map(|at| self.interceptor(&self.public.host, at, origin.secure))
+    }
+
+    /// Explains why an order has failed that may have used HTTP-01, for which a CA connects to port
+    /// 80 whatever port the node has.
+    pub(super) fn of_order(&self, row: &Row, resolver: &Resolver) -> Option<Problem> {
+        let error = row.last_error.as_ref().filter(|it| !it.starts_with("cannot reach the CA"))?;
+        if self.http_port.is_none() || row.name.starts_with("*.") || caa::is_cause_of(error) {
+            return None;
+        }
+        let addresses = resolver.addresses(&row.name).ok()?;
+        addresses.iter().find_map(|ip| self.interceptor(&row.name, (*ip, 80).into(), false))
+    }
+
+    /// Reports a program other than a node that answers for `host`.
+    fn interceptor(&self, host: &str, at: SocketAddr, secure: bool) -> Option<Problem> {
+        match self.identify(host, at, secure) {
+            Responder::Pico | Responder::Unknown => None,
+            Responder::Other { evidence, .. } => Some(self.other_program(at, &evidence)),
+            Responder::Proxy(evidence) => Some(Problem::new(
+                format!("a CDN or reverse proxy ({evidence}) answers at {at}"),
+                self.subject.for_operator(&format!(
+                    "{BYPASS_CDN}, or give the proxy a certificate for the name and make it \
+                     forward WebSocket, the Host header and /.well-known/acme-challenge/"
+                )),
+            )),
+        }
+    }
+
+    /// Explains why the name server `host` does not answer DNS queries at `ip`.
+    pub(super) fn of_name_server(&self, host: &str, ip: IpAddr) -> Option<Problem> {
+        if self.is_local(ip) {
+            let bound = self.dns_address.filter(|bound| !covers(*bound, ip))?;
+            return Some(Problem::new(
+                format!("the node answers DNS queries only at {bound}, but {host} is {ip}"),
+                format!("set acme.dns.bind-addr to :{}, and restart the node", bound.port()),
+            ));
+        }
+        let what = match self.web_responders(host, ip).find(|it| *it != Responder::Unknown) {
+            Some(Responder::Proxy(evidence)) => format!("a CDN or reverse proxy ({evidence})"),
+            Some(Responder::Other { evidence, .. }) => {
+                format!("a CDN or another web server ({evidence})")
+            }
+            other @ (Some(Responder::Pico | Responder::Unknown) | None) => match self.nat(ip) {
+                Some(own) => {
+                    return Some(nat_problem(own, (ip, dns::PORT).into(), other.is_some()));
+                }
+                // In a cluster, the address presumably belongs to another node.
+                None if !self.subject.node()?.server.join.is_empty() => return None,
+                None => "another machine, such as a CDN or load balancer,".into(),
+            },
+        };
+        Some(Problem::new(
+            format!("{host} points to {ip}, where {what} receives the DNS queries"),
+            format!(
+                "{BYPASS_CDN}. To keep a CDN, point the NS record and acme.dns.name-server to a \
+                 name that bypasses it"
+            ),
+        ))
+    }
+
+    /// Explains why this machine cannot connect to `target`, although its node runs.
+    pub(super) fn of_connection(&self, target: SocketAddr) -> Option<Problem> {
+        let (ip, own) = (target.ip(), self.nat(target.ip())?);
+        connect(reachable(self.subject.node()?.server.proxy)).ok()?;
+        let hairpins = self.web_responders(&self.public.host, ip).any(|it| it == Responder::Pico);
+        Some(nat_problem(own, target, hairpins))
+    }
+
+    fn other_program(&self, at: SocketAddr, evidence: &str) -> Problem {
+        let (ip, port) = (at.ip(), at.port());
+        let fix = if self.is_local(ip) {
+            format!("{}, or make it forward requests to the node", stop_program(port))
+        } else if let Some(own) = self.nat(ip) {
+            format!(
+                "{BYPASS_CDN}, and forward port {port} to {own}. If the program is the router's \
+                 own web interface, {HAIRPIN}"
+            )
+        } else {
+            format!("{BYPASS_CDN}. If {ip} is the server, {}", stop_program(port))
+        };
+        let what =
+            format!("another program ({evidence}), not Pico, answers on port {port} of {ip}");
+        Problem::new(what, self.subject.for_operator(&fix))
+    }
+
+    fn web_responders(&self, host: &str, ip: IpAddr) -> impl Iterator<Item = Responder> {
+        let ports = self.http_port.map(|port| (port, false)).into_iter();
+        let ports = ports.chain([(self.public.port, self.public.secure)]);
+        ports.map(move |(port, secure)| self.identify(host, (ip, port).into(), secure))
+    }
+
+    fn identify(&self, host: &str, at: SocketAddr, secure: bool) -> Responder {
+        probe::identify((self.new_client)(), host, at, secure)
+    }
+
+    /// Returns the node's private address if `public` can be the address of its NAT router.
+    fn nat(&self, public: IpAddr) -> Option<IpAddr> {
+        self.subject.node()?;
+        behind_nat().filter(|_| public.is_ipv4() && is_public(public) && !self.is_local(public))
+    }
+
+    /// Returns whether the node runs on this machine, and `ip` is an address of this machine.
+    fn is_local(&self, ip: IpAddr) -> bool {
+        self.subject.node().is_some() && interfaces::addresses().is_ok_and(|all| all.contains(&ip))
+    }
+}
+
+/// Returns whether a socket that listens on `bound` receives the traffic for the local `ip`.
+fn covers(bound: SocketAddr, ip: IpAddr) -> bool {
+    bound.ip() == ip || bound.ip().is_unspecified() && (bound.is_ipv6() || ip.is_ipv4())
+}
+
+/// Explains why `public` does not lead to `own`. The router `hairpins` if another port leads
+/// back to a node. Otherwise, only a machine outside can test the port forwarding.
+fn nat_problem(own: IpAddr, public: SocketAddr, hairpins: bool) -> Problem {
+    let port = public.port();
+    let forward = format!("forward port {port} to {own} in the router or the cloud firewall");
+    if hairpins {
+        let what = format!("this machine is behind NAT, and {public} is not forwarded to it");
+        return Problem::new(what, forward);
+    }
+    Problem::new(
+        format!(
+            "this machine is behind NAT, and the router either lacks hairpinning (connections from \
+             inside to its public address) or does not forward port {port}"
+        ),
+        format!("test {public} from another network. If it answers, {HAIRPIN}. If not, {forward}"),
+    )
+}
+
+fn stop_program(port: u16) -> String {
+    format!("stop the program on port {port} (sudo ss -ltnp sport = :{port} shows its name)")
+}
+
+const BYPASS_CDN: &str =
+    "point the A and AAAA records directly to the server, without a CDN (\"DNS only\")";
+const HAIRPIN: &str =
+    "only clients in this network need hairpinning (NAT loopback) enabled in the router";
+const SHARE_HTTPS: &str = "choose another port in proxy.bind-addr and proxy.public-url";
+const SHARE_HTTP: &str = "remove proxy.redirect-addr and use DNS challenges";
