@@ -1083,6 +1083,11 @@
   find: Word::Reset(reset) => stream.abort(now, reset.reason),
   replace: Word::Reset(_) => stream.send(now, BytesMut::new(), true),
   killed-by: { tests: [simulator::scenarios] }
+- name: half-open-health-check-sends-a-fin
+  file: core/src/agent/health/mod.rs
+  find: "!probe.is_dialing() && !probe.half_open"
+  replace: "!probe.is_dialing()"
+  killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)

@@ -83,6 +83,14 @@ pub enum Event {
         /// Why the last check failed.
         failure: HealthFailure,
     },
+    /// An agent has stopped checking a service that would block it for further checks.
+    #[non_exhaustive]
+    HealthCheckStopped {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+    },
     /// An agent has reported another state on one of a node's tunnels.
     #[non_exhaustive]
     AgentStateChanged {

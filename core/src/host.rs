@@ -69,6 +69,13 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns `true` if `conn` is dialed only to test a port. The driver should withhold the last
+    /// ACK of the TCP handshake, so that the listening program never sees the connection.
+    #[doc(hidden)]
+    fn is_half_open(&self, _conn: ConnId) -> bool {
+        false
+    }
+
     /// Returns `true` if the outbox of `conn` begins with the first byte of an HTTP/1 request.
     #[doc(hidden)]
     fn begins_request(&self, _conn: ConnId) -> bool {

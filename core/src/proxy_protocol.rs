@@ -79,6 +79,11 @@ pub fn encode_v2(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
     [V2_SIGNATURE, &[PROXY, family, 0, length], &addresses, &from, &to].concat()
 }
 
+/// Encodes a version 2 header for a connection that has no client, such as a health check.
+pub(crate) fn encode_local() -> Vec<u8> {
+    [V2_SIGNATURE, &[LOCAL, 0, 0, 0]].concat()
+}
+
 /// Two IP addresses of the same family, as a header requires.
 enum Pair {
     V4(Ipv4Addr, Ipv4Addr),

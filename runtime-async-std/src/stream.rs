@@ -76,7 +76,10 @@ impl platform::Stream for Stream {
     ) -> Poll<io::Result<usize>> {
         let Self { socket, filled, .. } = self;
         if !mem::take(filled)
-            && let Some(written) = attempt(|| socket.get_ref().write_vectored(pieces))
+            && let Some(written) = attempt(|| match pieces {
+                [piece] => socket.get_ref().write(piece),
+                _ => socket.get_ref().write_vectored(pieces),
+            })
         {
             let offered = pieces.iter().map(|piece| piece.len()).sum();
             *filled = written.as_ref().is_ok_and(|count| *count < offered);

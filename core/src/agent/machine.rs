@@ -561,6 +561,10 @@ impl Host for Agent {
         self.services.is_tcp(conn)
     }
 
+    fn is_half_open(&self, conn: ConnId) -> bool {
+        self.health.is_half_open(conn)
+    }
+
     fn begins_request(&self, conn: ConnId) -> bool {
         self.services.begins_request(conn)
     }

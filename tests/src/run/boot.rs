@@ -110,7 +110,9 @@ impl Run {
         );
         listener.retry_for = self.case.shape.retry_for.0;
         let probe = HealthProbe::http(HEALTH_PATH).filter(|_| self.case.shape.health_checks);
-        listener.health_check = probe.filter(|_| !self.case.shape.tcp).map(HealthCheck::new);
+        listener.health_check = probe
+            .map(|http| if self.case.shape.tcp { HealthProbe::Tcp } else { http })
+            .map(HealthCheck::new);
         if self.case.shape.tcp {
             (listener.tcp, listener.service.port) = (Some(TcpOptions::default()), TCP_SERVICE);
         }

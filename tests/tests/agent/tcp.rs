@@ -6,12 +6,16 @@ use crate::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use pico_core::Reason;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::event::Event;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{ListenerId, Message, Options, ProxyProtocol, TcpOptions};
+use pico_core::internal::agent::{
+    HealthCheck, HealthProbe, ListenerId, Message, Options, ProxyProtocol, TcpOptions,
+};
 use pico_core::internal::proxy_protocol::encode_v2;
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
+use std::time::Duration;
 
 const FIELDS: [(&str, &str); 3] = [
     ("upgrade", "pico-tcp"),
@@ -186,7 +190,7 @@ fn missing_tcp_support_on_the_server_is_fatal_unless_the_listener_was_online() {
 #[test]
 fn a_connection_is_held_while_the_service_restarts() {
     let mut options = options(None);
-    options.listeners[0].retry_for = std::time::Duration::from_secs(5);
+    options.listeners[0].retry_for = Duration::from_secs(5);
     let (mut rig, mut node) = online(options);
     let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
     let refused = rig.dialed(SERVICE);
@@ -196,4 +200,58 @@ fn a_connection_is_held_while_the_service_restarts() {
     rig.connect(local);
     node.pump(&mut rig);
     assert_eq!(node.heard(call), ["101"]);
+}
+
+fn checked(header: Option<ProxyProtocol>, half_open: bool) -> Rig {
+    let (mut options, mut check) = (options(header), HealthCheck::new(HealthProbe::Tcp));
+    check.half_open = half_open;
+    options.listeners[0].health_check = Some(check);
+    let mut rig = Rig::new(options);
+    rig.wait(Duration::ZERO);
+    rig.online();
+    rig
+}
+
+/// Answers a check with a greeting, and waits for the next check. Returns what the agent has sent.
+fn greet(rig: &mut Rig, greeting: &[u8]) -> String {
+    let conn = rig.dialed(SERVICE);
+    assert!(!rig.agent.is_half_open(conn));
+    rig.connect(conn);
+    greeting.chunks(1).for_each(|byte| rig.receive(conn, byte));
+    assert!(rig.finished.contains(&conn) && !rig.closed.contains(&conn));
+    rig.input(Input::Eof { conn });
+    assert!(rig.closed.contains(&conn));
+    rig.wait(Duration::from_secs(2));
+    rig.text(conn)
+}
+
+#[test]
+fn health_check_sends_a_proxy_header_and_reads_the_greeting() {
+    for (version, header) in [
+        (ProxyProtocol::V1, "PROXY TCP4 127.0.0.1 127.0.0.1 3000 3000\r\n"),
+        (ProxyProtocol::V2, "\r\n\r\n\0\r\nQUIT\n\x20\0\0\0"),
+    ] {
+        let mut rig = checked(Some(version), true);
+        for greeting in [&b"220 mail\r\n"[..], b""] {
+            assert_eq!(greet(&mut rig, greeting), header);
+        }
+    }
+}
+
+#[test]
+fn mysql_and_ssh_see_at_most_one_health_check() {
+    for greeting in [&b"SSH-2.0-OpenSSH\r\n"[..], b"\x4a\0\0\0\x0a8.4.0\0"] {
+        let mut proxied = checked(Some(ProxyProtocol::V2), true);
+        greet(&mut proxied, greeting);
+        for mut rig in [proxied, checked(None, true)] {
+            let conn = rig.dialed(SERVICE);
+            assert!(rig.agent.is_half_open(conn));
+            rig.connect(conn);
+            assert!(rig.closed.contains(&conn) && !rig.finished.contains(&conn));
+        }
+        let mut rig = checked(None, false);
+        greet(&mut rig, greeting);
+        let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
+        assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
+    }
 }

@@ -13,9 +13,12 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 mod sockets {
-    use super::data_and_half_closes_cross_two_nodes;
+    use super::{data_and_half_closes_cross_two_nodes, health_checks_do_not_reach_the_service};
 
-    pico_sim::on_each_runtime!(data_and_half_closes_cross_two_nodes);
+    pico_sim::on_each_runtime!(
+        data_and_half_closes_cross_two_nodes,
+        health_checks_do_not_reach_the_service
+    );
 }
 
 pico_sim::once!(
@@ -87,6 +90,24 @@ fn data_and_half_closes_cross_two_nodes(on: &'static Runtime) {
         }
     }
     agent.wait_for("a connection", |line| line.contains("in 4.0 MiB  out 4.0 MiB").then_some(()));
+}
+
+fn health_checks_do_not_reach_the_service(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    // A check becomes visible if the agent is suspended in the middle of it, so allow for retries.
+    until("a check that the service does not see", || {
+        let service = TcpListener::bind(pico_sim::e2e::reserved_address()).unwrap();
+        service.set_nonblocking(true).unwrap();
+        let (addr, url) = (service.local_addr().unwrap(), format!("http://{}", server.upstream));
+        let args = ["agent", "tcp", "db", &addr.to_string(), "--connect.url", &url];
+        let check = ["--service.health-check=tcp", "--service.health-check-interval=10ms"];
+        let mut agent = on.run(&[&args[..], &check, &["--log.level=info"]].concat());
+        agent.wait_for("a passed check", |line| line.contains("service healthy").then_some(()));
+        let is_hidden = service.accept().is_err();
+        drop(service);
+        agent.wait_for("a failed check", |line| line.contains("service unhealthy").then_some(()));
+        is_hidden || !cfg!(target_os = "linux")
+    });
 }
 
 fn a_reset_or_a_dead_process_resets_both_ends(on: &'static Runtime) {

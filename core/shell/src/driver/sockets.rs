@@ -20,6 +20,7 @@ use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
 use crate::log;
 use crate::sys::clock::Clock;
+use crate::sys::half_open;
 use crate::sys::platform::Platform;
 use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
 use listeners::{Listeners, Occupancy};
@@ -316,6 +317,9 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
             Action::Dial { conn, to, wire } => {
                 let (socket, wire) = match InProcess::index_of(wire) {
                     Some(index) => (Socket::Pipe(self.messages.post.dial(index, to)), Wire::Plain),
+                    None if host.is_half_open(conn) => {
+                        (Socket::Dialing(Box::pin(half_open::connect::<P>(to))), wire)
+                    }
                     None => (Socket::Dialing(Box::pin(P::connect(to))), wire),
                 };
                 let channel = self.wires.dial(to, wire);

@@ -1,6 +1,7 @@
 //! The operating system and the async runtime: clocks, sockets, signals, threads and files.
 
 pub mod clock;
+pub(crate) mod half_open;
 #[cfg(unix)]
 pub(crate) mod hangup;
 pub(crate) mod interfaces;

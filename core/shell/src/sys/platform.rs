@@ -82,6 +82,9 @@ pub trait Stream: Unpin {
     -> Poll<io::Result<usize>>;
 
     /// Performs a vectored write of `pieces` and returns the number of bytes written.
+    ///
+    /// A single piece should be written with `send`, even if it is empty. The shell waits for a
+    /// connecting socket in this way, whereas an empty `writev` would return immediately.
     fn poll_write(
         &mut self,
         cx: &mut Context<'_>,

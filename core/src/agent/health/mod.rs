@@ -10,6 +10,7 @@
 //! - Every check has exactly one result, at the latest when it times out.
 //! - The tunnels of a listener report it as unhealthy exactly while its state is not `Healthy`.
 
+mod greeting;
 pub(crate) mod options;
 mod probe;
 
@@ -19,13 +20,14 @@ use super::names::{Resolved, Waiter};
 use super::uplinks::Uplinks;
 use crate::event::{Event, HealthFailure};
 use crate::head::{Fields, RequestHead};
-use crate::host::{Fault, Wire};
+use crate::host::{Action, Fault, Wire};
 use crate::id::{ConnId, ConnMap};
 use crate::limits::Limits;
 use crate::reason::Reason;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::time::Duration;
+use greeting::Greeting;
 use http::Method;
 use options::{HealthCheck, HealthProbe};
 use probe::{Probe, Progress};
@@ -55,6 +57,8 @@ struct Check {
     phase: Phase,
     /// The index of the address to try first. It moves on when an address does not answer.
     first: usize,
+    /// Whether the service blocks hosts that complete connections without logging in.
+    penalized: bool,
 }
 
 /// The health of a service.
@@ -90,7 +94,13 @@ impl Health {
 
     /// Starts checking a listener's service, which counts as unhealthy until a check has passed.
     pub(super) fn add(&mut self, cx: &mut Context<'_>, key: ListenerKey, options: HealthCheck) {
-        let check = Check { options, state: State::Unknown, phase: Phase::Waiting, first: 0 };
+        let check = Check {
+            options,
+            state: State::Unknown,
+            phase: Phase::Waiting,
+            first: 0,
+            penalized: false,
+        };
         self.checks.insert(key, check);
         cx.uplinks.set_healthy(cx.io, key, false);
         schedule(cx.io, key, Duration::ZERO);
@@ -122,11 +132,21 @@ impl Health {
         Some(self.probes.get_mut(conn)?)
     }
 
+    pub(super) fn is_half_open(&self, conn: ConnId) -> bool {
+        self.probes.get(conn).is_some_and(|probe| probe.half_open)
+    }
+
     /// Starts a listener's next check, or times out the current one.
     pub(super) fn on_timer(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
         let is_full = self.running >= self.limits.dials;
         let check = self.check(key);
         match check.phase {
+            Phase::Waiting if check.must_stop() => {
+                let listener = cx.listeners.get(key);
+                let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+                cx.io.events.push(Event::HealthCheckStopped { endpoint, service });
+                self.remove(cx, key);
+            }
             // Limit the sockets in use if an agent has very many listeners.
             Phase::Waiting if is_full => {
                 let delay = Duration::from_millis(1 + cx.io.dice.below(POSTPONE_MAX_MS));
@@ -231,12 +251,13 @@ impl Health {
         let conn = cx.io.issue();
         check.phase = Phase::Probing { conn, tried };
         cx.io.dial(conn, to, wire);
-        self.probes.insert(conn, Probe::new(key));
+        let half_open = check.is_half_open(listener);
+        self.probes.insert(conn, Probe::new(key, half_open));
     }
 
     fn on_connected(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
         let HealthProbe::Http(path) = &self.check(key).options.probe else {
-            return self.finish(cx, key, Ok(()));
+            return self.pass_tcp(cx, conn, key);
         };
         let (listener, mut fields) = (cx.listeners.get(key), Fields::new());
         fields.push(b"Host", listener.host.as_ref().unwrap_or(&listener.authority).as_bytes());
@@ -252,6 +273,20 @@ impl Health {
             Arc::clone(&self.limits),
         );
         cx.io.mark(conn);
+    }
+
+    /// Passes a TCP check whose dial has succeeded.
+    fn pass_tcp(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
+        let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
+        let tcp = cx.listeners.get(key).tcp.filter(|_| !probe.half_open);
+        let Some((tcp, service)) = tcp.zip(cx.io.peer(conn)) else {
+            return self.finish(cx, key, Ok(()));
+        };
+        probe.greet(Greeting::new(tcp.proxy_protocol, service));
+        cx.io.settle(conn, Some(&*probe));
+        cx.io.push(Action::Finish(conn));
+        self.record(cx, key, Ok(()));
+        self.check(key).phase = Phase::Discarding(conn);
     }
 
     /// Ends the current check with `result`, unless it already has one.
@@ -311,13 +346,33 @@ impl Health {
 
     /// Closes a probe's connection, if it is still open.
     fn close(&mut self, io: &mut Io, conn: ConnId) {
-        if let Some(probe) = self.probes.remove(conn) {
-            io.close(conn, !probe.is_dialing(), false);
+        let Some(probe) = self.probes.remove(conn) else { return };
+        if let Some(greeting) = probe.greeting() {
+            self.check(probe.listener).penalized |= greeting.penalizes_checks();
+            io.close(conn, false, !greeting.outbox.is_empty());
+        } else {
+            // A FIN would complete the handshake of a half-open connection.
+            io.close(conn, !probe.is_dialing() && !probe.half_open, false);
         }
     }
 
     fn check(&mut self, key: ListenerKey) -> &mut Check {
         self.checks.get_mut(&key).expect("a check outlives its timer, lookup and connection")
+    }
+}
+
+impl Check {
+    /// Returns whether the next check stays hidden from the service. A service that uses the PROXY
+    /// protocol receives that protocol's own form of a check, unless the service penalizes it.
+    fn is_half_open(&self, listener: &Listener) -> bool {
+        let is_wanted =
+            listener.tcp.is_some_and(|tcp| tcp.proxy_protocol.is_none() || self.penalized);
+        is_wanted && self.options.half_open && self.options.probe == HealthProbe::Tcp
+    }
+
+    /// Returns whether further checks would get the agent blocked by a healthy service.
+    const fn must_stop(&self) -> bool {
+        self.penalized && !self.options.half_open && matches!(self.state, State::Healthy(_))
     }
 }
 

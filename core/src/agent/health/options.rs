@@ -19,6 +19,9 @@ pub struct HealthCheck {
     pub failures: usize,
     /// The number of consecutive passed checks that make an unhealthy service healthy.
     pub successes: usize,
+    /// Whether the driver supports [`Host::is_half_open`](crate::host::Host::is_half_open).
+    #[doc(hidden)]
+    pub half_open: bool,
 }
 
 impl HealthCheck {
@@ -29,7 +32,7 @@ impl HealthCheck {
     /// `HAProxy`.
     pub const fn new(probe: HealthProbe) -> Self {
         let (interval, timeout) = (Duration::from_secs(2), Duration::from_secs(2));
-        Self { probe, interval, timeout, failures: 3, successes: 2 }
+        Self { probe, interval, timeout, failures: 3, successes: 2, half_open: false }
     }
 }
 
@@ -37,7 +40,7 @@ impl HealthCheck {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum HealthProbe {
-    /// Opens a TCP connection, and closes it without sending data.
+    /// Checks that the service's port accepts TCP connections.
     Tcp,
     /// Sends a `GET` request for this path, and expects a status from 200 to 399. Create it with
     /// [`HealthProbe::http`].

@@ -1,5 +1,6 @@
 //! The connection of one health check.
 
+use super::greeting::Greeting;
 use crate::agent::io::{Connection, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::event::HealthFailure;
@@ -20,6 +21,8 @@ use http::StatusCode;
 #[derive(Debug)]
 pub(super) struct Probe {
     pub(super) listener: ListenerKey,
+    /// Whether the TCP handshake is left incomplete.
+    pub(super) half_open: bool,
     stage: Stage,
 }
 
@@ -28,6 +31,7 @@ enum Stage {
     Dialing,
     /// The connection is established, and has no request.
     Connected,
+    Greeting(Box<Greeting>),
     Http1(Box<http1::Machine>),
     Http2(Box<http2::Machine>),
 }
@@ -41,13 +45,22 @@ pub(super) enum Progress {
 }
 
 impl Probe {
-    pub(super) const fn new(listener: ListenerKey) -> Self {
-        Self { listener, stage: Stage::Dialing }
+    pub(super) const fn new(listener: ListenerKey, half_open: bool) -> Self {
+        Self { listener, half_open, stage: Stage::Dialing }
     }
 
     /// Records that the connection is established.
     pub(super) fn set_connected(&mut self) {
         self.stage = Stage::Connected;
+    }
+
+    /// Starts the exchange with a TCP service.
+    pub(super) fn greet(&mut self, greeting: Greeting) {
+        self.stage = Stage::Greeting(Box::new(greeting));
+    }
+
+    pub(super) fn greeting(&self) -> Option<&Greeting> {
+        if let Stage::Greeting(greeting) = &self.stage { Some(greeting) } else { None }
     }
 
     /// Sends a request over HTTP/1, or over HTTP/2 if `scheme` is set.
@@ -79,6 +92,7 @@ impl Probe {
         loop {
             let progress = match &mut self.stage {
                 Stage::Dialing | Stage::Connected => return None,
+                Stage::Greeting(greeting) => return greeting.is_done().then_some(Progress::Done),
                 Stage::Http1(http) => match http.poll()? {
                     http1::Action::Response { head, .. } => judge(head.status),
                     http1::Action::Failed { reason, .. } => {
@@ -123,6 +137,7 @@ impl Connection for Probe {
     fn feed(&mut self, now: Instant, event: Event) {
         match &mut self.stage {
             Stage::Dialing | Stage::Connected => {}
+            Stage::Greeting(greeting) => greeting.feed(event),
             Stage::Http1(http) => http.handle(now, event.into()),
             Stage::Http2(http) => http.handle(now, event.into()),
         }
@@ -131,7 +146,7 @@ impl Connection for Probe {
     /// The timeout of a check belongs to its listener, because a check can dial several addresses.
     fn tick(&mut self, now: Instant) -> bool {
         match &mut self.stage {
-            Stage::Dialing | Stage::Connected => {}
+            Stage::Dialing | Stage::Connected | Stage::Greeting(_) => {}
             Stage::Http1(http) => http.tick(now),
             Stage::Http2(http) => http.tick(now),
         }
@@ -140,7 +155,7 @@ impl Connection for Probe {
 
     fn deadline(&self) -> Option<Instant> {
         match &self.stage {
-            Stage::Dialing | Stage::Connected => None,
+            Stage::Dialing | Stage::Connected | Stage::Greeting(_) => None,
             Stage::Http1(http) => next_deadline(None, http.deadline()),
             Stage::Http2(http) => next_deadline(None, http.deadline()),
         }
@@ -149,6 +164,7 @@ impl Connection for Probe {
     fn outbox(&self) -> Option<&Outbox> {
         match &self.stage {
             Stage::Dialing | Stage::Connected => None,
+            Stage::Greeting(greeting) => Some(&greeting.outbox),
             Stage::Http1(http) => Some(http.outbox()),
             Stage::Http2(http) => Some(http.outbox()),
         }
@@ -157,6 +173,7 @@ impl Connection for Probe {
     fn room(&self) -> usize {
         match &self.stage {
             Stage::Dialing | Stage::Connected => 0,
+            Stage::Greeting(greeting) => greeting.room,
             Stage::Http1(http) => http.room(),
             Stage::Http2(http) => http.room(),
         }

@@ -1,0 +1,60 @@
+//! The exchange of a health check that completes its connection to a TCP service.
+
+use crate::agent::options::ProxyProtocol;
+use crate::host::Event;
+use crate::outbox::Outbox;
+use crate::proxy_protocol::{encode_local, encode_v1};
+use alloc::vec::Vec;
+use bytes::Buf as _;
+use core::net::SocketAddr;
+
+/// Sends the PROXY header, if any, and reads until the service closes the connection. Closing with
+/// an unread greeting would cause a TCP reset, which services log as an error.
+#[derive(Debug)]
+pub(super) struct Greeting {
+    pub(super) outbox: Outbox,
+    /// The first [`PREFIX_BYTES`] that the service has sent.
+    prefix: Vec<u8>,
+    /// The number of bytes that may still be read.
+    pub(super) room: usize,
+}
+
+impl Greeting {
+    pub(super) fn new(header: Option<ProxyProtocol>, service: SocketAddr) -> Self {
+        let mut outbox = Outbox::new();
+        match header {
+            // Not every service accepts `PROXY UNKNOWN`.
+            Some(ProxyProtocol::V1) => outbox.put(&encode_v1(service, service)),
+            Some(ProxyProtocol::V2) => outbox.put(&encode_local()),
+            None => {}
+        }
+        Self { outbox, prefix: Vec::new(), room: GREETING_MAX_BYTES }
+    }
+
+    pub(super) fn feed(&mut self, event: Event) {
+        match event {
+            Event::Sent(count) => self.outbox.advance(count.min(self.outbox.len())),
+            Event::Received(bytes) => {
+                self.prefix.extend(bytes.iter().take(PREFIX_BYTES - self.prefix.len()));
+                self.room = self.room.saturating_sub(bytes.len());
+            }
+            Event::Eof | Event::Truncated | Event::Lost(_) => self.room = 0,
+        }
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.room == 0 && self.outbox.is_empty()
+    }
+
+    /// Returns whether the service is known to block hosts that connect without logging in.
+    pub(super) fn penalizes_checks(&self) -> bool {
+        // A short MySQL packet with sequence number 0: a version 10 handshake, or an error.
+        let is_mysql = matches!(self.prefix.as_slice(), [_, 0, 0, 0, 10 | 0xff]);
+        is_mysql || self.prefix.starts_with(b"SSH-")
+    }
+}
+
+/// The number of bytes that identify a protocol.
+const PREFIX_BYTES: usize = 5;
+/// The number of bytes after which a check closes a connection on which the service keeps sending.
+const GREETING_MAX_BYTES: usize = 16 * 1024;
