@@ -1088,6 +1088,11 @@
   find: "!probe.is_dialing() && !probe.half_open"
   replace: "!probe.is_dialing()"
   killed-by: { tests: [agent::tcp] }
+- name: lost-tunnel-is-blamed-on-the-service
+  file: core/src/server/tunnel/streams.rs
+  find: "&& tunnel.is_open()"
+  replace: "&& (tunnel.is_open() || true)"
+  killed-by: { tests: [server::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)

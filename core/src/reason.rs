@@ -170,6 +170,9 @@ pub enum Reason {
     /// Pico hit an internal error, or a newer peer sent an unknown RPC code.
     #[error("internal error")]
     Internal,
+    /// The service reset an established TCP or upgraded connection.
+    #[error("the service reset the connection")]
+    ServiceReset,
 }
 
 /// The codes that represent one [`Reason`] in each protocol: a row of `spec/errors.md`.
@@ -208,7 +211,7 @@ pub use crate::compat::aliases::ToldCodes as Told;
 
 impl Reason {
     /// All reasons, indexed by RPC code.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::Closed,
         Self::Internal,
         Self::Canceled,
@@ -255,6 +258,7 @@ impl Reason {
         Self::QuotaExceeded,
         Self::Paused,
         Self::Misdirected,
+        Self::ServiceReset,
     ];
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
@@ -307,6 +311,7 @@ impl Reason {
             Self::QuotaExceeded => ("quota_exceeded", 429, 1013, 43),
             Self::Paused => ("paused", 503, 1013, 44),
             Self::Misdirected => ("misdirected", 421, 1008, 45),
+            Self::ServiceReset => ("service_reset", 502, 1014, 46),
         };
         Codes { code, status, close, rpc }
     }

@@ -95,7 +95,9 @@ impl Call {
         if self.caller != Caller::Node {
             // A client must notice if a body that the service has accepted cannot be delivered.
             if self.response < Response::Ended || self.duplex && reset.reason != Reason::Closed {
-                self.fail(reason_for_client(reset.reason, self.started), out);
+                let passes = reset.reason == Reason::ServiceReset && self.is_upgraded();
+                let mapped = reason_for_client(reset.reason, self.started);
+                self.fail(if passes { reset.reason } else { mapped }, out);
             } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,
                 // because nothing receives its data anymore.

@@ -1,6 +1,6 @@
 //! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
 
-use super::Call;
+use super::{Call, Response};
 use crate::id::Boot;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
@@ -121,6 +121,10 @@ impl Call {
             matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
         };
         let cause = Cause::Pico(self.record.reason.filter(|reason| !is_normal(reason))?);
+        if cause == Cause::Pico(Reason::ServiceReset) {
+            // After its FIN, a service's reset only shows that it has closed its socket.
+            return (self.response < Response::Ended).then_some(Cause::StreamReset);
+        }
         Some(if self.is_upgraded() && cause.is_error() { Cause::StreamReset } else { cause })
     }
 

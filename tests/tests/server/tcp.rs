@@ -478,3 +478,39 @@ fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
     rig.pass(Duration::from_secs(10));
     assert!(rig.notes.contains(&Note::Drained { cut: 1 }), "{:?}", rig.notes);
 }
+
+/// The reset with which an agent reports that its service has reset the connection.
+const BY_SERVICE: Word = Word::Reset(Reset { reason: Reason::ConnectionLost, started: true });
+
+/// Establishes a connection from a client of the node `entry` to an agent of node 1.
+fn across(entry: usize) -> (Cluster, At, StreamId) {
+    let mut c = Cluster::with(&[1, 1], &Settings { log_requests: true, ..Settings::default() });
+    c.route(0, "~tcp~a", 1);
+    c.online(1, 0, "a/tcp");
+    let client = c.ask(entry, 0, CONNECT);
+    let (stream, _) = c.called(0);
+    c.say(0, stream, switched());
+    assert_eq!(c.text(client), ESTABLISHED);
+    (c, client.1, stream)
+}
+
+#[test]
+fn only_a_lost_tunnel_is_logged_as_a_lost_agent() {
+    for entry in 0..2 {
+        for reason in [Reason::ServiceReset, Reason::Canceled, Reason::UpstreamLost] {
+            let (mut c, client, stream) = across(entry);
+            if reason == Reason::ServiceReset {
+                c.say(0, stream, BY_SERVICE);
+            } else if reason == Reason::Canceled {
+                c.nodes[entry].lose(client);
+            } else {
+                c.nodes[1].lose(c.agents[0].1.at);
+            }
+            c.settle();
+            let notes = &c.nodes[entry].notes;
+            let is_it =
+                |note: &Note| matches!(note, Note::Request(it) if it.reason == Some(reason));
+            assert!(notes.iter().any(is_it), "{reason:?} in {notes:?}");
+        }
+    }
+}

@@ -35,7 +35,7 @@ pub(crate) fn report(endpoint: &EndpointId, server: &str, report: &Report) {
         }
         Report::Closed(Outcome { peer, sent, received, failure: Some(failure) }) => {
             let why = describe(failure, server);
-            if *failure == Failure::Canceled {
+            if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
             } else {
                 warn!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection failed");
@@ -64,6 +64,7 @@ pub(crate) fn describe(failure: &Failure, server: &str) -> String {
             format!("{server} does not support TCP endpoints; upgrade it to a newer version")
         }
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
+        Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
         Failure::Reset(reason) => {
             format!("the connection was reset: {reason} ({})", reason.told().code)
         }

@@ -458,6 +458,13 @@ impl<'a> Callers<'a> {
         self.finish(id, Some(reason));
     }
 
+    /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
+    /// versions know, and translates it.
+    pub(crate) fn service_reset(&mut self, id: CallId) {
+        self.send(id, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+        self.finish(id, Some(Reason::ServiceReset));
+    }
+
     /// Sends a stream event for a call to the server.
     fn send(&mut self, id: CallId, word: Word) {
         if let Some(&mut Call { tunnel: Some(conn), stream, .. }) = self.calls.get_mut(id) {

@@ -123,9 +123,9 @@ impl Tcp {
                     local.call = (!cx.data(id, bytes, end)).then_some(id);
                 }
                 (tcp::Action::Written(count), Some(id)) => cx.taken(id, count),
-                (tcp::Action::Reset(reason), Some(id)) => {
+                (tcp::Action::Reset(_), Some(id)) => {
                     local.call = None;
-                    cx.reset(id, reason, true);
+                    cx.service_reset(id);
                 }
             }
         }

@@ -219,7 +219,12 @@ impl AgentConnection {
                 && let Some(action) = tunnel.poll()
             {
                 match action {
-                    tunnel::Action::Rpc(rpc::Action::Said { stream, tag: Some(call), word }) => {
+                    tunnel::Action::Rpc(rpc::Action::Said {
+                        stream,
+                        tag: Some(call),
+                        mut word,
+                    }) => {
+                        self.streams.attribute_reset(stream, &mut word, tunnel);
                         self.streams.callee_event(stream, &word);
                         return Some(Action::Answer(call, word));
                     }

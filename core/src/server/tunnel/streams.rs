@@ -47,6 +47,8 @@ struct Open {
     request_done: bool,
     /// Whether the callee has finished sending.
     response_done: bool,
+    /// Whether the call has become a raw stream. Tracked only on an agent's tunnel.
+    upgraded: bool,
     /// The number of request body bytes still to forward, after which further data is dropped. Set
     /// only if the request's `Upgrade` header was removed because the callee does not support
     /// upgrades with a body.
@@ -174,8 +176,10 @@ impl Streams {
             // Track the call only if the tunnel is open. A closing tunnel refuses every new call
             // and reuses one stream ID for all of them.
             if tunnel.is_open() {
-                self.open
-                    .insert(stream, Open { call, request_done: end, response_done: false, left });
+                self.open.insert(
+                    stream,
+                    Open { call, request_done: end, response_done: false, upgraded: false, left },
+                );
             }
             return Some(rpc::Input::Open { stream, tag: call, head, end });
         }
@@ -191,6 +195,28 @@ impl Streams {
         }
         self.ended(stream, &word, |open| open.request_done = true);
         Some(rpc::Input::Say { stream, word })
+    }
+
+    /// Gives a service's reset of a raw stream its own reason. Agents report that reset as a lost
+    /// connection, which is also the reason of all calls on a tunnel that has been lost.
+    #[inline]
+    pub(super) fn attribute_reset(
+        &mut self,
+        stream: StreamId,
+        word: &mut Word,
+        tunnel: &tunnel::Machine<CallId>,
+    ) {
+        if let Word::Response { head, .. } = word
+            && head.status == http::StatusCode::SWITCHING_PROTOCOLS
+            && let Some(open) = self.open.get_mut(stream)
+        {
+            open.upgraded = true;
+        } else if let Word::Reset(Reset { reason: reason @ Reason::ConnectionLost, .. }) = word
+            && tunnel.is_open()
+            && self.open.get(stream).is_some_and(|open| open.upgraded)
+        {
+            *reason = Reason::ServiceReset;
+        }
     }
 
     /// Records a stream event from the callee.
