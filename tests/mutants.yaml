@@ -1080,7 +1080,7 @@
 # TCP endpoints, the snapshot, quotas and the ACME client
 - name: a-reset-reaches-a-tcp-service-as-a-fin
   file: core/src/agent/services/tcp.rs
-  find: Word::Reset(reset) => stream.abort(now, reset.reason),
+  find: Word::Reset(reset) => stream.reset(now, reset.reason),
   replace: Word::Reset(_) => stream.send(now, BytesMut::new(), true),
   killed-by: { tests: [simulator::scenarios] }
 - name: half-open-health-check-sends-a-fin
@@ -1092,6 +1092,16 @@
   file: core/src/server/tunnel/streams.rs
   find: "&& tunnel.is_open()"
   replace: "&& (tunnel.is_open() || true)"
+  killed-by: { tests: [server::tcp] }
+- name: tcp-reset-overtakes-data-on-a-tunnel
+  file: core/src/rpc/outgoing.rs
+  find: "stream.tcp || reset"
+  replace: "stream.tcp && reset"
+  killed-by: { tests: [agent::tcp] }
+- name: tcp-reset-overtakes-data-in-a-relay
+  file: core/src/server/tunnel/held_resets.rs
+  find: "is_by_peer && call"
+  replace: "!is_by_peer && call"
   killed-by: { tests: [server::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/tcp/stream.rs

@@ -125,6 +125,11 @@ impl Body {
         self.allowed > 0 && self.queue.is_empty()
     }
 
+    /// Returns the number of bytes that wait for credit.
+    pub(crate) fn queued(&self) -> usize {
+        self.queue.iter().map(BytesMut::len).sum()
+    }
+
     /// Returns the number of times that credit ran out before the end of the body.
     pub(crate) fn stalls(&self) -> u64 {
         self.stalls

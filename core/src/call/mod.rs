@@ -389,6 +389,11 @@ impl Call {
         self.duplex && matches!(self.stage, Stage::Live(_)) && !self.upload.has_ended()
     }
 
+    /// Returns the request body and the response body of a call that another node has forwarded.
+    pub(crate) const fn bodies(&self) -> (&Body, &Body) {
+        (&self.upload, &self.download)
+    }
+
     /// Returns how much of the response has been sent.
     pub(crate) const fn response(&self) -> Response {
         self.response

@@ -65,14 +65,15 @@ impl Session {
 
     /// Resets both sockets.
     pub(super) fn abort(&mut self, io: &mut Io, failure: Failure) {
+        let end = if failure == Failure::Stopped { Stream::abort } else { Stream::reset };
         self.outcome.failure.get_or_insert(failure);
-        self.client.iter_mut().for_each(|(_, stream)| stream.abort(io.now(), Reason::Canceled));
+        self.client.iter_mut().for_each(|(_, stream)| end(stream, io.now(), Reason::Canceled));
         match &mut self.server {
             Server::Dialing(dialer) => {
                 dialer.cancel(io);
                 self.server = Server::Closed;
             }
-            Server::Open(_, stream) => stream.abort(io.now(), Reason::Canceled),
+            Server::Open(_, stream) => end(stream, io.now(), Reason::Canceled),
             Server::Closed => {}
         }
     }

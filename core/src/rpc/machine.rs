@@ -4,7 +4,6 @@ use super::flow::initial_windows;
 use super::frame::{Kind, Reader, URLS_MAX};
 use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
-use super::outgoing::STOP_SENDING;
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
 use super::{Action, Identity, Input, Reset, Role, Word, block};
@@ -238,14 +237,21 @@ impl<T: Copy> Machine<T> {
         }
         self.local.open += 1;
         let outbound = if end { Stage::Ended } else { Stage::Body };
-        self.insert(id, Some(tag), Stage::Head, outbound);
+        self.insert(id, Some(tag), Stage::Head, outbound, head.method == http::Method::CONNECT);
         if end {
             self.grant_ahead(id);
         }
     }
 
     /// Registers a new stream, and emits a `Credit` event with its initial send credit.
-    pub(super) fn insert(&mut self, id: StreamId, tag: Option<T>, inbound: Stage, outbound: Stage) {
+    pub(super) fn insert(
+        &mut self,
+        id: StreamId,
+        tag: Option<T>,
+        inbound: Stage,
+        outbound: Stage,
+        tcp: bool,
+    ) {
         let mut stream = Box::new(Stream {
             tag,
             group: None,
@@ -258,7 +264,8 @@ impl<T: Copy> Machine<T> {
             tail: Tail::None,
             message: self.sender.message(),
             interim_responses: 0,
-            stop_sending: false,
+            pending_reset: None,
+            tcp,
             abandoned: false,
         });
         if let Some(credit) = credit_action(id, &mut stream, &self.limits) {
@@ -283,8 +290,11 @@ impl<T: Copy> Machine<T> {
         while let Some(id) = self.sender.next_turn() {
             let stream = self.streams.get_mut(id).expect("removed streams leave the send queue");
             self.sender.turn(id, stream);
-            if stream.stop_sending && !stream.has_queued_data() && !stream.is_over() {
-                self.send_reset(id, STOP_SENDING);
+            if let Some(reset) = stream.pending_reset
+                && !stream.has_queued_data()
+                && !stream.is_over()
+            {
+                self.send_reset(id, reset);
                 self.remove(id);
             } else {
                 self.release_credit(id);
@@ -479,7 +489,7 @@ fn credit_action<T: Copy>(
     stream: &mut Stream<T>,
     limits: &Limits,
 ) -> Option<Action<T>> {
-    if stream.outbound == Stage::Ended || stream.stop_sending {
+    if stream.outbound == Stage::Ended || stream.pending_reset.is_some() {
         return None;
     }
     let credit = stream.release_credit(limits.window_bytes_max.max(RELEASED_MIN))?;

@@ -17,6 +17,9 @@ impl<T: Copy> Machine<T> {
             Word::Response { head, end } => self.send_response(id, &head, end),
             Word::Data { bytes, end } => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
+                if stream.pending_reset.is_some() {
+                    return;
+                }
                 let open = matches!(stream.outbound, Stage::Body | Stage::Raw);
                 assert!(open, "data must be sent after the head and before the end of the stream");
                 let left = stream.credit.checked_sub(bytes.len());
@@ -30,6 +33,9 @@ impl<T: Copy> Machine<T> {
             }
             Word::Trailers(fields) => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
+                if stream.pending_reset.is_some() {
+                    return;
+                }
                 assert!(
                     stream.outbound == Stage::Body,
                     "trailers must follow a body that has not ended"
@@ -76,15 +82,16 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    /// Resets a call at the local side's request, and discards its queued data. The exception is a
-    /// `STOP_SENDING` reset after a complete request or response, which waits until the queued data
-    /// is sent.
+    /// Resets a call at the local side's request, and discards its queued data. The reset of a TCP
+    /// connection, and a `STOP_SENDING` reset after a complete request or response, instead wait
+    /// until the queued data is sent.
     fn reset_stream(&mut self, id: StreamId, reset: Reset) {
         let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_detached()) else {
             return;
         };
-        if reset == STOP_SENDING && stream.outbound == Stage::Ended && stream.has_queued_data() {
-            stream.stop_sending = true;
+        let waits = stream.tcp || reset == STOP_SENDING && stream.outbound == Stage::Ended;
+        if waits && stream.has_queued_data() {
+            stream.pending_reset = Some(reset);
             return;
         }
         self.send_reset(id, reset);

@@ -148,8 +148,9 @@ impl<T: Copy> Machine<T> {
             self.end_abandoned(oldest);
         }
         self.remote.open += 1;
+        let tcp = head.method == http::Method::CONNECT;
         self.actions.push_back(Action::Opened { stream: id, head, end });
-        self.insert(id, None, if end { Stage::Ended } else { Stage::Body }, Stage::Head);
+        self.insert(id, None, if end { Stage::Ended } else { Stage::Body }, Stage::Head, tcp);
         Ok(())
     }
 
@@ -323,7 +324,7 @@ impl<T: Copy> Machine<T> {
     #[inline]
     fn deliver(&mut self, id: StreamId, word: Word) {
         if let Some(stream) = self.streams.get(id) {
-            if !stream.stop_sending {
+            if stream.pending_reset.is_none() {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
             }
             if stream.is_done() {

@@ -1,5 +1,6 @@
 //! Per-stream state: the stage of each direction, the send credit and the receive window.
 
+use super::Reset;
 use super::hello::CREDIT_MAX;
 use crate::head::Fields;
 use crate::outbox::Outbox;
@@ -60,9 +61,10 @@ pub(super) struct Stream<T> {
     pub(super) message: u64,
     /// The number of interim (1xx) responses received.
     pub(super) interim_responses: usize,
-    /// Whether the local side has finished sending and wants no more data. A `STOP_SENDING` reset
-    /// is sent to the peer after the queued data.
-    pub(super) stop_sending: bool,
+    /// The reset to send after the queued data. The local side wants no more events.
+    pub(super) pending_reset: Option<Reset>,
+    /// Whether the call carries a TCP connection, whose reset must not overtake its data.
+    pub(super) tcp: bool,
     /// Whether the peer sent its whole request and then declined the response. The peer's reset is
     /// held back until the request body has been consumed.
     pub(super) abandoned: bool,
@@ -77,7 +79,7 @@ impl<T> Stream<T> {
     /// Returns `true` if no more events are emitted for this call, because both directions have
     /// ended or the local side stopped receiving.
     pub(super) fn is_detached(&self) -> bool {
-        self.is_over() || self.stop_sending
+        self.is_over() || self.pending_reset.is_some()
     }
 
     /// Returns `true` if the peer's request has fully arrived, but the local side has neither

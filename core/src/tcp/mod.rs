@@ -8,6 +8,7 @@ mod websocket;
 pub use stream::{Action, Stream};
 
 use crate::limits::Limits;
+use core::time::Duration;
 
 /// The path prefix at which a client opens a WebSocket to a TCP endpoint. The endpoint ID follows.
 pub const PATH: &str = "/pico/v1/tcp/";
@@ -36,6 +37,12 @@ pub(crate) fn tunnel_limits(limits: &Limits) -> Limits {
     let streams = limits.connections.min(STREAMS_MAX).max(limits.streams);
     let windows = limits.window_bytes.saturating_mul(streams - limits.streams).saturating_mul(2);
     Limits { streams, tunnel_bytes: limits.tunnel_bytes.saturating_add(windows), ..limits.clone() }
+}
+
+/// Returns how long the data that precedes a peer's reset may wait for a receiver that makes no
+/// progress. Data that `has_ended` with a FIN waits longer, because its sender has closed normally.
+pub(crate) const fn flush_timeout(limits: &Limits, has_ended: bool) -> Duration {
+    if has_ended { limits.write_timeout } else { limits.linger_timeout }
 }
 
 /// The maximum number of calls on a TCP tunnel, however high the connection limit is.

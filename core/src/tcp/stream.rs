@@ -13,6 +13,7 @@ use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
+use core::time::Duration;
 
 /// The state machine of a socket whose bytes are forwarded, either raw or in WebSocket messages.
 ///
@@ -34,6 +35,8 @@ pub struct Stream {
     /// Whether the socket has received a FIN.
     eof: bool,
     shutdown: Shutdown,
+    /// After [`reset`](Self::reset), how long the socket may take to accept more of the output.
+    flush_timeout: Option<Duration>,
     actions: VecDeque<Action>,
     limits: Arc<Limits>,
 }
@@ -114,6 +117,7 @@ impl Stream {
             outbound_ended: false,
             eof: false,
             shutdown: Shutdown::No,
+            flush_timeout: None,
             actions: VecDeque::new(),
             limits,
         }
@@ -165,6 +169,14 @@ impl Stream {
             return;
         }
         self.eof |= matches!(event, Event::Eof | Event::Truncated);
+        if let (State::Aborting(until), Some(timeout)) = (&mut self.state, self.flush_timeout) {
+            if matches!(event, Event::Sent(1..)) {
+                *until = now + timeout;
+            } else if matches!(event, Event::Received(_)) {
+                // The peer must learn soon that nothing receives its data.
+                *until = (*until).min(now + self.limits.linger_timeout);
+            }
+        }
         match (&mut self.framing, event) {
             (_, Event::Lost(_)) => return self.lose(),
             // An attacker could have forged this FIN. After a refusal, no data can be lost.
@@ -220,17 +232,23 @@ impl Stream {
         }
     }
 
-    /// Resets the connection, after a short attempt to write the data that was already sent.
+    /// Passes on a reset from the other end of the connection. The data that was already sent is
+    /// written first, for as long as the socket makes progress.
+    pub fn reset(&mut self, now: Instant, reason: Reason) {
+        if self.is_active() {
+            let timeout = super::flush_timeout(&self.limits, self.outbound_ended);
+            self.flush_timeout = Some(timeout);
+            self.start_closing(now, reason, timeout);
+        }
+    }
+
+    /// Resets the connection, after a short attempt to write the data that was already sent. After
+    /// [`reset`](Self::reset), gives up on that data.
     pub fn abort(&mut self, now: Instant, reason: Reason) {
         if self.is_active() {
-            self.state = match &mut self.framing {
-                Framing::Raw(_) => State::Aborting(now + self.limits.linger_timeout),
-                Framing::WebSocket(ws) => {
-                    ws.machine.handle(now, ws::Input::Close(reason));
-                    State::Closing
-                }
-            };
-            self.advance(now);
+            self.start_closing(now, reason, self.limits.linger_timeout);
+        } else if self.flush_timeout.take().is_some() && self.state != State::Closed {
+            self.close();
         }
     }
 
@@ -242,6 +260,11 @@ impl Stream {
             // under backpressure.
             (State::Open, Framing::WebSocket(ws)) => ws.keep_alive(now),
             (State::Closing, Framing::WebSocket(ws)) => {
+                // A stalled peer would never see a FIN behind the unsent data.
+                let is_late = ws.machine.deadline().is_some_and(|due| due <= now);
+                if is_late && !ws.machine.outbox().is_empty() {
+                    return self.close();
+                }
                 ws.machine.tick(now);
                 self.advance(now);
             }
@@ -288,6 +311,17 @@ impl Stream {
     /// [`Action::Finish`] that the driver has not processed yet.
     pub fn was_cut(&self) -> bool {
         self.shutdown == Shutdown::Cut
+    }
+
+    fn start_closing(&mut self, now: Instant, reason: Reason, timeout: Duration) {
+        self.state = match &mut self.framing {
+            Framing::Raw(_) => State::Aborting(now + timeout),
+            Framing::WebSocket(ws) => {
+                ws.machine.close(now, reason, timeout.saturating_sub(self.limits.linger_timeout));
+                State::Closing
+            }
+        };
+        self.advance(now);
     }
 
     /// Emits the actions that the current state allows.

@@ -56,7 +56,8 @@ pub(super) fn stream(data: &[u8]) {
             30 if choices.chance(1, 4) => {
                 faults = true;
                 if choices.chance(1, 2) {
-                    end.stream.abort(now, Reason::Canceled);
+                    let stop = if choices.chance(1, 2) { Stream::abort } else { Stream::reset };
+                    stop(&mut end.stream, now, Reason::Canceled);
                 } else {
                     end.stream.event(now, Event::Lost(Fault::Reset));
                 }

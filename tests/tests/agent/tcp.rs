@@ -255,3 +255,34 @@ fn mysql_and_ssh_see_at_most_one_health_check() {
         assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
     }
 }
+
+#[test]
+fn reset_follows_the_data_that_waits_for_a_busy_tunnel() {
+    let (mut rig, mut node) = online(options(None));
+    let all = [(); 8].map(|()| connect(&mut rig, &mut node));
+    let sent = "x".repeat(60_000);
+    rig.stuck.push(node.conn);
+    for (_, local) in all {
+        rig.receive(local, sent.as_bytes());
+        rig.lose(local);
+    }
+    rig.stuck.clear();
+    rig.write(node.conn);
+    rig.pass([&mut node], 1);
+    for (call, _) in all {
+        assert!(node.heard(call).concat().strip_prefix(&sent) == Some("ConnectionLost true"));
+    }
+}
+
+#[test]
+fn complete_data_waits_for_a_slow_service_after_its_client_has_gone() {
+    for end in [true, false] {
+        let (mut rig, mut node) = online(options(None));
+        let (call, local) = connect(&mut rig, &mut node);
+        rig.stuck.push(local);
+        node.say(&mut rig, call, data(b"job", end));
+        node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+        rig.pass([&mut node], 60);
+        assert_eq!(rig.closed.contains(&local), !end);
+    }
+}

@@ -27,6 +27,7 @@ mod sockets {
 pico_sim::once!(
     stdio_reports_failures_only_on_standard_error,
     ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
+    stdio_writes_the_data_that_precedes_a_reset,
     invalid_arguments_are_usage_errors,
 );
 
@@ -150,6 +151,21 @@ fn stdio_reports_failures_only_on_standard_error(on: &'static Runtime) {
     local.read_exact(&mut [0]).unwrap();
     reset(local);
     fails(child, "reset");
+}
+
+fn stdio_writes_the_data_that_precedes_a_reset(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let (_agent, service) = agent(on, &server, "db");
+    for _ in 0..8 {
+        let mut child = stdio(on, "db", server.proxy);
+        let (mut input, mut local) = (child.stdin.take().unwrap(), service.accept().unwrap().0);
+        input.write_all(b"x").unwrap();
+        local.read_exact(&mut [0]).unwrap();
+        local.write_all(b"FATAL").unwrap();
+        reset(local);
+        let output = child.wait_with_output().unwrap();
+        assert!(output.status.code() == Some(1) && output.stdout == b"FATAL", "{output:?}");
+    }
 }
 
 fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'static Runtime) {

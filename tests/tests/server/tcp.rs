@@ -514,3 +514,35 @@ fn only_a_lost_tunnel_is_logged_as_a_lost_agent() {
         }
     }
 }
+
+#[test]
+fn relayed_reset_follows_the_data_unless_the_client_stalls() {
+    for reads in [true, false] {
+        let (mut c, client, stream) = across(0);
+        c.nodes[0].stall(client);
+        for _ in 0..2 {
+            c.say(0, stream, data(&vec![0; 65_536], false));
+        }
+        c.say(0, stream, BY_SERVICE);
+        for _ in 0..4 {
+            c.pass(Duration::from_millis(1500));
+            if reads {
+                c.nodes[0].take(client, 32_768);
+                c.settle();
+            }
+        }
+        assert_eq!(c.nodes[0].bytes(client).len(), if reads { 131_072 } else { 0 });
+        assert!(was_reset(&c.nodes[0], client) && c.nodes[1].calls() == 0);
+    }
+}
+
+#[test]
+fn relayed_reset_follows_the_data_of_the_client() {
+    let (mut c, client, stream) = across(0);
+    c.receive((0, client), &vec![0; 100_000]);
+    c.nodes[0].lose(client);
+    c.settle();
+    c.say(0, stream, Word::Credit(65_536));
+    let words = c.heard(0, stream);
+    assert!(body(&words).len() == 100_000 && matches!(words.last(), Some(Word::Reset(_))));
+}

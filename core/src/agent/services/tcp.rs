@@ -180,7 +180,7 @@ fn send(stream: &mut Stream, now: Instant, word: Word) {
     match word {
         Word::Data { bytes, end } => stream.send(now, bytes, end),
         Word::Credit(count) => stream.credit(now, count),
-        Word::Reset(reset) => stream.abort(now, reset.reason),
+        Word::Reset(reset) => stream.reset(now, reset.reason),
         Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {
             debug_assert!(false, "a raw stream carries only data");
         }

@@ -175,6 +175,10 @@ impl TcpConnection {
                 self.stream.credit(now, usable);
             }
             Word::Response { head, .. } if tcp::call::is_response(&head) => self.establish(now),
+            Word::Reset(reset) if reset.reason == Reason::ServiceReset => {
+                self.exchange.give_up(&mut self.client, reset.reason);
+                self.stream.reset(now, reset.reason);
+            }
             Word::Reset(reset) => self.abort(reset.reason),
             // Any other response is the node's own error response, whose body has one chunk.
             Word::Response { head, .. } => self.write_refusal(now, head),

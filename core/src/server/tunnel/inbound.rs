@@ -2,6 +2,7 @@
 
 use super::agent::AgentConnection;
 use super::handshake::{self, ServerHandshake};
+use super::held_resets::{HeldResets, Sender};
 use crate::call::{self, Call, Caller, Placement, Record};
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::host::{Event, Port};
@@ -21,6 +22,7 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
 use crate::stream_map::StreamMap;
+use crate::tcp;
 use crate::time::{Instant, Monotonic};
 use crate::tunnel::{self, node, stage::Stage};
 use alloc::boxed::Box;
@@ -39,6 +41,7 @@ pub(in crate::server) struct InboundLink {
     /// waits for the agent's credit. Such calls do not count against the link, because they occupy
     /// streams of their endpoint's tunnels, which limits their number.
     calls: StreamMap<Box<Call>>,
+    resets: HeldResets,
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
@@ -65,6 +68,7 @@ impl InboundLink {
         Self {
             stage: Stage::Opening(ServerHandshake::new(now, &admission.settings.limits)),
             calls: StreamMap::default(),
+            resets: HeldResets::new(),
             call_actions: VecDeque::new(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -186,6 +190,9 @@ impl InboundLink {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
+            rpc::Action::Said { stream, word: Word::Reset(reset), .. } => {
+                self.on_reset(stream, Sender::Caller, reset);
+            }
             rpc::Action::Said { stream, word, .. } => {
                 self.with_call(stream, |call, call_actions| {
                     call.on_caller_event(now, word, call_actions);
@@ -214,7 +221,8 @@ impl InboundLink {
                 }
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
-                let record = Record::new(now, String::new(), None);
+                let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
+                let record = Record::new(now, String::new(), method);
                 let window = self.admission.settings.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
@@ -239,7 +247,36 @@ impl InboundLink {
         if let Some(call) = self.calls.get_mut(stream) {
             act(call, &mut self.call_actions);
             self.carry_out(stream);
+            if !self.resets.is_empty() {
+                self.update_held_reset(stream);
+            }
         }
+    }
+
+    fn on_reset(&mut self, stream: StreamId, sender: Sender, reset: Reset) {
+        if self.calls.get(stream).is_some_and(|call| self.resets.hold(stream, call, sender, reset))
+        {
+            self.update_held_reset(stream);
+        } else {
+            self.apply_reset(stream, (sender, reset));
+        }
+    }
+
+    #[cold]
+    fn update_held_reset(&mut self, stream: StreamId) {
+        let call = self.calls.get(stream).map(|call| &**call);
+        let limits = &self.admission.settings.limits;
+        if let Some(reset) = self.resets.update(self.clock.now(), stream, call, limits) {
+            self.apply_reset(stream, reset);
+        }
+    }
+
+    fn apply_reset(&mut self, stream: StreamId, (sender, reset): (Sender, Reset)) {
+        let (now, word) = (self.clock.now(), Word::Reset(reset));
+        self.with_call(stream, |call, call_actions| match sender {
+            Sender::Caller => call.on_caller_event(now, word, call_actions),
+            Sender::Callee => call.on_callee_event(now, word, false, call_actions),
+        });
     }
 
     /// Performs the pending actions of the call on `stream`.
@@ -302,6 +339,9 @@ impl Connection for InboundLink {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         self.stage.tick(now);
+        while let Some((stream, reset)) = self.resets.pop_expired(now) {
+            self.apply_reset(stream, reset);
+        }
         self.open(now);
     }
 
@@ -311,7 +351,8 @@ impl Connection for InboundLink {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.stage.deadline()
+        let own = self.stage.deadline();
+        self.resets.deadline().map_or(own, |due| Some(own.map_or(due, |own| own.min(due))))
     }
 
     fn outbox(&self) -> Option<&Outbox> {
@@ -372,6 +413,9 @@ impl Connection for InboundLink {
 
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         let now = self.clock.advance(now);
+        if let Word::Reset(reset) = word {
+            return self.on_reset(StreamId(serial), Sender::Callee, reset);
+        }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.with_call(StreamId(serial), |call, call_actions| {
             call.on_callee_event(now, word, full, call_actions);

@@ -2,6 +2,7 @@
 
 pub(super) mod agent;
 mod handshake;
+mod held_resets;
 pub(super) mod inbound;
 pub(super) mod outbound;
 mod registration;

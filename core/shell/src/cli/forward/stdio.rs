@@ -27,9 +27,10 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         let driver = connection::forwarder::<P>(config, endpoint, (&Post::new(1), 0), None)?;
         io::Result::Ok(connection::run(driver, end, || ()).await)
     })??;
+    // The data that precedes a reset often explains it, so wait for the output in any case.
+    let is_written = writer.join().is_ok_and(|written| written.is_ok());
     let why = match result {
-        // After a failure, do not wait for a thread that may be blocked in a write.
-        Ok(()) if writer.join().is_ok_and(|written| written.is_ok()) => return Ok(()),
+        Ok(()) if is_written => return Ok(()),
         Ok(()) | Err(forward::Failure::Canceled) => "standard input or output failed".into(),
         Err(failure) => log::forward::describe(&failure, &config.server_name()),
     };

@@ -1,0 +1,101 @@
+//! Keeps the reset of a relayed TCP connection behind the data that still waits for credit.
+
+use crate::call::{Body, Call};
+use crate::id::StreamId;
+use crate::limits::Limits;
+use crate::reason::Reason;
+use crate::rpc::Reset;
+use crate::tcp::flush_timeout;
+use crate::time::Instant;
+use crate::timers::Agenda;
+use alloc::collections::BTreeMap;
+
+/// The resets that a link has not passed to their calls yet, at most one per call.
+#[derive(Debug)]
+pub(super) struct HeldResets {
+    held: BTreeMap<StreamId, Held>,
+    timers: Agenda<StreamId>,
+}
+
+/// The side of a call that has sent a reset.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Sender {
+    Caller,
+    Callee,
+}
+
+#[derive(Debug)]
+struct Held {
+    sender: Sender,
+    reset: Reset,
+    /// The number of bytes ahead of the reset when its timer was set.
+    queued: usize,
+}
+
+impl HeldResets {
+    pub(super) const fn new() -> Self {
+        Self { held: BTreeMap::new(), timers: Agenda::new() }
+    }
+
+    /// Holds the reset if it comes from a TCP client or service, and the other side is still there.
+    /// Returns whether it does. Call [`update`](Self::update) next.
+    pub(super) fn hold(
+        &mut self,
+        stream: StreamId,
+        call: &Call,
+        sender: Sender,
+        reset: Reset,
+    ) -> bool {
+        let is_by_peer = matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
+        let holds = is_by_peer && call.record.is_tcp() && !self.held.contains_key(&stream);
+        if holds {
+            self.held.insert(stream, Held { sender, reset, queued: usize::MAX });
+        }
+        holds
+    }
+
+    /// Restarts the timer of a call that has made progress, and releases its reset once no data is
+    /// left. `call` is `None` if the call has ended.
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        stream: StreamId,
+        call: Option<&Call>,
+        limits: &Limits,
+    ) -> Option<(Sender, Reset)> {
+        let held = self.held.get_mut(&stream)?;
+        let body = call.map(Call::bodies).map(|(request, response)| match held.sender {
+            Sender::Caller => request,
+            Sender::Callee => response,
+        });
+        let queued = body.map_or(0, Body::queued);
+        if queued == 0 {
+            return self.release(stream);
+        }
+        if queued < core::mem::replace(&mut held.queued, queued) {
+            let timeout = flush_timeout(limits, body.is_some_and(Body::has_ended));
+            self.timers.forget(stream);
+            self.timers.want(stream, Some(now + timeout));
+        }
+        None
+    }
+
+    /// Releases the next reset whose data has not moved in time.
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<(StreamId, (Sender, Reset))> {
+        let stream = self.timers.pop(now)?;
+        Some((stream, self.release(stream)?))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.timers.deadline()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.held.is_empty()
+    }
+
+    fn release(&mut self, stream: StreamId) -> Option<(Sender, Reset)> {
+        self.timers.forget(stream);
+        self.held.remove(&stream).map(|held| (held.sender, held.reset))
+    }
+}
