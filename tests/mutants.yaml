@@ -1103,6 +1103,11 @@
   find: "is_by_peer && call"
   replace: "!is_by_peer && call"
   killed-by: { tests: [server::tcp] }
+- name: departed-tcp-peer-is-never-reported
+  file: core/shell/src/driver/sockets.rs
+  find: "waited >= how.timeout(has_ended)"
+  replace: "waited < how.timeout(has_ended)"
+  killed-by: { tests: [e2e::forward] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)

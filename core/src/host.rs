@@ -69,6 +69,13 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns `true` if `conn` carries a connection of a TCP endpoint, raw or in a WebSocket. Such
+    /// a connection has no timeout, so the driver should report its failure even while not reading.
+    #[doc(hidden)]
+    fn is_forwarded(&self, conn: ConnId) -> bool {
+        self.is_raw(conn)
+    }
+
     /// Returns `true` if `conn` is dialed only to test a port. The driver should withhold the last
     /// ACK of the TCP handshake, so that the listening program never sees the connection.
     #[doc(hidden)]

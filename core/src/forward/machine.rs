@@ -212,6 +212,10 @@ impl Host for Forwarder {
         self.session(conn).and_then(|session| session.socket(conn)).map_or(0, |(_, room)| room)
     }
 
+    fn is_forwarded(&self, _conn: ConnId) -> bool {
+        true
+    }
+
     fn is_raw(&self, conn: ConnId) -> bool {
         self.session(conn).is_some_and(|session| session.is_client(conn))
     }

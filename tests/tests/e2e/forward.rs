@@ -15,12 +15,14 @@ use std::time::Duration;
 
 mod sockets {
     use super::{
-        local_port_forwards_data_half_closes_and_resets, stdio_carries_data_and_half_closes,
+        local_port_forwards_data_half_closes_and_resets,
+        peer_that_leaves_after_its_fin_is_released, stdio_carries_data_and_half_closes,
     };
 
     pico_sim::on_each_runtime!(
         local_port_forwards_data_half_closes_and_resets,
         stdio_carries_data_and_half_closes,
+        peer_that_leaves_after_its_fin_is_released,
     );
 }
 
@@ -113,6 +115,32 @@ fn local_port_forwards_data_half_closes_and_resets(on: &'static Runtime) {
         transfer(&ends[at], finish, &ends[1 - at]);
     }
     assert!(forward.wait().status.success());
+}
+
+fn peer_that_leaves_after_its_fin_is_released(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let (_agent, service) = agent(on, &server, "db");
+    let mut forward = on.run(&["forward", "db", "0", "--url", &format!("http://{}", server.proxy)]);
+    let port = port(&mut forward, "db");
+    let half_close = |side: usize| {
+        let mut ends = connect(port, &service);
+        ends.swap(0, side);
+        finish(&ends[0]);
+        assert_eq!(ends[1].read(&mut [0]).unwrap(), 0);
+        ends
+    };
+    let staying = [0, 1].map(half_close);
+    let abandoned = [0, 1].map(half_close).map(|[leaving, other]| {
+        reset(leaving);
+        other
+    });
+    for socket in abandoned {
+        until("the reset", || socket.take_error().unwrap().is_some());
+    }
+    for [mut finished, mut other] in staying {
+        other.write_all(b"x").unwrap();
+        finished.read_exact(&mut [0]).unwrap();
+    }
 }
 
 fn stdio_carries_data_and_half_closes(on: &'static Runtime) {

@@ -1,5 +1,6 @@
 //! One TCP or in-process connection of a driver, from connecting to closing.
 
+use super::departures::Departure;
 use super::in_process::DriverEnd;
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
@@ -28,8 +29,21 @@ pub(crate) struct Connection<P: Platform> {
     writer: Waker,
     pub(crate) slot: Slot,
     lowat: NotSentLowat,
-    /// Whether closing the socket sends a TCP reset, even if the process dies.
-    resets: bool,
+    closing: Closing,
+    /// How the peer has gone, if that was found out without reading.
+    departure: Option<Departure>,
+}
+
+/// How a socket is closed if its connection has not ended cleanly.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Closing {
+    /// With a TCP reset, unless a FIN has been sent.
+    Framed,
+    /// With a TCP reset, even after a FIN or if the process dies.
+    Raw,
+    /// Gracefully, because the raw socket's FIN was queued behind unsent data. The kernel does not
+    /// reveal when it has sent that data, which a reset would discard.
+    Backlogged,
 }
 
 pub(crate) enum Socket<P: Platform> {
@@ -44,6 +58,7 @@ struct Io<'a, S> {
     reader: &'a Waker,
     writer: &'a Waker,
     buffer: &'a mut ReadBuffer,
+    closing: &'a mut Closing,
 }
 
 /// Adapts an in-process connection to [`wire::Socket`].
@@ -68,7 +83,8 @@ impl<P: Platform> Connection<P> {
             writer: ready.waker(Token::Write(conn)),
             slot: Slot::default(),
             lowat: NotSentLowat::default(),
-            resets: false,
+            closing: Closing::Framed,
+            departure: None,
         }
     }
 
@@ -149,6 +165,7 @@ impl<P: Platform> Connection<P> {
         #[cfg(any(target_os = "android", target_os = "linux"))]
         if let Socket::Open(stream) = &self.socket
             && self.channel.is_open()
+            && self.closing == Closing::Framed
         {
             let _ = stream.socket().set_tcp_cork(true);
         }
@@ -173,8 +190,9 @@ impl<P: Platform> Connection<P> {
     /// which the peer of a raw stream cannot tell from a clean end.
     pub(crate) fn reset_on_exit(&mut self) {
         if let Socket::Open(stream) = &self.socket
-            && !std::mem::replace(&mut self.resets, true)
+            && self.closing == Closing::Framed
         {
+            self.closing = Closing::Raw;
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
     }
@@ -183,12 +201,41 @@ impl<P: Platform> Connection<P> {
     /// cleanly. After [`reset_on_exit`](Self::reset_on_exit), the read side must have ended too.
     /// Call this before dropping a connection that the state machine closes.
     pub(crate) fn reset_on_close(&self) {
-        let is_clean = self.channel.is_finished() && (!self.resets || self.channel.has_ended());
+        let is_clean = self.channel.is_finished()
+            && (self.closing != Closing::Raw || self.channel.has_ended());
         if let Socket::Open(stream) = &self.socket
-            && is_clean == self.resets
+            && is_clean == (self.closing != Closing::Framed)
         {
             let _ = stream.socket().set_linger((!is_clean).then_some(Duration::ZERO));
         }
+    }
+
+    /// Returns the socket of a raw connection that has sent no FIN.
+    pub(super) fn into_unfinished_raw(self) -> Option<P::Stream> {
+        let Socket::Open(stream) = self.socket else { return None };
+        (self.closing == Closing::Raw && !self.channel.is_finished()).then_some(stream)
+    }
+
+    /// Checks whether the peer has gone, without reading.
+    pub(super) fn departure(&mut self) -> Option<Departure> {
+        self.departure = self.departure.or_else(|| match &self.socket {
+            _ if self.channel.pending_error().is_some() => Some(Departure::Reset),
+            Socket::Dialing(_) => None,
+            Socket::Pipe(end) => end.departure(),
+            // A socket that is still connected can have a transient error from ICMP.
+            Socket::Open(stream) if cfg!(unix) && stream.socket().peer_addr().is_ok() => None,
+            Socket::Open(stream) => {
+                let error = stream.socket().take_error().ok()??;
+                // Only Linux distinguishes a reset after the peer's FIN, by reporting `EPIPE`.
+                if error.kind() != ErrorKind::BrokenPipe {
+                    self.channel.set_pending_error(fault(&error));
+                }
+                let is_cut =
+                    cfg!(target_os = "linux") && error.kind() == ErrorKind::ConnectionReset;
+                Some(if is_cut { Departure::Reset } else { Departure::Failed })
+            }
+        });
+        self.departure
     }
 
     /// Returns the channel and its socket, or `None` while the connection is still being dialed.
@@ -197,10 +244,12 @@ impl<P: Platform> Connection<P> {
         turn: u64,
         buffer: &'a mut ReadBuffer,
     ) -> Option<(&'a mut Channel, impl wire::Socket)> {
-        let Self { socket: Socket::Open(stream), channel, reader, writer, slot, .. } = self else {
+        let Self { socket: Socket::Open(stream), channel, reader, writer, slot, closing, .. } =
+            self
+        else {
             return None;
         };
-        Some((channel, slot.usage.meter(turn, Io { stream, reader, writer, buffer })))
+        Some((channel, slot.usage.meter(turn, Io { stream, reader, writer, buffer, closing })))
     }
 }
 
@@ -218,6 +267,9 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
     }
 
     fn finish(&mut self) {
+        if *self.closing == Closing::Raw && notsent_lowat::has_unsent(&self.stream.socket()) {
+            *self.closing = Closing::Backlogged;
+        }
         let _ = self.stream.socket().shutdown(Shutdown::Write);
     }
 }

@@ -13,6 +13,8 @@ mod acceptor;
 pub(crate) mod connection;
 mod connection_balancer;
 mod datagrams;
+mod delayed_resets;
+mod departures;
 pub(crate) mod in_process;
 pub(crate) mod mail;
 pub(crate) mod names;

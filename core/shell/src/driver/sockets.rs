@@ -13,6 +13,8 @@ use super::Notes;
 use super::acceptor::Acceptor;
 use super::connection::{Connection, Socket};
 use super::datagrams::Datagrams;
+use super::delayed_resets::DelayedResets;
+use super::departures::Departures;
 use super::in_process::DriverEnd;
 use super::mail::Post;
 use super::names::Resolver;
@@ -50,6 +52,8 @@ pub(crate) struct Sockets<P: Platform, L> {
     /// the state machine may still refer to them until then.
     freed: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
+    departures: Departures,
+    resets: DelayedResets<P::Stream>,
     wires: Wires,
     handshakes: PendingHandshakes,
     resolver: Resolver<P>,
@@ -88,6 +92,8 @@ impl<P: Platform, L> Sockets<P, L> {
             ids: ConnIds::new(Side::Accepted),
             freed: Vec::new(),
             connections: ConnMap::new(),
+            departures: Departures::default(),
+            resets: DelayedResets::new(),
             wires,
             handshakes: PendingHandshakes::default(),
             resolver: Resolver::new(),
@@ -118,6 +124,10 @@ impl<P: Platform, L> Sockets<P, L> {
             self.report_handshake_failure(conn, Some(Distrust::Late));
             self.remove_connection(conn);
         }
+        self.resets.tick(now);
+        if self.departures.deadline().is_some_and(|due| due <= now) {
+            self.report_departures();
+        }
         if let Some(since) = self.listeners.begin(now, &mut self.scheduler)
             && let Some(letter) = host.notice(Notice::Overloaded { since })
         {
@@ -128,11 +138,31 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
-    /// Returns the earliest time at which a failed accept or receive is retried or a handshake
-    /// times out.
+    /// Returns the earliest time at which a failed accept or receive is retried, a handshake times
+    /// out, or sockets are polled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let retries = self.listeners.deadline().into_iter().chain(self.receive_after);
-        retries.chain(self.handshakes.deadline()).min()
+        let polls = self.departures.deadline().into_iter().chain(self.resets.deadline());
+        retries.chain(self.handshakes.deadline()).chain(polls).min()
+    }
+
+    /// Reports the connections that are not being read and whose peers have gone.
+    #[cold]
+    fn report_departures(&mut self) {
+        let mut lost = Vec::new();
+        self.departures.poll(self.now, |conn, waited| {
+            let unread = self.connections.get_mut(conn).filter(|it| !it.channel.is_reading());
+            let Some(connection) = unread else { return false };
+            let has_ended = connection.channel.has_ended();
+            if connection.departure().is_some_and(|how| waited >= how.timeout(has_ended)) {
+                lost.push((conn, connection.channel.pending_error().unwrap_or(Fault::Reset)));
+            }
+            true
+        });
+        for (conn, fault) in lost {
+            self.scheduler.push(Input::Lost { conn, fault });
+            self.remove_connection(conn);
+        }
     }
 
     /// Accepts connections on the listener at `index` until one of them needs no handshake.
@@ -167,12 +197,16 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     fn remove_connection(&mut self, conn: ConnId) {
-        let Some(Connection { channel, .. }) = self.connections.remove(conn) else { return };
+        let Some(connection) = self.connections.remove(conn) else { return };
+        let channel = &connection.channel;
         if let Origin::Accepted(..) = channel.origin() {
             self.freed.push(conn);
         }
         if !channel.is_known() {
             self.end_handshake(conn, channel.origin());
+        }
+        if let Some(stream) = connection.into_unfinished_raw() {
+            self.resets.add(self.now, stream);
         }
         self.listeners.connection_closed(self.connections.len(), &mut self.scheduler);
     }
@@ -249,6 +283,13 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         if host.is_raw(conn) {
             connection.reset_on_exit();
         }
+        if !connection.channel.is_reading() && host.is_forwarded(conn) {
+            self.departures.watch(self.now, conn);
+            // Report an error only after the data that precedes it has been read.
+            if found.is_err() && connection.channel.is_paused() && host.room(conn) == 0 {
+                return Err(Stop::Pending);
+            }
+        }
         if matches!(found, Err(Stop::Pending)) && host.awaits_rest(conn) {
             connection.quick_ack(self.scheduler.turn());
         } else if matches!(found, Err(Stop::Broken(_))) {
@@ -261,9 +302,22 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         if host.is_raw(conn) {
             connection.reset_on_exit();
+            // The FIN of a CONNECT client can arrive before its connection counts as forwarded.
+            if connection.channel.has_ended() {
+                self.departures.watch(self.now, conn);
+            }
         }
         let (turn, begins_request) = (self.scheduler.turn(), || host.begins_request(conn));
-        let count = connection.write(turn, outbox, &mut self.buffer, begins_request)?;
+        let count = match connection.write(turn, outbox, &mut self.buffer, begins_request) {
+            // Reading reports the error, after the data that the peer sent before.
+            Err(Stop::Broken(_))
+                if connection.channel.pending_error().is_some() && host.is_forwarded(conn) =>
+            {
+                self.scheduler.wake(Token::Read(conn));
+                return Err(Stop::Pending);
+            }
+            written => written?,
+        };
         connection.record_write(self.now, count, || host.min_rtt(conn));
         Ok(count)
     }

@@ -64,6 +64,19 @@ pub(crate) fn set(socket: &Socket, bytes: u32) {
     let _ = (socket, bytes);
 }
 
+/// Returns whether the kernel holds data that it has not sent. Always `false` after the socket's
+/// FIN, and on systems other than Linux. This lowers the limit, so call it after the last write.
+pub(crate) fn has_unsent(socket: &Socket) -> bool {
+    #[cfg(target_os = "linux")]
+    if socket.set_tcp_notsent_lowat(1).is_ok() {
+        use rustix::event::{PollFd, PollFlags, Timespec, poll};
+        return poll(&mut [PollFd::new(socket, PollFlags::OUT)], Some(&Timespec::default()))
+            == Ok(0);
+    }
+    let _ = socket;
+    false
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

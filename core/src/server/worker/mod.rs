@@ -588,6 +588,10 @@ impl Host for Worker {
         self.conns.get(conn)?.connection().min_rtt()
     }
 
+    fn is_forwarded(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(|one| matches!(one.kind, Kind::Tcp(_)))
+    }
+
     fn is_raw(&self, conn: ConnId) -> bool {
         self.conns.get(conn).is_some_and(|one| matches!(&one.kind, Kind::Tcp(tcp) if tcp.is_raw()))
     }

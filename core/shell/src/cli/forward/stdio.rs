@@ -39,11 +39,33 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
 
 fn send_stdin(stream: &Stream) {
     match copy(io::stdin().lock(), stream) {
-        Ok(()) => stream.finish(),
+        Ok(()) => {
+            stream.finish();
+            #[cfg(unix)]
+            reset_when_abandoned(stream);
+        }
         Err(Broken::Source) => stream.reset(),
         // The connection has failed, or `fill_stdout` has ended the input.
         Err(Broken::Sink) => {}
     }
+}
+
+/// Resets the connection once standard output has no reader. If the service stays silent, no write
+/// would ever show that the client has gone.
+#[cfg(unix)]
+#[expect(clippy::disallowed_methods, reason = "this thread runs no driver")]
+fn reset_when_abandoned(stream: &Stream) {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    /// Leaves the service time to end the connection cleanly.
+    const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+    let stdout = io::stdout();
+    let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
+    while !polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) {
+        // A blocking `poll` would keep the output open after `close_stdout`.
+        std::thread::sleep(INTERVAL);
+        _ = poll(&mut polled, Some(&Timespec::default()));
+    }
+    stream.reset();
 }
 
 fn fill_stdout(stream: &Stream) -> Result<(), Broken> {

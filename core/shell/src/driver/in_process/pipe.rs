@@ -4,6 +4,7 @@
 //! holds no buffer, and the driver forwards a service's output without another copy.
 
 use super::{block_on, lock};
+use crate::driver::departures::Departure;
 use crate::sys::platform::READ_MAX;
 use bytes::BytesMut;
 use std::collections::VecDeque;
@@ -36,6 +37,8 @@ struct State {
     to_program: Direction,
     to_driver: Direction,
     accepted: bool,
+    /// Whether the program has called [`Stream::reset`].
+    aborted: bool,
     /// Whether the program has neither read nor written since the driver began its latest request.
     request_unseen: bool,
     /// The tasks to wake once the lock is released.
@@ -102,6 +105,7 @@ impl Stream {
     /// Aborts the connection in both directions.
     pub fn reset(&self) {
         self.pipe.with(|state| {
+            state.aborted = true;
             state.woken = [state.to_driver.close(End::Reset), state.to_program.abandon()];
         });
     }
@@ -217,6 +221,17 @@ impl DriverEnd {
         self.0.with(|state| {
             state.request_unseen |= begins_request && state.to_driver.len == 0;
             state.to_program.write(cx, slices, &mut state.woken[0])
+        })
+    }
+
+    /// Returns how the program has given up its end, if it has.
+    pub(crate) fn departure(&self) -> Option<Departure> {
+        self.0.with(|state| {
+            Some(match state.to_driver.end.filter(|_| state.to_program.abandoned)? {
+                End::Reset => Departure::Reset,
+                End::Finish if state.aborted => Departure::Failed,
+                End::Finish => Departure::Closed,
+            })
         })
     }
 

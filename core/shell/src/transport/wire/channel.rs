@@ -479,6 +479,16 @@ impl Channel {
         self.reading == Reading::Ended
     }
 
+    /// Returns the error that reading reports after the data that has already arrived.
+    pub(crate) const fn pending_error(&self) -> Option<Fault> {
+        self.write_error
+    }
+
+    /// Records an error that was taken from the socket, which would now report a clean end instead.
+    pub(crate) const fn set_pending_error(&mut self, fault: Fault) {
+        self.write_error = Some(fault);
+    }
+
     /// Returns whether reading is paused because the state machine has no read capacity.
     pub fn is_paused(&self) -> bool {
         self.reading == Reading::Paused

@@ -1,0 +1,64 @@
+//! Detects that the peer of a forwarded TCP connection has gone while its socket is not being read.
+//!
+//! A socket is not read after the peer's FIN or under backpressure, so no read reports a reset or a
+//! keep-alive timeout. Not every runtime can wait for an error alone, so the driver polls.
+
+use pico_core::Instant;
+use pico_core::id::ConnId;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The connections whose sockets are not being read, each with the time of its last progress.
+#[derive(Default)]
+pub(super) struct Departures {
+    watched: BTreeMap<ConnId, Instant>,
+    due: Option<Instant>,
+}
+
+/// How a peer has gone.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Departure {
+    /// The peer reset the connection without sending a FIN.
+    Reset,
+    /// The connection failed, possibly after the peer's FIN. The unread data may be complete.
+    Failed,
+    /// An in-process peer closed its stream normally.
+    Closed,
+}
+
+impl Departures {
+    /// Records that reading from `conn` has just stopped.
+    pub(super) fn watch(&mut self, now: Instant, conn: ConnId) {
+        self.watched.insert(conn, now);
+        self.due.get_or_insert(now + POLL_INTERVAL);
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// Calls `keep` for each connection, with the time since its last progress, and stops watching
+    /// the connections for which it returns `false`.
+    pub(super) fn poll(&mut self, now: Instant, mut keep: impl FnMut(ConnId, Duration) -> bool) {
+        self.watched.retain(|conn, since| keep(*conn, now - *since));
+        self.due = (!self.watched.is_empty()).then(|| now + POLL_INTERVAL);
+    }
+}
+
+impl Departure {
+    /// Returns how long the connection may make no progress before it is reported as lost.
+    /// `has_ended` is set if all data up to the FIN has been read.
+    pub(super) const fn timeout(self, has_ended: bool) -> Duration {
+        match (self, has_ended) {
+            (Self::Reset | Self::Failed, true) => Duration::ZERO,
+            // TCP keep-alive takes this long to notice that a socket was closed.
+            (Self::Closed, true) => Duration::from_mins(1),
+            // The defaults of `linger_timeout` and `write_timeout`, as on the other hops.
+            (Self::Reset, false) => Duration::from_secs(2),
+            (Self::Failed | Self::Closed, false) => Duration::from_mins(5),
+        }
+    }
+}
+
+/// The interval between polls, each of which costs one system call per connection.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
