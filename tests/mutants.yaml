@@ -1108,6 +1108,11 @@
   find: "waited >= how.timeout(has_ended)"
   replace: "waited < how.timeout(has_ended)"
   killed-by: { tests: [e2e::forward] }
+- name: reload-keeps-a-denied-tcp-client
+  file: core/src/agent/calls/mod.rs
+  find: "!rule.allows_client(call.tcp_client)"
+  replace: "false && rule.allows_client(call.tcp_client)"
+  killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)

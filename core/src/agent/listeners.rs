@@ -7,7 +7,7 @@ use super::names::NameId;
 use super::options::{ForwardedHost, ListenerOptions, TcpOptions};
 use super::settings::{self, HostHeader, Protocol};
 use super::status::Status;
-use crate::endpoints::{Access, EndpointRule, Users};
+use crate::endpoints::{Access, EndpointRule, PathPattern, Users};
 use crate::head::Fields;
 use crate::host::{Fault, Wire};
 use crate::http1::{Defect, rules};
@@ -20,6 +20,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
+use http::Method;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -122,40 +123,28 @@ impl Listeners {
         if self.ids.contains_key(&id) {
             return None;
         }
-        let name = options.service_name();
-        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp, .. } =
-            options;
-        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
-        let authority = settings::authority(&service.host, service.port, wire);
-        let host = match host_header {
-            HostHeader::Keep if options.forwarded_host == ForwardedHost::Public => None,
-            HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
-            HostHeader::Value(value) => Some(value),
+        let service = match &options.in_process {
+            // The entry only identifies the service's pool. An IP address causes no lookups.
+            Some(service) => io.names.add("0.0.0.0", service.index),
+            None => io.names.add(&options.service.host, options.service.port),
         };
-        let listener = Listener {
-            endpoint,
-            service: match &options.in_process {
-                // The entry only identifies the service's pool. An IP address causes no lookups.
-                Some(service) => io.names.add("0.0.0.0", service.index),
-                None => io.names.add(&service.host, service.port),
-            },
-            wire,
-            in_process: options.in_process.as_ref().map(InProcess::wire),
-            protocol: protocol.unwrap_or(usual),
-            host,
-            authority,
-            name,
-            tcp,
-            withdrawn: false,
-            rule: rule.map(Box::new),
-            forwarded_host: options.forwarded_host,
-            retry_for: options.retry_for,
-            unreachable: false,
-        };
+        let listener = Listener::new(service, options);
         let key = ListenerKey(self.keys.issue());
         self.all.insert(key, listener);
         self.ids.insert(id, key);
         Some(key)
+    }
+
+    /// Applies new options to a listener. Returns `false`, and changes nothing, if they need a new
+    /// listener.
+    pub(super) fn update(&mut self, key: ListenerKey, options: &ListenerOptions) -> bool {
+        let old = self.all.at_mut(key);
+        let new = Listener::new(old.service, options.clone());
+        let is_compatible = old.can_become(&new);
+        if is_compatible {
+            *old = Listener { unreachable: old.unreachable, ..new };
+        }
+        is_compatible
     }
 
     /// Makes `id` available again, and returns the key of the listener that had it.
@@ -231,6 +220,63 @@ impl Listeners {
 }
 
 impl Listener {
+    fn new(entry: NameId, options: ListenerOptions) -> Self {
+        let name = options.service_name();
+        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp, .. } =
+            options;
+        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
+        let authority = settings::authority(&service.host, service.port, wire);
+        let host = match host_header {
+            HostHeader::Keep if options.forwarded_host == ForwardedHost::Public => None,
+            HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
+            HostHeader::Value(value) => Some(value),
+        };
+        Self {
+            endpoint,
+            service: entry,
+            wire,
+            in_process: options.in_process.as_ref().map(InProcess::wire),
+            protocol: protocol.unwrap_or(usual),
+            host,
+            authority,
+            name,
+            tcp,
+            withdrawn: false,
+            rule: rule.map(Box::new),
+            forwarded_host: options.forwarded_host,
+            retry_for: options.retry_for,
+            unreachable: false,
+        }
+    }
+
+    /// Returns whether this listener's tunnels, calls and pooled connections are valid for `new`.
+    fn can_become(&self, new: &Self) -> bool {
+        // A tunnel is registered as either public or private.
+        let transport =
+            |it: &Self| (it.wire, it.in_process, it.protocol, it.tcp.map(|tcp| tcp.private));
+        (&self.endpoint, &self.name) == (&new.endpoint, &new.name)
+            && transport(self) == transport(new)
+            && self.restrictions() == new.restrictions()
+            // Only TCP calls record their client, to be checked against the new networks.
+            && (self.tcp.is_some() || new.allows_clients_of(self))
+    }
+
+    fn allows_clients_of(&self, other: &Self) -> bool {
+        let [own, others] =
+            [self, other].map(|it| it.rule.as_ref().map_or(&[][..], |rule| &rule.networks));
+        own.is_empty()
+            || !others.is_empty()
+                && others.iter().all(|part| own.iter().any(|it| it.contains(part)))
+    }
+
+    /// Returns the parts of the access rule that cannot be checked again for a call in flight.
+    fn restrictions(&self) -> (&Access, &[Method], &[PathPattern]) {
+        match &self.rule {
+            Some(rule) => (&rule.access, &rule.methods, &rule.paths),
+            None => (&Access::Public, &[], &[]),
+        }
+    }
+
     /// Returns the transport to use if a request with these headers goes to the service over
     /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
     /// because they need a dedicated connection.

@@ -203,6 +203,19 @@ impl Agent {
     }
 
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
+        // An offline listener starts over, because the server may have rejected it for good.
+        if let Some(key) = self.listeners.key_of(id)
+            && (self.tunnels.is_online(key) || self.calls.any_of(key))
+            && self.listeners.update(key, &options)
+        {
+            self.tunnels.update(&mut self.io, key, self.listeners.get(key));
+            let check = options.health_check.filter(|_| options.in_process.is_none());
+            self.check(|health, cx| health.update(cx, key, check));
+            for call in self.calls.denied_by(key, self.listeners.get(key)) {
+                self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
+            }
+            return;
+        }
         if let Some(old) = self.listeners.release_id(id) {
             self.listeners.adopt_rule(old, &options);
             self.tunnels.supersede(old);

@@ -33,9 +33,9 @@ pub enum Message {
     /// graceful shutdown, or if the ID is in use. Create it with [`Message::add_listener`].
     #[non_exhaustive]
     AddListener(ListenerId, Box<ListenerOptions>),
-    /// Replace the listener with this ID, or add it if there is none. The old listener keeps serving
-    /// until the new one is online, and is then removed gracefully. Create the message with
-    /// [`Message::replace_listener`].
+    /// Replace the listener with this ID, or add it if there is none. If possible, the listener is
+    /// updated in place. Otherwise the old listener keeps serving until the new one is online, and
+    /// is then removed gracefully. Create the message with [`Message::replace_listener`].
     #[non_exhaustive]
     ReplaceListener(ListenerId, Box<ListenerOptions>),
     /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID

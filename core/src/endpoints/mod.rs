@@ -91,8 +91,7 @@ impl EndpointRule {
     /// Checks the client address, path and method of a request, but not its credentials. `client`
     /// is `None` if the address is unknown.
     pub(crate) fn check(&self, head: &RequestHead, client: Option<IpAddr>) -> Result<(), Refused> {
-        let is_near = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
-        if !self.networks.is_empty() && !self.networks.iter().any(is_near) {
+        if !self.allows_client(client) {
             return Err((Reason::Forbidden, None));
         }
         if !self.paths.is_empty() {
@@ -123,6 +122,12 @@ impl EndpointRule {
             (Restriction::Requests, self.needs_http()),
         ];
         all.into_iter().filter_map(|(restriction, applies)| applies.then_some(restriction))
+    }
+
+    /// Returns `true` if the rule's networks include the client.
+    pub(crate) fn allows_client(&self, client: Option<IpAddr>) -> bool {
+        let is_near = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
+        self.networks.is_empty() || self.networks.iter().any(is_near)
     }
 
     /// Strips headers that override the method or path, which would let a client bypass the rule.

@@ -286,3 +286,31 @@ fn complete_data_waits_for_a_slow_service_after_its_client_has_gone() {
         assert_eq!(rig.closed.contains(&local), !end);
     }
 }
+
+#[test]
+fn reload_keeps_a_connection_unless_its_service_changes_or_its_client_is_denied() {
+    for (port, network, is_kept) in [
+        (SERVICE, "192.0.2.0/24", true),
+        (SERVICE, "10.0.0.0/8", false),
+        (1, "192.0.2.0/24", false),
+    ] {
+        let (mut rig, mut node) = online(options(None));
+        let (call, local) = connect(&mut rig, &mut node);
+        let mut new = options(Some(ProxyProtocol::V1)).listeners.remove(0);
+        new.service.port = port;
+        new.rule = Some(EndpointRule {
+            endpoint: EndpointPattern::from(&new.endpoint),
+            access: Access::Public,
+            methods: Vec::new(),
+            paths: Vec::new(),
+            networks: vec![network.parse().unwrap()],
+        });
+        rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
+        rig.pass([&mut node], 120);
+        assert_eq!((!rig.closed.contains(&local), node.heard(call).is_empty()), (is_kept, is_kept));
+        if is_kept {
+            let (_, next) = connect(&mut rig, &mut node);
+            assert!(rig.text(next).starts_with("PROXY "));
+        }
+    }
+}

@@ -74,8 +74,9 @@ impl<'a> Callers<'a> {
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
         let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
-        let address =
-            is_captured.then(|| client_address(&head).ip()).filter(|ip| !ip.is_unspecified());
+        let address = (is_captured || is_tcp)
+            .then(|| client_address(&head).ip())
+            .filter(|ip| !ip.is_unspecified());
         let rewrite =
             if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), listener) };
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
@@ -87,6 +88,7 @@ impl<'a> Callers<'a> {
             request: Request::new(head, end, upgrade, client, peer),
             tunnel: Some(tunnel),
             stream,
+            tcp_client: address.filter(|_| is_tcp),
             retry_until: self.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,
@@ -466,7 +468,7 @@ impl<'a> Callers<'a> {
     }
 
     /// Sends a stream event for a call to the server.
-    fn send(&mut self, id: CallId, word: Word) {
+    pub(crate) fn send(&mut self, id: CallId, word: Word) {
         if let Some(&mut Call { tunnel: Some(conn), stream, .. }) = self.calls.get_mut(id) {
             self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
         }

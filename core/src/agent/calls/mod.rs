@@ -78,6 +78,8 @@ pub(super) struct Call {
     tunnel: Option<ConnId>,
     /// The call's stream on that tunnel.
     stream: StreamId,
+    /// The client of a TCP call, if it is known.
+    tcp_client: Option<IpAddr>,
     /// The time after which a failure to connect to the service is final.
     retry_until: Instant,
     /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
@@ -131,6 +133,15 @@ impl Calls {
     /// Returns `true` if a listener has calls in flight.
     pub(super) fn any_of(&self, listener: ListenerKey) -> bool {
         self.all.iter().any(|(_, call)| call.route.listener == listener)
+    }
+
+    /// Returns the calls of a TCP listener whose clients its access rule does not allow.
+    pub(super) fn denied_by(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
+        let (Some(rule), Some(_)) = (&listener.rule, listener.tcp) else { return Vec::new() };
+        let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
+        own.filter(|(_, call)| !rule.allows_client(call.tcp_client))
+            .map(|(id, _)| CallId(id))
+            .collect()
     }
 
     /// Returns the call, if it is still in flight.

@@ -36,6 +36,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             request: Request::new(head, end, None, None, peer),
             tunnel: None,
             stream: StreamId(0),
+            tcp_client: None,
             retry_until: cx.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,

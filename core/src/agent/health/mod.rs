@@ -106,6 +106,24 @@ impl Health {
         schedule(cx.io, key, Duration::ZERO);
     }
 
+    /// Changes a listener's check. A service that stays checked keeps its state.
+    pub(super) fn update(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: ListenerKey,
+        options: Option<HealthCheck>,
+    ) {
+        match options {
+            Some(options) if self.checks.contains_key(&key) => {
+                self.stop(cx, key);
+                self.check(key).options = options;
+                schedule(cx.io, key, Duration::ZERO);
+            }
+            Some(options) => self.add(cx, key, options),
+            None => self.remove(cx, key),
+        }
+    }
+
     /// Stops checking a listener's service, if it has a check.
     pub(super) fn remove(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
         if self.checks.contains_key(&key) {

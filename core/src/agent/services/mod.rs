@@ -229,6 +229,13 @@ impl Services {
         }
     }
 
+    /// Resets a call at both the server and the service.
+    pub(super) fn abort(&mut self, cx: &mut Callers<'_>, id: CallId, reason: Reason) {
+        let reset = Reset { reason, started: true };
+        cx.send(id, Word::Reset(reset));
+        self.forward(cx, id, Word::Reset(reset));
+    }
+
     /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
     fn receive(
         &mut self,

@@ -34,6 +34,11 @@ impl AccessView {
         Self { own: own.collect(), ..Self::default() }
     }
 
+    /// Adopts the restrictions of a listener that has been updated in place.
+    pub(super) fn update(&mut self, listener: &Listener) {
+        self.own = Self::new(listener).own;
+    }
+
     pub(super) fn open(&mut self, conn: ConnId, node: Option<Boot>, is_supported: bool) {
         self.tunnels.reserve_exact(1);
         self.tunnels.push(Tunnel { conn, node, is_supported, report: None });

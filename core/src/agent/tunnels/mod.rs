@@ -175,6 +175,14 @@ impl Tunnels {
         self.active += 1;
     }
 
+    /// Reports the access of a listener that has been updated in place.
+    pub(super) fn update(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
+        self.groups.at_mut(key).access.update(listener);
+        if self.report_access {
+            self.update_access(io, Slot { nth: 0, listener: key });
+        }
+    }
+
     /// Stops reporting the access of a listener that has a successor.
     pub(super) fn supersede(&mut self, listener: ListenerKey) {
         self.groups.at_mut(listener).access.superseded = true;
