@@ -30,6 +30,7 @@ pico_sim::once!(
     stdio_reports_failures_only_on_standard_error,
     ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
     stdio_writes_the_data_that_precedes_a_reset,
+    local_port_listens_on_both_loopback_addresses,
     invalid_arguments_are_usage_errors,
 );
 
@@ -238,6 +239,31 @@ fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'sta
     transfer(&ends[0], finish, &ends[1]);
     forward.kill();
     assert!(is_reset(&ends[0]));
+}
+
+fn local_port_listens_on_both_loopback_addresses(on: &'static Runtime) {
+    let Ok(taken) = TcpListener::bind("[::1]:0") else {
+        return eprintln!("skipped: this machine has no IPv6");
+    };
+    let url = format!("http://{}", dead_address());
+    let start = |addr: &str| on.run(&["forward", "db", addr, "--url", &url]);
+    for addr in ["0", "localhost:0", "[localhost]:0"] {
+        let mut forward = start(addr);
+        let port = port(&mut forward, "db").port();
+        for host in ["127.0.0.1", "::1"] {
+            let _client = TcpStream::connect((host, port));
+            let is_logged = |line: &str| {
+                let line: Value = serde_json::from_str(line).ok()?;
+                line["peer"].as_str()?.contains(host).then_some(())
+            };
+            forward.wait_for("the connection", is_logged);
+        }
+    }
+    let mut forward = start(&taken.local_addr().unwrap().port().to_string());
+    forward.wait_for("the warning", |line| line.contains("already in use").then_some(()));
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let ended = start(&taken.local_addr().unwrap().port().to_string()).wait();
+    assert_eq!(ended.status.code(), Some(1));
 }
 
 fn invalid_arguments_are_usage_errors(on: &'static Runtime) {

@@ -5,7 +5,7 @@ use super::key::{Key, Keys};
 use super::layers::Sources;
 use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, file};
-use super::value::{address, duration, positive};
+use super::value::{duration, positive};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
 use crate::log::{Format, Levels, Logs, Part};
 use crate::parse::address::{format_host_port, split_tls};
@@ -21,7 +21,8 @@ use pico_core::host::Wire;
 use pico_core::internal::agent::Token;
 use pico_core::internal::forward::Options;
 use pico_core::routing::EndpointId;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ pub(crate) struct Forward {
     pub(crate) server: Server,
     pub(crate) token: Option<String>,
     pub(crate) token_file: Option<PathBuf>,
-    /// Each endpoint with the local address to listen on.
-    pub(crate) listeners: Vec<(EndpointId, SocketAddr)>,
+    /// Each endpoint with the local addresses to listen on.
+    pub(crate) listeners: Vec<(EndpointId, Vec<SocketAddr>)>,
     /// The transport to the server, unless it is plain TCP.
     pub(crate) profile: Option<DialProfile>,
     pub(crate) proxy: ProxyChoice,
@@ -54,14 +55,21 @@ impl Forward {
         let (mut forward, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut forward, sources, &mut errors);
         for item in &layers.listeners {
-            let Some((endpoint, addr)) = item_listener(item, &mut errors) else { continue };
-            if addr.port() != 0 && forward.listeners.iter().any(|(_, other)| *other == addr) {
+            let Some((endpoint, all)) = item_listener(item, &mut errors) else { continue };
+            let addr = all[0];
+            if addr.port() != 0 && forward.listeners.iter().any(|(_, other)| other[0] == addr) {
                 errors.add(format!(
                     "{}: another listener has the addr {addr}",
                     item.location(item.at)
                 ));
             }
-            forward.listeners.push((endpoint, addr));
+            forward.listeners.push((endpoint, all));
+        }
+        // A listener on `[::1]:PORT` takes that address from a listener on `PORT`.
+        let named: BTreeSet<_> = forward.listeners.iter().map(|(_, all)| all[0]).collect();
+        for (_, all) in &mut forward.listeners {
+            let first = all[0];
+            all.retain(|addr| *addr == first || addr.port() == 0 || !named.contains(addr));
         }
         errors.take(forward.read_token());
         errors.take_all("tls.", forward.select_transport());
@@ -172,20 +180,38 @@ impl Default for Forward {
     }
 }
 
-/// Parses the address to listen on. A port alone means the loopback interface.
-pub(crate) fn local_address(text: &str) -> Result<SocketAddr, String> {
-    if text.contains(':') {
-        return address(text);
+/// Parses `[HOST:]PORT` like `ssh -L`. Returns at least one address, with IPv4 addresses first.
+pub(crate) fn local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
+    if let Ok(address) = text.parse() {
+        return Ok(vec![address]);
     }
-    let wrong = |_| format!("expected a port or an address like 127.0.0.1:15432, not {text:?}");
-    Ok((Ipv4Addr::LOCALHOST, text.parse().map_err(wrong)?).into())
+    let wrong = || format!("expected a port or an address like 127.0.0.1:15432, not {text:?}");
+    let (host, port) = text.rsplit_once(':').unwrap_or(("localhost", text));
+    let port: u16 = port.parse().map_err(|_| wrong())?;
+    let bracketed = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    match bracketed.unwrap_or(host) {
+        "" | "*" => Ok(vec![(Ipv6Addr::UNSPECIFIED, port).into()]),
+        host if host.eq_ignore_ascii_case("localhost") => {
+            Ok(vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()])
+        }
+        host if host.contains(':') && bracketed.is_none() => Err(wrong()),
+        host => {
+            let found: BTreeSet<_> = (host, port).to_socket_addrs().into_iter().flatten().collect();
+            if found.is_empty() {
+                return Err(format!(
+                    "cannot resolve {host}; check the host name, or use an IP address"
+                ));
+            }
+            Ok(found.into_iter().collect())
+        }
+    }
 }
 
 /// Parses one item of the `listeners` list.
 fn item_listener(
     item: &ListenerItem,
     errors: &mut ConfigErrors,
-) -> Option<(EndpointId, SocketAddr)> {
+) -> Option<(EndpointId, Vec<SocketAddr>)> {
     for entry in &item.entries {
         if !KEYS.is_listener_key(&entry.name) {
             errors.add(item.unknown_key(entry, KEYS.listener));
@@ -197,7 +223,7 @@ fn item_listener(
     let [endpoint, addr] = ["endpoint", "addr"].map(|name| item.require(name, errors));
     let (endpoint, addr) = (endpoint?, addr?);
     let id = item.parse(endpoint, errors, tcp_endpoint);
-    id.zip(item.parse(addr, errors, local_address))
+    id.zip(item.parse(addr, errors, local_addresses))
 }
 
 /// The transport that refers to [`Forward::profile`].

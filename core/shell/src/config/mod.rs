@@ -45,7 +45,7 @@ pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
 pub(crate) use {
     agent::tcp_endpoint,
-    forward::{Forward, KEYS as FORWARD_KEYS, local_address},
+    forward::{Forward, KEYS as FORWARD_KEYS, local_addresses},
 };
 
 pub(crate) use agent::KEYS as AGENT_KEYS;

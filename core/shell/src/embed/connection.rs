@@ -49,12 +49,12 @@ pub(crate) fn forwarder<P: Platform>(
     config: &Forward,
     endpoint: &EndpointId,
     (post, me): (&Post<Message>, u16),
-    listener: Option<std::net::TcpListener>,
+    listeners: Vec<std::net::TcpListener>,
 ) -> io::Result<Driver<P, Forwarder>> {
     let limits = Arc::new(config.limits.clone());
     let machine = Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits);
     let wires = Wires::plain().dialling(config.profile.iter().cloned().collect());
-    let ports = listener.map(|listener| (Port::Proxy, listener)).into_iter().collect();
+    let ports = listeners.into_iter().map(|listener| (Port::Proxy, listener)).collect();
     let me = Address::Worker(WorkerId(me));
     Driver::new(machine, Wiring { ports, wires, ..Wiring::plain(Clock::start(), post, me) })
 }

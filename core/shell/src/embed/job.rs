@@ -125,7 +125,8 @@ impl Job {
                 let mut config = lazy.load()?;
                 config.token = token;
                 let (post, (end, stream)) = (Post::new(1), in_process::pair(NO_ADDRESS));
-                let driver = connection::forwarder::<P>(&config, &endpoint, (&post, 0), None)?;
+                let driver =
+                    connection::forwarder::<P>(&config, &endpoint, (&post, 0), Vec::new())?;
                 let (server, name) = (config.server_name(), self.endpoint.clone());
                 self.running = Some(Running::Connection(post, Some(stream)));
                 self.work = Some(Work::Connection(lazy, endpoint));

@@ -17,13 +17,22 @@ struct ErrorBody {
 }
 
 /// Logs that a local port is ready for connections to `endpoint`.
-pub(crate) fn listening(endpoint: &EndpointId, address: SocketAddr) {
-    info!(target: PROCESS, %endpoint, %address, "forwarding");
-    if !address.ip().is_loopback() {
+pub(crate) fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
+    let [address, others @ ..] = addresses else { return };
+    let also = others.iter().map(SocketAddr::to_string).reduce(|all, next| all + ", " + &next);
+    info!(target: PROCESS, %endpoint, %address, also, "forwarding");
+    for address in addresses.iter().filter(|address| !address.ip().is_loopback()) {
         let hint = "anyone who can connect to it reaches the endpoint with this process's token; \
             listen on a loopback address unless that is intended";
         warn!(target: PROCESS, %address, hint, "the port is open to other machines");
     }
+}
+
+/// Logs that a listener continues without one of its addresses.
+pub(crate) fn address_in_use(address: SocketAddr) {
+    let hint = "clients that connect by name, such as localhost, may reach another program; \
+        choose another port";
+    warn!(target: PROCESS, %address, hint, "address already in use");
 }
 
 /// Logs an event of the forwarder for `endpoint`, which connects to `server`.

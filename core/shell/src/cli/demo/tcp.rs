@@ -25,7 +25,7 @@ impl Forwarder {
         let mut config = Forward::default();
         (config.server.host, config.server.port) = (proxy.ip().to_string(), proxy.port());
         let endpoint = tcp_endpoint(ENDPOINT).map_err(io::Error::other)?;
-        config.listeners.push((endpoint, (Ipv4Addr::LOCALHOST, 0).into()));
+        config.listeners.push((endpoint, vec![(Ipv4Addr::LOCALHOST, 0).into()]));
         let ports = Ports::bind(config)?;
         let (address, drain) = (ports.addresses()?[0], Box::new(ports.drain()));
         let thread = spawn("demo-forward", || ports.run::<P>(false))?;

@@ -7,7 +7,7 @@ pub(super) use ports::Ports;
 
 use super::flag;
 use crate::config::{FORWARD_KEYS, Forward, Refusal, Warning};
-use crate::config::{local_address, tcp_endpoint};
+use crate::config::{local_addresses, tcp_endpoint};
 use crate::driver::process;
 use crate::log;
 use crate::run::Failure;
@@ -17,7 +17,7 @@ use clap::{Arg, ArgMatches, Command};
 /// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
 pub(super) fn command() -> Command {
     let keys = FORWARD_KEYS.arguments().into_iter().map(super::tls::with_agent_alias);
-    let addr = "Local port on the loopback interface, or HOST:PORT to listen on";
+    let addr = "Local port on 127.0.0.1 and ::1, or HOST:PORT to listen on";
     let stdio = "Forward one connection over standard input and output";
     Command::new("forward")
         .about("Connect a local port to a TCP endpoint")
@@ -42,7 +42,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             return stdio::run::<P>(&config, &endpoint);
         }
         let addr = word(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
-        let addr = local_address(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
+        let addr = local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
         config.listeners = vec![(endpoint, addr)];
     }
     if config.listeners.is_empty() {

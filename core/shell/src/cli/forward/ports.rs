@@ -21,26 +21,23 @@ use std::time::Duration;
 /// The bound ports of `pico forward`. Each has its own state machine, and all share one thread.
 pub(in crate::cli) struct Ports {
     config: Forward,
-    sockets: Vec<(EndpointId, TcpListener)>,
+    sockets: Vec<(EndpointId, Vec<TcpListener>)>,
     post: Post<Message>,
 }
 
 impl Ports {
-    /// Binds the address of every listener.
+    /// Binds the addresses of every listener.
     pub(in crate::cli) fn bind(config: Forward) -> io::Result<Self> {
         let count = u16::try_from(config.listeners.len())
             .map_err(|_| io::Error::other("cannot listen on more than 65535 ports"))?;
-        let bind = |(endpoint, addr): &(EndpointId, SocketAddr)| match listen::bind(*addr) {
-            Ok(socket) => Ok((endpoint.clone(), socket)),
-            Err(why) => Err(io::Error::other(format!("cannot listen on {addr}: {why}"))),
-        };
+        let bind = |(endpoint, all): &(EndpointId, Vec<_>)| Ok((endpoint.clone(), bind_all(all)?));
         let sockets = config.listeners.iter().map(bind).collect::<io::Result<_>>()?;
         Ok(Self { config, sockets, post: Post::new(count) })
     }
 
-    /// Returns the bound addresses, in the order of the listeners.
+    /// Returns the first bound address of each listener.
     pub(in crate::cli) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        self.sockets.iter().map(|(_, socket)| socket.local_addr()).collect()
+        self.sockets.iter().map(|(_, sockets)| sockets[0].local_addr()).collect()
     }
 
     /// Returns a function that starts a graceful shutdown.
@@ -58,10 +55,11 @@ impl Ports {
         P::block_on(async {
             let signals = signals.then(P::signals).transpose()?;
             let mut tasks: Vec<Task<'_>> = Vec::new();
-            for ((endpoint, socket), me) in sockets.into_iter().zip(0..=u16::MAX) {
-                let address = socket.local_addr()?;
-                let mut driver = forwarder::<P>(&config, &endpoint, (&post, me), Some(socket))?;
-                log::forward::listening(&endpoint, address);
+            for ((endpoint, bound), me) in sockets.into_iter().zip(0..=u16::MAX) {
+                let addresses: Vec<_> =
+                    bound.iter().map(TcpListener::local_addr).collect::<io::Result<_>>()?;
+                let mut driver = forwarder::<P>(&config, &endpoint, (&post, me), bound)?;
+                log::forward::listening(&endpoint, &addresses);
                 tasks.push(Box::pin(poll_fn(move |cx| {
                     let result = Pin::new(&mut driver).poll(cx);
                     while let Some(report) = driver.host_mut().poll_report() {
@@ -91,6 +89,29 @@ impl Ports {
         };
         Watcher::spawn(POLL_INTERVAL, poll).map(Some)
     }
+}
+
+/// Binds the addresses of one listener to the same port, and returns at least one socket.
+///
+/// Addresses that this machine lacks are skipped. The first of the others must be free, because
+/// most clients would otherwise reach another program.
+fn bind_all(addresses: &[SocketAddr]) -> io::Result<Vec<TcpListener>> {
+    let (mut sockets, mut error) = (Vec::<TcpListener>::new(), None);
+    for mut address in addresses.iter().copied() {
+        if let Some(first) = sockets.first() {
+            address.set_port(first.local_addr()?.port());
+        }
+        let describe = |why| io::Error::other(format!("cannot listen on {address}: {why}"));
+        match listen::bind(address) {
+            Ok(socket) => sockets.push(socket),
+            Err(why) if why.kind() != io::ErrorKind::AddrInUse => {
+                _ = error.get_or_insert(describe(why));
+            }
+            Err(why) if sockets.is_empty() => return Err(describe(why)),
+            Err(_) => log::forward::address_in_use(address),
+        }
+    }
+    error.filter(|_| sockets.is_empty()).map_or(Ok(sockets), Err)
 }
 
 /// The polling interval of the token file.

@@ -24,7 +24,7 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     spawn("pico-stdin", move || send_stdin(&input))?;
     let writer = spawn("pico-stdout", move || fill_stdout(&output))?;
     let result = P::block_on(async {
-        let driver = connection::forwarder::<P>(config, endpoint, (&Post::new(1), 0), None)?;
+        let driver = connection::forwarder::<P>(config, endpoint, (&Post::new(1), 0), Vec::new())?;
         io::Result::Ok(connection::run(driver, end, || ()).await)
     })??;
     // The data that precedes a reset often explains it, so wait for the output in any case.
