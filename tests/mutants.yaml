@@ -1155,6 +1155,31 @@
   find: open.take(), replaces.take()
   replace: open.take().filter(|_| false), replaces.take()
   killed-by: { tests: [simulator::acme] }
+- name: own-names-wait-behind-custom-domains
+  file: core/src/acme/schedule.rs
+  find: "!wanted.is_own"
+  replace: "false"
+  killed-by: { tests: [simulator::acme_recovery] }
+- name: a-node-orders-what-it-cannot-store
+  file: core/src/acme/task.rs
+  find: "success || is_last_resort"
+  replace: "success || is_last_resort || id > 0"
+  killed-by: { tests: [simulator::acme_recovery] }
+- name: a-suspended-order-withdraws-its-challenge
+  file: core/src/acme/peers.rs
+  find: "chain(unclaimed)"
+  replace: "chain(unclaimed.take(0))"
+  killed-by: { tests: [simulator::acme_recovery] }
+- name: a-failed-challenge-type-is-repeated
+  file: core/src/acme/attempt.rs
+  find: "!attempts.fallback"
+  replace: "false"
+  killed-by: { tests: [simulator::acme_recovery] }
+- name: accounts-are-created-without-limit
+  file: core/src/acme/account.rs
+  find: ">= ACCOUNTS_MAX"
+  replace: ">= ACCOUNTS_MAX * 100"
+  killed-by: { tests: [simulator::acme_recovery] }
 - name: a-challenge-is-validated-before-all-nodes-answer-it
   file: core/src/acme/peers.rs
   find: self.others.iter().all(|node| self.store.has_acknowledged(node, claim))

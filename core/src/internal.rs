@@ -6,7 +6,8 @@ pub use crate::backoff::Backoff;
 pub mod acme {
     pub use crate::acme::{
         Action, Certificate, Challenge, Counters, Crypto, Event, ExternalAccount, Input, Leaf,
-        Manager, Method, Options, Request, Response, Status, Wanted, certificate_name, is_private,
+        Manager, Method, Options, RenewalState, Request, Response, Status, Wanted,
+        certificate_name, is_private,
     };
 }
 
@@ -39,7 +40,7 @@ pub mod api {
 /// A node's certificates, and its ACME client.
 pub mod certificates {
     pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
-    pub use crate::server::certificates::{AcmeReport, Entry, Page, Row, STATES};
+    pub use crate::server::certificates::{AcmeReport, Entry, Page, RenewalReceipt, Row, STATES};
 }
 
 /// The responses to ACME challenges.

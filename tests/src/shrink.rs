@@ -135,6 +135,8 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         self.try_candidate(self.with(|case| case.shape.operator = false));
         self.try_candidate(self.with(|case| case.shape.clock_skew = Span::default()));
         self.try_candidate(self.with(|case| case.shape.acme = false));
+        self.try_candidate(self.with(|case| case.shape.ca_quirks.clear()));
+        self.try_candidate(self.with(|case| case.shape.acme_renewal = false));
         self.try_candidate(self.with(|case| case.shape.health_checks = false));
         self.try_candidate(self.with(|case| case.shape.proxy_protocol = false));
         self.try_candidate(self.with(|case| case.shape.rules_every = Span::default()));

@@ -24,8 +24,15 @@ pub(super) enum Cause {
     Overloaded,
     /// The CA asks for this name to wait. The order can be resumed afterwards.
     Deferred,
-    /// The CA refused the request or could not validate the name. The order is abandoned.
+    /// The CA refused the request. The order is abandoned.
     Rejected,
+    /// The CA could not validate the name. The order is abandoned, and another challenge type may
+    /// work.
+    Validation,
+    /// The DNS command failed. Another node or another challenge type may work.
+    Command,
+    /// The CA has deactivated the account.
+    Deactivated,
 }
 
 impl Failure {
@@ -43,6 +50,11 @@ impl Failure {
         Self::new(Cause::Rejected, text)
     }
 
+    pub(super) fn validation(problem: Option<Problem>) -> Self {
+        let problem = problem.unwrap_or_default();
+        Self::new(Cause::Validation, format!("the CA could not validate the name: {problem}"))
+    }
+
     /// Classifies an error response. `is_for_name` is whether the request concerned one name.
     pub(super) fn of(response: &Response, is_for_name: bool, now: u64) -> Self {
         let problem = Problem::of(response);
@@ -51,6 +63,8 @@ impl Failure {
         let cause = match response.status {
             _ if is_limited && is_for_name => Cause::Deferred,
             _ if is_limited => Cause::Overloaded,
+            // Boulder adds `Retry-After` to every internal error, even if one name causes it.
+            500 if is_for_name => Cause::Temporary,
             500.. if retry_after.is_some() => Cause::Overloaded,
             // Without a problem document, the response is probably from a proxy. A new account
             // may not have reached all servers of the CA.
@@ -63,9 +77,9 @@ impl Failure {
         Self { retry_after, ..Self::new(cause, text) }
     }
 
-    /// Returns whether the node backs off for all names, instead of all nodes for one name.
+    /// Returns whether only this node backs off, so that another node can take over.
     pub(super) const fn is_local(&self) -> bool {
-        matches!(self.cause, Cause::Temporary | Cause::Overloaded)
+        matches!(self.cause, Cause::Temporary | Cause::Overloaded | Cause::Command)
     }
 }
 

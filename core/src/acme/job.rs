@@ -24,9 +24,10 @@ pub(super) enum Job {
     /// Fetching the directory before an order.
     Prepare {
         wanted: Wanted,
-        account: Account,
+        account: Box<Account>,
         open: Option<OpenOrder>,
         replaces: Option<String>,
+        suspensions: u32,
     },
     Order(Box<Order>),
     /// Fetching the directory before a check of the certificate with this ARI identifier.
@@ -38,6 +39,11 @@ pub(super) enum Job {
 pub(super) enum Next {
     /// Send the request, then call [`Job::receive`].
     Send(Request),
+    /// Like `Send`, for a request that counts against the CA's limits. The records must be on disk
+    /// first, or every restart would repeat the request.
+    Spend(Request),
+    /// Resume the order after at least `retry_after` seconds, and report any `failure` until then.
+    Suspend { retry_after: u64, failure: Option<Failure> },
     /// Wait, then call [`Job::proceed`].
     Sleep(Duration),
     /// Make the challenge available to the CA, then call [`Job::proceed`].
@@ -57,15 +63,21 @@ impl Job {
         Ok(Next::Send(Request::get(&cx.options.directory)))
     }
 
+    /// Handles a request that got no response.
+    pub(super) fn retry(&mut self, failure: Failure) -> Result<Next, Failure> {
+        if let Self::Order(order) = self { order.retry(failure) } else { Err(failure) }
+    }
+
     pub(super) fn receive(
         &mut self,
         cx: &mut Context<'_>,
         response: &Response,
     ) -> Result<Next, Failure> {
         match self {
-            Self::Prepare { wanted, account, open, replaces } => {
-                let session = Session::new(read_directory(cx, response)?, account.clone());
-                let order = Order::new(wanted.clone(), session, open.take(), replaces.take());
+            Self::Prepare { wanted, account, open, replaces, suspensions } => {
+                let session = Session::new(read_directory(cx, response)?, (**account).clone());
+                let order =
+                    Order::new(wanted.clone(), session, open.take(), replaces.take(), *suspensions);
                 *self = Self::Order(Box::new(order));
                 self.proceed(cx)
             }

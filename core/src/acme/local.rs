@@ -97,7 +97,7 @@ impl Local {
         self.actions.push_back(Action::Event(event));
     }
 
-    /// Returns an ID for a request or a command.
+    /// Returns an ID for a request, a command or a flush.
     pub(super) const fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -110,6 +110,10 @@ impl Local {
 
     pub(super) const fn has_wall(&self) -> bool {
         self.reading.is_some()
+    }
+
+    pub(super) fn uptime(&self) -> Duration {
+        self.clock.now() - self.started
     }
 
     /// Returns the time in Unix seconds.

@@ -1,12 +1,12 @@
 //! The state machine that keeps a node's certificates current.
 
+use super::backoffs::Backoffs;
 use super::crypto::Crypto;
 use super::local::Local;
-use super::message::{Action, Challenge, Counters, Event, Input, Status};
-use super::options::{Method, Options, Wanted};
-use super::store::{Certificate, Change};
+use super::message::{Action, Challenge, Counters, Event, Input, RenewalState, Status};
+use super::options::{Options, Wanted};
+use super::store::{Certificate, Change, RenewalRequest};
 use super::task::{Outcome, Task};
-use crate::backoff::Backoff;
 use crate::machine::Machine;
 use crate::seed::Seed;
 use crate::time::Instant;
@@ -18,8 +18,6 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 
-/// The exponential backoff of a node that cannot work with the CA.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));
 /// How long a new node waits for its cluster. The cluster probably has the certificates, and the
 /// CA's validations would reach nodes that do not know this node's challenges.
 const JOIN_WAIT: Duration = Duration::from_mins(5);
@@ -28,7 +26,7 @@ const JOIN_WAIT: Duration = Duration::from_mins(5);
 /// order or check at a time.
 pub struct Manager {
     local: Local,
-    wanted: BTreeMap<String, Method>,
+    wanted: BTreeMap<String, Wanted>,
     has_members: bool,
     has_records: bool,
     /// The end of the wait for other nodes after a failed join.
@@ -36,10 +34,7 @@ pub struct Manager {
     task: Option<Task>,
     /// The most urgent due work, and since when no node has taken it.
     waiting: Option<(Work, Instant)>,
-    /// This node's consecutive failures to work with the CA, and the end of the resulting backoff.
-    /// Other nodes do not share the backoff, because the fault may be this node's.
-    failures: u32,
-    backoff_until: Instant,
+    backoffs: Backoffs,
     challenges: Vec<Challenge>,
     counters: Counters,
     deadline: Option<Instant>,
@@ -62,8 +57,7 @@ impl Manager {
             postponed_until: Instant::ZERO,
             task: None,
             waiting: None,
-            failures: 0,
-            backoff_until: Instant::ZERO,
+            backoffs: Backoffs::default(),
             challenges: Vec::new(),
             counters: Counters::default(),
             deadline: None,
@@ -78,12 +72,12 @@ impl Manager {
     /// Returns the state of each wanted name.
     pub fn status(&self) -> Vec<Status> {
         let peers = self.local.peers();
-        let status = |(name, method): (&String, &Method)| {
+        let status = |(name, wanted): (&String, &Wanted)| {
             let attempts = self.local.store.attempts(name);
             let ordering = peers.ordering().find(|(_, claim)| claim.name == *name);
             Status {
                 name: name.clone(),
-                method: *method,
+                method: self.local.store.method(wanted),
                 validity: self
                     .local
                     .store
@@ -93,6 +87,7 @@ impl Manager {
                 ordering_node: ordering.map(|(node, _)| node.into()),
                 failures: attempts.map_or(0, |attempts| attempts.failures),
                 last_error: attempts.and_then(|attempts| attempts.error.clone()),
+                renewal: self.local.store.renewal_state(name),
             }
         };
         self.wanted.iter().map(status).collect()
@@ -104,12 +99,26 @@ impl Manager {
     }
 
     fn next_attempt(&self, name: &str) -> Wall {
-        let earliest = self.local.wall_at(self.earliest_start().max(self.local.clock.now()));
-        Wall::from_unix(self.local.schedule().order_at(name).max(earliest))
+        let earliest = self.earliest_start().max(self.backoffs.name_until(name));
+        let earliest = self.local.wall_at(earliest.max(self.local.clock.now()));
+        let due = self.wanted.get(name).map_or(0, |wanted| self.local.schedule().order_at(wanted));
+        Wall::from_unix(due.max(earliest))
     }
 
     fn earliest_start(&self) -> Instant {
-        self.backoff_until.max(self.postponed_until)
+        self.backoffs.node_until().max(self.postponed_until)
+    }
+
+    fn request_renewal(&mut self, name: &str) {
+        if !self.wanted.contains_key(name) {
+            return;
+        }
+        self.backoffs.reset(name);
+        self.postponed_until = Instant::ZERO;
+        let (serial, node) =
+            (self.local.store.serial(name).into(), self.local.options.node.clone());
+        let request = RenewalRequest { serial, node, state: RenewalState::Requested };
+        self.local.write(&Change::Request(name, &request));
     }
 
     /// Does everything that the current state allows, and sets the deadline.
@@ -161,7 +170,8 @@ impl Manager {
         let work = self.due_work()?;
         let now = self.local.clock.now();
         let since = waiting.filter(|(old, _)| *old == work).map_or(now, |(_, since)| since);
-        let start = self.earliest_start().max(since + self.local.peers().delay());
+        let (Work::Order(wanted) | Work::Check(wanted)) = &work;
+        let start = self.earliest_start().max(since + self.local.peers().delay(&wanted.name));
         if now < start {
             self.waiting = Some((work, since));
             return Err(Some(start));
@@ -176,37 +186,39 @@ impl Manager {
     /// Returns the most urgent work that is due, or else when the next work will be due.
     fn due_work(&self) -> Result<Work, Option<Instant>> {
         let schedule = self.local.schedule();
-        let wanted =
-            |(name, method): (&String, &Method)| Wanted { name: name.clone(), method: *method };
-        let orders = self.wanted.iter().filter(|(name, _)| schedule.order_at(name) <= schedule.now);
-        let order = orders.min_by_key(|(name, _)| schedule.priority(name));
-        // An order that keeps failing may always be due, and must not starve the checks.
-        let is_urgent = order.is_some_and(|(name, _)| schedule.priority(name).0 == 0);
+        let orders = self.wanted.values().filter(|it| {
+            schedule.order_at(it) <= schedule.now
+                && self.backoffs.name_until(&it.name) <= self.local.clock.now()
+        });
+        let order = orders.min_by_key(|it| schedule.priority(it));
+        // Orders that keep failing may always be due, and must not starve the checks.
+        let is_urgent = order.is_some_and(|it| schedule.is_urgent(it));
         let is_due = |name: &str| schedule.check_at(name).is_some_and(|at| at <= schedule.now);
-        let check = self.wanted.iter().find(|(name, _)| !is_urgent && is_due(name));
-        let check = check.map(wanted).map(Work::Check);
-        if let Some(work) = check.or_else(|| order.map(wanted).map(Work::Order)) {
+        let check = self.wanted.values().find(|it| !is_urgent && is_due(&it.name));
+        let check = check.cloned().map(Work::Check);
+        if let Some(work) = check.or_else(|| order.cloned().map(Work::Order)) {
             return Ok(work);
         }
-        let times = |name| schedule.check_at(name).into_iter().chain([schedule.order_at(name)]);
-        Err(self
-            .wanted
-            .keys()
-            .map(String::as_str)
-            .flat_map(times)
-            .min()
-            .map(|at| self.local.instant_of(at)))
+        let due_at = |wanted: &Wanted| {
+            let order = self.local.instant_of(schedule.order_at(wanted));
+            let order = order.max(self.backoffs.name_until(&wanted.name));
+            schedule.check_at(&wanted.name).map_or(order, |at| order.min(self.local.instant_of(at)))
+        };
+        Err(self.wanted.values().map(due_at).min())
     }
 
-    fn conclude(&mut self, outcome: Outcome) {
-        let name = self.task.take().map(|task| String::from(task.name())).unwrap_or_default();
+    fn conclude(&mut self, task: &Task, outcome: Outcome) {
+        let (name, now) = (String::from(task.name()), self.local.clock.now());
         if let Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) = &outcome
             && failure.is_local()
         {
-            self.backoff_until = self.local.clock.now() + BACKOFF.delay(self.failures);
-            self.failures = self.failures.saturating_add(1);
+            if task.has_reached_ca() {
+                self.backoffs.fail_name(now, &name, now - task.started());
+            } else {
+                self.backoffs.fail_node(now);
+            }
         } else if !matches!(outcome, Outcome::Yielded) {
-            self.failures = 0;
+            self.backoffs.reset(&name);
         }
         match outcome {
             Outcome::Issued => self.counters.issued += 1,
@@ -218,13 +230,15 @@ impl Manager {
             Outcome::CheckFailed(failure) => {
                 self.local.log(Event::RenewalInfoFailed { name, error: failure.text });
             }
-            Outcome::Checked | Outcome::Yielded => {}
+            Outcome::Checked | Outcome::Yielded | Outcome::Suspended => {}
         }
     }
 
     fn with_task(&mut self, step: impl FnOnce(&mut Task, &mut Local) -> Option<Outcome>) {
-        if let Some(outcome) = self.task.as_mut().and_then(|task| step(task, &mut self.local)) {
-            self.conclude(outcome);
+        if let Some(outcome) = self.task.as_mut().and_then(|task| step(task, &mut self.local))
+            && let Some(task) = self.task.take()
+        {
+            self.conclude(&task, outcome);
         }
     }
 }
@@ -242,7 +256,8 @@ impl Machine for Manager {
                 }
             }
             Input::Wanted(wanted) => {
-                self.wanted = wanted.into_iter().map(|it| (it.name, it.method)).collect();
+                self.wanted = wanted.into_iter().map(|it| (it.name.clone(), it)).collect();
+                self.backoffs.retain(|name| self.wanted.contains_key(name));
                 self.local.certificates_changed();
             }
             Input::Members(members) => {
@@ -259,12 +274,16 @@ impl Machine for Manager {
                 let until = Wall::from_unix(self.local.wall_at(self.postponed_until));
                 self.local.log(Event::Postponed { until });
             }
+            Input::Renew(name) => self.request_renewal(&name),
             Input::Record { key, value } => {
                 self.has_records = true;
                 self.local.receive(key, value);
             }
             Input::Response { id, result } => {
                 self.with_task(|task, local| task.response(local, id, result));
+            }
+            Input::Flushed { id, success } => {
+                self.with_task(|task, local| task.flushed(local, id, success));
             }
             Input::CommandDone { id, result } => {
                 self.with_task(|task, local| task.command_done(local, id, result));

@@ -20,6 +20,8 @@ pub enum Input {
     Members(Vec<String>),
     /// The node expects other nodes, but has found none. Precedes the first list of members.
     JoinFailed,
+    /// The operator requests a new certificate for this name now.
+    Renew(String),
     /// A stored or changed record of the ACME kind, including those that this manager wrote.
     Record {
         /// The record's key.
@@ -33,6 +35,13 @@ pub enum Input {
         id: u64,
         /// The response, or why none was received.
         result: Result<Response, String>,
+    },
+    /// The result of an [`Action::Flush`].
+    Flushed {
+        /// The ID of the flush.
+        id: u64,
+        /// Whether the writes are on disk.
+        success: bool,
     },
     /// The result of an [`Action::Command`].
     CommandDone {
@@ -62,6 +71,8 @@ pub enum Action {
         /// When the record expires.
         expires: Wall,
     },
+    /// Reports [`Input::Flushed`] with this ID once all earlier writes are on disk or have failed.
+    Flush(u64),
     /// Runs the command that creates or removes a TXT record.
     Command {
         /// The ID for [`Input::CommandDone`].
@@ -133,6 +144,11 @@ pub enum Event {
         /// When this node will try again.
         retry_at: Wall,
     },
+    /// The CA has deactivated the account, and the cluster now uses another.
+    AccountReplaced {
+        /// The URL of the new account.
+        url: String,
+    },
     /// The command could not remove a TXT record.
     CleanupFailed {
         /// The certificate's name.
@@ -154,7 +170,7 @@ pub enum Event {
 pub struct Status {
     /// The name.
     pub name: String,
-    /// The challenge type.
+    /// The challenge type of the current or next order.
     pub method: Method,
     /// The validity period of the certificate in use.
     pub validity: Option<(Wall, Wall)>,
@@ -166,6 +182,22 @@ pub struct Status {
     pub failures: u32,
     /// Why the last of those orders failed.
     pub last_error: Option<String>,
+    /// The state of the last renewal that the operator requested.
+    pub renewal: Option<RenewalState>,
+}
+
+/// The progress of a renewal that the operator requested.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RenewalState {
+    /// No node has started the order yet.
+    Requested,
+    /// The order is in progress.
+    Ordering,
+    /// The order failed, and is retried like any other.
+    Failed,
+    /// The certificate has been replaced.
+    Issued,
 }
 
 /// The results of this node's orders.

@@ -5,6 +5,9 @@
 //! started. The host performs HTTPS requests, replicates the records, answers the challenges and
 //! supplies the [`Crypto`] implementation.
 
+mod account;
+mod attempt;
+mod backoffs;
 mod crypto;
 mod dates;
 mod failure;
@@ -27,7 +30,7 @@ mod task;
 pub use crypto::{Crypto, Leaf};
 pub use http::{Request, Response};
 pub use manager::Manager;
-pub use message::{Action, Challenge, Counters, Event, Input, Status};
+pub use message::{Action, Challenge, Counters, Event, Input, RenewalState, Status};
 pub use name::{certificate_name, is_private};
 pub use options::{ExternalAccount, Method, Options, Wanted};
 pub use store::Certificate;

@@ -60,7 +60,7 @@ pub(super) struct Directory {
     pub(super) renewal_info: Option<Url>,
 }
 
-/// The status of an order, an authorization or a challenge.
+/// The status of an account, an order, an authorization or a challenge.
 #[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
@@ -71,6 +71,11 @@ pub(super) enum State {
     /// Invalid, deactivated, expired or revoked.
     #[serde(other)]
     Invalid,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Account {
+    pub(super) status: State,
 }
 
 #[derive(Deserialize)]
@@ -96,6 +101,17 @@ pub(super) struct Challenge {
     pub(super) status: Option<State>,
     pub(super) token: Option<String>,
     pub(super) error: Option<Problem>,
+}
+
+impl Challenge {
+    /// Returns whether the CA has given up. step-ca validates once, and then leaves the challenge
+    /// pending with an error. A CA that retries reports `processing` (RFC 8555, section 8.2).
+    pub(super) const fn has_failed(&self) -> bool {
+        matches!(
+            (self.status, &self.error),
+            (Some(State::Invalid), _) | (Some(State::Pending) | None, Some(_))
+        )
+    }
 }
 
 /// An error from the CA (RFC 7807).

@@ -55,6 +55,16 @@ pub enum Method {
     Dns01Command,
 }
 
+impl Method {
+    /// Returns the name of the challenge type in RFC 8555.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Http01 => "http-01",
+            Self::Dns01 | Self::Dns01Command => "dns-01",
+        }
+    }
+}
+
 /// A name that needs a certificate. Each name gets its own certificate, so adding or losing one
 /// name does not affect the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,4 +73,8 @@ pub struct Wanted {
     pub name: String,
     /// The challenge type.
     pub method: Method,
+    /// The challenge type to try if `method` fails.
+    pub fallback: Option<Method>,
+    /// Whether this is one of the server's own names, which are ordered before custom domains.
+    pub is_own: bool,
 }

@@ -16,13 +16,21 @@ use alloc::string::String;
 use core::time::Duration;
 use serde_json::{Map, Value, json};
 
-/// Polls after which the order is left for later, so that other names get their turn. They take
-/// about three minutes.
-const POLLS_MAX: u32 = 40;
+/// The total wait for a validation or for issuance, after which the order is suspended so that
+/// other names get their turn.
+const POLLING_MAX: Duration = Duration::from_secs(10);
+/// The suspensions after which an order is reported as failing: about 4 minutes.
+const SUSPENSIONS_UNREPORTED: u32 = 5;
+/// The suspensions after which an unfinished validation has failed: about an hour.
+const SUSPENSIONS_MAX: u32 = 10;
+/// The number of failed polls that one attempt repeats.
+const RETRIES_MAX: u32 = 3;
+/// An order for one name should have one authorization.
+const AUTHORIZATIONS_MAX: usize = 8;
 /// The delay between polls of an order.
 const POLL_BACKOFF: Backoff =
     Backoff::new(Duration::from_millis(150), Duration::from_millis(4_800));
-/// The longest `Retry-After`, in seconds, that is spent waiting inside an order.
+/// The longest `Retry-After`, in seconds, that is obeyed in the response to a poll.
 const POLL_WAIT_MAX: u64 = 60;
 const TOKEN_MAX: usize = 256;
 /// The longest certificate chain, which must fit into a record.
@@ -38,6 +46,14 @@ pub(super) struct Order {
     /// The number of authorizations that are known to be valid.
     authorized: usize,
     polls: u32,
+    waited: Duration,
+    retries: u32,
+    /// How often earlier attempts have suspended the order.
+    suspensions: u32,
+    /// The challenge that is being published.
+    publishing: Option<Challenge>,
+    /// The last error of a validation that the CA is retrying.
+    problem: Option<Problem>,
 }
 
 /// The request that is in flight, or that follows the current wait.
@@ -68,14 +84,32 @@ impl Order {
         session: Session,
         open: Option<OpenOrder>,
         replaces: Option<String>,
+        suspensions: u32,
     ) -> Self {
         let stage = open.as_ref().map_or(Stage::Create, |open| Stage::Resume(open.url.clone()));
         let replaces = replaces.filter(|_| session.directory().renewal_info.is_some());
-        Self { wanted, session, stage, open, replaces, authorized: 0, polls: 0 }
+        Self {
+            wanted,
+            session,
+            stage,
+            open,
+            replaces,
+            authorized: 0,
+            polls: 0,
+            waited: Duration::ZERO,
+            retries: 0,
+            suspensions,
+            publishing: None,
+            problem: None,
+        }
     }
 
     /// Sends the request of the current stage.
     pub(super) fn proceed(&mut self, cx: &mut Context<'_>) -> Result<Next, Failure> {
+        if let (Some(challenge), Some(open)) = (self.publishing.take(), &mut self.open) {
+            open.accepted = matches!(self.stage, Stage::Validate(_));
+            open.challenge = Some(challenge);
+        }
         let (url, payload) = match &self.stage {
             Stage::Create => (self.session.directory().new_order.clone(), Some(self.payload(cx))),
             Stage::Accept { challenge, .. } => (challenge.clone(), Some(json!({}))),
@@ -85,7 +119,8 @@ impl Order {
             | Stage::Validate(url) => (url.clone(), None),
             Stage::Finalize | Stage::Download => (self.open_order()?.url.clone(), None),
         };
-        self.session.post(cx, &url, payload.as_ref()).map(Next::Send)
+        let request = self.session.post(cx, &url, payload.as_ref())?;
+        Ok(if payload.is_some() { Next::Spend(request) } else { Next::Send(request) })
     }
 
     pub(super) fn receive(
@@ -102,7 +137,8 @@ impl Order {
         match self.stage.clone() {
             Stage::Create => {
                 let url = Url::location(response)?;
-                self.open = Some(OpenOrder { url, key: Key(cx.crypto.generate_key()?) });
+                let key = Key(cx.crypto.generate_key()?);
+                self.open = Some(OpenOrder { url, key, challenge: None, accepted: false });
                 self.examine_order(cx, response)
             }
             Stage::Resume(_) | Stage::Poll(_) | Stage::Finalize => self.examine_order(cx, response),
@@ -110,6 +146,11 @@ impl Order {
                 self.examine_authorization(cx, url, response)
             }
             Stage::Accept { authorization, .. } => {
+                let challenge = objects::parse(response, "challenge").ok();
+                if let Some(failed) = challenge.filter(objects::Challenge::has_failed) {
+                    return Err(Failure::validation(failed.error));
+                }
+                self.update_open(|open| open.accepted = true);
                 self.poll_later(cx, Stage::Validate(authorization), response)
             }
             Stage::Download => {
@@ -120,6 +161,29 @@ impl Order {
                 Ok(Next::Issued { chain: chain.into(), key: self.open_order()?.key.clone() })
             }
         }
+    }
+
+    /// Repeats a request that has failed, if that is safe and takes little time.
+    pub(super) fn retry(&mut self, mut failure: Failure) -> Result<Next, Failure> {
+        let is_issued = matches!(self.stage, Stage::Download);
+        self.stage = match self.stage.clone() {
+            Stage::Create | Stage::Finalize => return Err(failure),
+            Stage::Download => Stage::Poll(self.open_order()?.url.clone()),
+            Stage::Accept { authorization, .. } => Stage::Authorize(authorization),
+            same @ (Stage::Resume(_)
+            | Stage::Poll(_)
+            | Stage::Authorize(_)
+            | Stage::Validate(_)) => same,
+        };
+        // A limit on polls is no reason for a long backoff, and a failed download is no reason to
+        // order another certificate.
+        if failure.cause == Cause::Deferred || failure.cause == Cause::Rejected && is_issued {
+            failure.cause = Cause::Temporary;
+        }
+        failure.retry_after = failure.retry_after.map(|seconds| seconds.min(POLL_WAIT_MAX));
+        self.retries += 1;
+        let delay = self.next_delay(failure.retry_after.unwrap_or(0));
+        delay.filter(|_| self.retries <= RETRIES_MAX).map(Next::Sleep).ok_or(failure)
     }
 
     pub(super) const fn account(&self) -> &Account {
@@ -146,6 +210,12 @@ impl Order {
         let is_rejected = failure.cause == Cause::Rejected;
         let is_missing = response.status == 404;
         let next = match &self.stage {
+            // An order that was suspended a moment ago has not expired yet.
+            Stage::Resume(_)
+                if is_missing && (1..SUSPENSIONS_UNREPORTED).contains(&self.suspensions) =>
+            {
+                return self.poll_later(cx, self.stage.clone(), response);
+            }
             // The order has expired, or belongs to another account.
             Stage::Resume(_) if is_rejected || is_missing => Stage::Create,
             // CAs refuse `replaces` with many different errors.
@@ -173,7 +243,7 @@ impl Order {
             | Stage::Accept { .. }
             | Stage::Validate(_)
             | Stage::Finalize
-            | Stage::Download => return Err(failure),
+            | Stage::Download => return self.retry(failure),
         };
         self.enter(cx, next)
     }
@@ -184,11 +254,20 @@ impl Order {
         response: &Response,
     ) -> Result<Next, Failure> {
         let order: objects::Order = objects::parse(response, "order")?;
+        if matches!(order.status, State::Ready | State::Processing | State::Valid) {
+            self.update_open(|open| open.challenge = None);
+        }
         let open = self.open_order()?.clone();
         let authorization =
             order.authorizations.unwrap_or_default().into_iter().nth(self.authorized);
         match (order.status, authorization, order.finalize, order.certificate) {
-            (State::Invalid, ..) if matches!(self.stage, Stage::Resume(_)) => {
+            // A validation that failed between attempts counts like any other.
+            (State::Invalid, Some(url), ..) if open.challenge.is_some() => {
+                self.enter(cx, Stage::Validate(url))
+            }
+            (State::Invalid, ..)
+                if matches!(self.stage, Stage::Resume(_)) && self.suspensions == 0 =>
+            {
                 self.enter(cx, Stage::Create)
             }
             (State::Invalid, ..) => {
@@ -201,7 +280,7 @@ impl Order {
                 self.stage = Stage::Finalize;
                 self.session
                     .post(cx, &url, Some(&json!({ "csr": jws::base64(csr) })))
-                    .map(Next::Send)
+                    .map(Next::Spend)
             }
             (State::Valid, _, _, Some(url)) => {
                 self.stage = Stage::Download;
@@ -219,30 +298,47 @@ impl Order {
     ) -> Result<Next, Failure> {
         let authorization: objects::Authorization = objects::parse(response, "authorization")?;
         let mut challenges = authorization.challenges.unwrap_or_default().into_iter();
+        let kind = self.wanted.method.as_str();
         match authorization.status {
+            State::Valid if self.authorized == AUTHORIZATIONS_MAX => {
+                Err(Failure::rejected("the CA requires too many authorizations"))
+            }
             State::Valid => {
                 self.authorized += 1;
-                self.count_poll()?;
+                (self.polls, self.waited, self.problem) = (0, Duration::ZERO, None);
+                self.update_open(|open| open.challenge = None);
                 self.enter(cx, Stage::Poll(self.open_order()?.url.clone()))
             }
-            State::Invalid => {
-                let problem = challenges.find_map(|challenge| challenge.error).unwrap_or_default();
-                Err(Failure::rejected(format!("the CA could not validate the name: {problem}")))
-            }
+            State::Invalid => Err(Failure::validation(challenges.find_map(|it| it.error))),
             State::Pending if matches!(self.stage, Stage::Authorize(_)) => {
-                let kind = if self.wanted.method == Method::Http01 { "http-01" } else { "dns-01" };
                 let Some(offer) = challenges.find(|challenge| challenge.kind == kind) else {
-                    return Err(Failure::rejected(format!("the CA offers no {kind} challenge")));
+                    let text = format!("the CA offers no {kind} challenge");
+                    return Err(Failure::new(Cause::Validation, text));
                 };
-                let challenge = self.answer(cx, &offer.token.unwrap_or_default())?;
-                self.stage = if offer.status == Some(State::Processing) {
+                let challenge = self.answer(cx, offer.token.as_deref().unwrap_or_default())?;
+                let open = self.open_order()?;
+                let is_published = open.challenge.as_ref() == Some(&challenge);
+                // step-ca validates before it responds, so that response may have timed out.
+                if is_published && offer.has_failed() {
+                    return Err(Failure::validation(offer.error));
+                }
+                // Boulder can report `pending` while it validates, and would then validate again.
+                let is_accepted = is_published && open.accepted;
+                self.stage = if is_accepted || offer.status == Some(State::Processing) {
                     Stage::Validate(url)
                 } else {
                     Stage::Accept { authorization: url, challenge: offer.url }
                 };
+                self.publishing = Some(challenge.clone());
                 Ok(Next::Publish(challenge))
             }
             State::Pending | State::Ready | State::Processing => {
+                if let Some(own) = challenges.find(|challenge| challenge.kind == kind) {
+                    if own.has_failed() {
+                        return Err(Failure::validation(own.error));
+                    }
+                    self.problem = own.error;
+                }
                 self.poll_later(cx, Stage::Validate(url), response)
             }
         }
@@ -278,23 +374,34 @@ impl Order {
         stage: Stage,
         response: &Response,
     ) -> Result<Next, Failure> {
-        let backoff = POLL_BACKOFF.delay(self.polls);
-        self.count_poll()?;
-        let retry_after = response.retry_after(cx.now);
-        if retry_after > Some(POLL_WAIT_MAX) {
-            let failure = Failure::new(Cause::Deferred, "the CA is still processing the order");
-            return Err(Failure { retry_after, ..failure });
-        }
         self.stage = stage;
-        Ok(Next::Sleep(backoff.max(Duration::from_secs(retry_after.unwrap_or(0)))))
+        let retry_after = response.retry_after(cx.now).unwrap_or(0).min(POLL_WAIT_MAX);
+        if let Some(delay) = self.next_delay(retry_after) {
+            return Ok(Next::Sleep(delay));
+        }
+        let text = match &self.problem {
+            Some(problem) => format!("the CA has not validated the name yet: {problem}"),
+            None => "the CA is still processing the order".into(),
+        };
+        if self.suspensions >= SUSPENSIONS_MAX && self.open_order()?.challenge.is_some() {
+            return Err(Failure::new(Cause::Validation, text));
+        }
+        let is_reported = self.problem.is_some() || self.suspensions >= SUSPENSIONS_UNREPORTED;
+        Ok(Next::Suspend { retry_after, failure: is_reported.then(|| Failure::temporary(text)) })
     }
 
-    fn count_poll(&mut self) -> Result<(), Failure> {
+    /// Returns the delay before the next poll, or `None` if the time for polling would be exceeded.
+    fn next_delay(&mut self, retry_after: u64) -> Option<Duration> {
+        let delay = POLL_BACKOFF.delay(self.polls).max(Duration::from_secs(retry_after));
         self.polls += 1;
-        if self.polls > POLLS_MAX {
-            return Err(Failure::new(Cause::Deferred, "the CA is still processing the order"));
+        self.waited += delay;
+        (self.waited <= POLLING_MAX).then_some(delay)
+    }
+
+    fn update_open(&mut self, update: impl FnOnce(&mut OpenOrder)) {
+        if let Some(open) = &mut self.open {
+            update(open);
         }
-        Ok(())
     }
 
     fn open_order(&self) -> Result<&OpenOrder, Failure> {

@@ -24,9 +24,15 @@ pub(super) struct Peers<'a> {
 }
 
 impl<'a> Peers<'a> {
-    /// Returns how long this node leaves due work to the nodes ranked before it.
-    pub(super) fn delay(&self) -> Duration {
+    /// Returns how long this node leaves due work for `name` to the nodes ranked before it. The
+    /// node that has received a request to renew the name ranks first.
+    pub(super) fn delay(&self, name: &str) -> Duration {
         let rank = self.others.iter().take_while(|other| other.as_str() < self.node).count();
+        let rank = match self.store.requester(name) {
+            Some(node) if node == self.node => 0,
+            Some(_) => rank + 1,
+            None => rank,
+        };
         RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX))
     }
 
@@ -35,10 +41,12 @@ impl<'a> Peers<'a> {
         self.claims().filter(|(node, _)| *node == self.node || self.others.contains(*node))
     }
 
-    /// Returns the challenges to answer. They include those of dead nodes, which the CA may still
-    /// be validating.
+    /// Returns the challenges to answer. They include those of dead nodes and of interrupted
+    /// orders, which the CA may still be validating.
     pub(super) fn challenges(&self) -> Vec<Challenge> {
-        self.claims().filter_map(|(_, claim)| claim.challenge.clone()).collect()
+        let claimed = || self.claims().filter_map(|(_, claim)| claim.challenge.as_ref());
+        let unclaimed = self.store.challenges().filter(|it| claimed().all(|other| other != *it));
+        claimed().chain(unclaimed).cloned().collect()
     }
 
     /// Returns the claims to acknowledge, or `None` if all of them have been acknowledged.

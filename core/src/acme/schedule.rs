@@ -5,6 +5,8 @@
 //! name and hour, and 300 orders per account in 3 hours.
 
 use super::dates::{DAY, HOUR, MINUTE};
+use super::message::RenewalState;
+use super::options::Wanted;
 use super::store::{Attempts, Budget, Certificate, Store};
 use crate::seed::{fnv1a, splitmix64};
 
@@ -13,8 +15,12 @@ use crate::seed::{fnv1a, splitmix64};
 pub(super) const SKEW_MAX: u64 = HOUR;
 /// The longest time between two checks of a certificate's renewal information.
 pub(super) const CHECK_INTERVAL_MAX: u64 = DAY;
-/// The longest `Retry-After` that is obeyed. The longest rate limit of Let's Encrypt is a week.
-pub(super) const RETRY_AFTER_MAX: u64 = 7 * DAY;
+/// The longest `Retry-After` that is obeyed for one name, and for all names. An early request costs
+/// only another refusal, while a wrong header could let a certificate expire.
+pub(super) const RETRY_AFTER_MAX: u64 = 6 * HOUR;
+pub(super) const PAUSE_MAX: u64 = HOUR;
+/// The longest time for which an open order is suspended.
+pub(super) const SUSPENSION_MAX: u64 = 15 * MINUTE;
 
 /// The first delays after rejections for a name without a certificate. They are short because the
 /// operator is probably waiting for new DNS records to take effect.
@@ -24,6 +30,8 @@ const DELAY_MIN: u64 = 15 * MINUTE;
 /// The token bucket for orders: its size, and the time in which it regains one order.
 const ORDER_BURST: u64 = 140;
 const ORDER_INTERVAL: u64 = 40;
+/// The orders beyond the burst that new orders for custom domains cannot use up.
+const ORDER_RESERVE: u64 = 10;
 
 /// A view of the records at one time.
 pub(super) struct Schedule<'a> {
@@ -34,15 +42,27 @@ pub(super) struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    /// Returns when `name` is due for an order.
-    pub(super) fn order_at(&self, name: &str) -> u64 {
-        let certificate = self.store.certificate(name);
-        let renew_at = certificate.map_or(0, |certificate| self.renew_at(certificate));
+    /// Returns when a name is due for an order.
+    pub(super) fn order_at(&self, wanted: &Wanted) -> u64 {
+        let (name, budget) = (&wanted.name, self.budget());
         let attempts = self.store.attempts(name).filter(|it| self.is_plausible(it.rejected_at));
+        let token_at = |burst: u64| budget.full_at.saturating_sub((burst - 1) * ORDER_INTERVAL);
+        let allowed_at =
+            if self.is_preferred(wanted) || attempts.is_some_and(|it| it.order.is_some()) {
+                token_at(ORDER_BURST + ORDER_RESERVE)
+            } else {
+                token_at(ORDER_BURST).max(budget.limited_until)
+            };
+        let certificate = self.store.certificate(name);
+        let renew_at = match self.store.request(name) {
+            Some(request) if request.state == RenewalState::Requested => return allowed_at,
+            Some(_) => 0,
+            None => certificate.map_or(0, |certificate| self.renew_at(certificate)),
+        };
         let retry_at = attempts.map_or(0, |attempts| self.retry_at(attempts, certificate));
-        let budget = self.budget();
-        let allowed_at = budget.full_at.saturating_sub((ORDER_BURST - 1) * ORDER_INTERVAL);
-        renew_at.max(retry_at).max(allowed_at).max(budget.retry_after)
+        let resume_at = attempts.map(|attempts| attempts.resume_at);
+        let resume_at = resume_at.filter(|at| *at <= self.now + SUSPENSION_MAX + MINUTE);
+        renew_at.max(retry_at).max(resume_at.unwrap_or(0)).max(allowed_at).max(budget.retry_after)
     }
 
     /// Returns when the renewal information for `name` is due for a check, if it can have any.
@@ -56,15 +76,30 @@ impl Schedule<'_> {
     }
 
     /// Returns the key by which due names are ordered. Renewals come before new names, and a name
-    /// that keeps failing cannot starve the others.
-    pub(super) fn priority(&self, name: &str) -> (u32, u64) {
-        let failures = self.store.attempts(name).map_or(0, |attempts| attempts.failures);
-        (failures, self.store.served(name, self.now).map_or(u64::MAX, |it| it.not_after.as_unix()))
+    /// that is slow or keeps failing cannot starve the others.
+    pub(super) fn priority(&self, wanted: &Wanted) -> (bool, bool, u32, u64) {
+        let name = &wanted.name;
+        let expiry =
+            self.store.served(name, self.now).map_or(u64::MAX, |it| it.not_after.as_unix());
+        (self.store.requester(name).is_none(), !wanted.is_own, self.setbacks(name), expiry)
+    }
+
+    /// Returns whether a due order goes before the checks of renewal information.
+    pub(super) fn is_urgent(&self, wanted: &Wanted) -> bool {
+        self.is_preferred(wanted) || self.setbacks(&wanted.name) == 0
+    }
+
+    /// Returns whether a name's certificate has at most a sixth of its lifetime left.
+    pub(super) fn is_expiring(&self, name: &str) -> bool {
+        let certificate = self.store.served(name, self.now);
+        certificate.is_some_and(|it| it.not_after.as_unix() <= self.now + lifetime(it) / 6)
     }
 
     pub(super) fn budget(&self) -> Budget {
         let budget = Some(self.store.budget()).filter(|it| self.is_plausible(it.updated_at));
-        Budget { updated_at: self.now, ..budget.unwrap_or_default() }
+        let budget = budget.unwrap_or_default();
+        let retry_after = budget.retry_after.min(budget.updated_at + PAUSE_MAX);
+        Budget { updated_at: self.now, retry_after, ..budget }
     }
 
     /// Returns the budget that remains after one more order.
@@ -77,6 +112,14 @@ impl Schedule<'_> {
     /// loop of orders if the CA's certificates or windows are due immediately.
     pub(super) fn keep_until(&self, not_after: u64) -> u64 {
         self.now + (not_after.saturating_sub(self.now) / 3).min(6 * HOUR)
+    }
+
+    fn is_preferred(&self, wanted: &Wanted) -> bool {
+        wanted.is_own || self.store.requester(&wanted.name).is_some()
+    }
+
+    fn setbacks(&self, name: &str) -> u32 {
+        self.store.attempts(name).map_or(0, |it| it.failures.saturating_add(it.suspensions))
     }
 
     fn renew_at(&self, certificate: &Certificate) -> u64 {
@@ -115,7 +158,8 @@ impl Schedule<'_> {
         if self.started > attempts.rejected_at {
             delay = delay.min(DELAY_MIN);
         }
-        attempts.rejected_at.saturating_add(delay).max(attempts.retry_after)
+        let asked = attempts.retry_after.saturating_sub(attempts.rejected_at).min(RETRY_AFTER_MAX);
+        attempts.rejected_at.saturating_add(delay.max(asked))
     }
 
     fn is_plausible(&self, written_at: u64) -> bool {

@@ -1,10 +1,10 @@
 //! Signed requests to a CA: nonces, retries after `badNonce`, and account registration.
 
 use super::crypto::Crypto;
-use super::failure::Failure;
+use super::failure::{Cause, Failure};
 use super::http::{Request, Response};
 use super::jws;
-use super::objects::{Directory, Problem, Url};
+use super::objects::{self, Directory, Problem, State, Url};
 use super::options::Options;
 use super::store::Account;
 use alloc::string::{String, ToString as _};
@@ -31,13 +31,24 @@ pub(super) struct Session {
     call: (Url, String),
     awaited: Awaited,
     nonce_retries: u8,
-    has_registered: bool,
+    standing: Standing,
+}
+
+/// What this session has learned about its account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Unknown,
+    /// The CA has refused a request, so the next request looks up the account.
+    Suspect,
+    /// The account has been registered or looked up.
+    Checked,
 }
 
 #[derive(Clone, Copy)]
 enum Awaited {
     Nonce,
     Account,
+    Lookup,
     Call,
 }
 
@@ -58,7 +69,7 @@ impl Session {
             nonce: None,
             awaited: Awaited::Nonce,
             nonce_retries: 0,
-            has_registered: false,
+            standing: Standing::Unknown,
         }
     }
 
@@ -85,9 +96,16 @@ impl Session {
         match (self.awaited, problem.kind()) {
             (_, "badNonce") if self.nonce_retries < NONCE_RETRIES_MAX => self.nonce_retries += 1,
             // A private CA can lose its database.
-            (Awaited::Call, "accountDoesNotExist") if !self.has_registered => {
-                self.account.url = None;
+            (Awaited::Call | Awaited::Lookup, "accountDoesNotExist")
+                if self.standing != Standing::Checked =>
+            {
+                (self.account.url, self.standing) = (None, Standing::Unknown);
             }
+            // This error has many causes, and step-ca sends the same text for all of them.
+            (Awaited::Call, "unauthorized") if self.standing == Standing::Unknown => {
+                self.standing = Standing::Suspect;
+            }
+            (Awaited::Lookup, _) => self.examine_lookup(cx, response)?,
             (Awaited::Call, _) => return Ok(Progress::Answered),
             (Awaited::Nonce | Awaited::Account, _) if !response.is_success() => {
                 return Err(Failure::of(response, false, cx.now));
@@ -98,7 +116,7 @@ impl Session {
             (Awaited::Nonce, _) => {}
             (Awaited::Account, _) => {
                 self.account.url = Some(Url::location(response)?);
-                self.has_registered = true;
+                self.standing = Standing::Checked;
             }
         }
         self.next_request(cx).map(Progress::Send)
@@ -112,22 +130,42 @@ impl Session {
         &self.account
     }
 
+    /// Fails if the account is deactivated or revoked (RFC 8555, section 7.3.6).
+    fn examine_lookup(&mut self, cx: &Context<'_>, response: &Response) -> Result<(), Failure> {
+        let account = objects::parse::<objects::Account>(response, "account");
+        if Problem::of(response).kind() == "unauthorized"
+            || response.is_success() && account.is_ok_and(|it| it.status == State::Invalid)
+        {
+            return Err(Failure::new(Cause::Deactivated, "the CA has deactivated the account"));
+        }
+        self.standing = Standing::Checked;
+        let failure = (!response.is_success()).then(|| Failure::of(response, false, cx.now));
+        failure.filter(Failure::is_local).map_or(Ok(()), Err)
+    }
+
     fn next_request(&mut self, cx: &mut Context<'_>) -> Result<Request, Failure> {
         let Some(nonce) = self.nonce.take() else {
             self.awaited = Awaited::Nonce;
             return Ok(Request::get(self.directory.new_nonce.as_str()));
         };
         let key = &self.account.key.0;
-        let (url, header, payload) = if let Some(account) = &self.account.url {
+        let is_suspect = self.standing == Standing::Suspect;
+        let account = self.account.url.as_ref().filter(|_| !is_suspect);
+        let (url, header, payload) = if let Some(account) = account {
             self.awaited = Awaited::Call;
             let (url, payload) = &self.call;
             let header = json!({ "alg": "ES256", "kid": account, "nonce": nonce, "url": url });
             (url, header, payload.clone())
         } else {
-            self.awaited = Awaited::Account;
+            self.awaited = if is_suspect { Awaited::Lookup } else { Awaited::Account };
+            let payload = if is_suspect {
+                json!({ "onlyReturnExisting": true })
+            } else {
+                self.registration(cx)?
+            };
             let (url, jwk) = (&self.directory.new_account, jws::jwk(cx.crypto, key)?);
             let header = json!({ "alg": "ES256", "jwk": jwk, "nonce": nonce, "url": url });
-            (url, header, self.registration(cx)?.to_string())
+            (url, header, payload.to_string())
         };
         let body = jws::sign(cx.crypto, key, &header, &payload)?;
         Ok(Request::post(url.as_str(), body.to_string()))

@@ -3,8 +3,9 @@
 use super::crypto::{Crypto, Leaf};
 use super::dates::DAY;
 use super::jws;
-use super::message::Challenge;
+use super::message::{Challenge, RenewalState};
 use super::objects::Url;
+use super::options::{Method, Wanted};
 use crate::records::NEVER;
 use crate::seed::fnv1a;
 use crate::time::Instant;
@@ -47,6 +48,9 @@ pub(super) struct Account {
     pub(super) key: Key,
     pub(super) url: Option<Url>,
     pub(super) created: u64,
+    /// A deactivated account also loses its URL, so that nodes of version 0.1.2 stop using it.
+    #[serde(default)]
+    pub(super) deactivated: bool,
 }
 
 /// An order that exists at the CA, and the key for its certificate.
@@ -54,6 +58,11 @@ pub(super) struct Account {
 pub(super) struct OpenOrder {
     pub(super) url: Url,
     pub(super) key: Key,
+    /// The challenge that the CA may be validating. It stays published between attempts.
+    pub(super) challenge: Option<Challenge>,
+    /// Whether the CA has confirmed the request to validate the challenge.
+    #[serde(default)]
+    pub(super) accepted: bool,
 }
 
 /// The attempts to replace one certificate, or to obtain the first.
@@ -70,6 +79,22 @@ pub(super) struct Attempts {
     pub(super) rejected_at: u64,
     /// The time until which the CA asked for this name not to be ordered.
     pub(super) retry_after: u64,
+    /// How often the order was suspended because the CA was still working on it.
+    pub(super) suspensions: u32,
+    pub(super) resume_at: u64,
+    /// Whether orders use the name's second challenge type. This outlasts the certificate.
+    pub(super) fallback: bool,
+    /// Why the challenge type that is not in use failed.
+    pub(super) other_error: Option<String>,
+}
+
+/// The operator's request to replace one certificate now.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct RenewalRequest {
+    pub(super) serial: String,
+    /// The node that received the request, which goes first.
+    pub(super) node: String,
+    pub(super) state: RenewalState,
 }
 
 /// The CA's renewal information for one certificate.
@@ -89,6 +114,8 @@ pub(super) struct Budget {
     pub(super) full_at: u64,
     /// The time until which the CA asked for no requests.
     pub(super) retry_after: u64,
+    /// The time until which custom domains wait after a rate limit on another name.
+    pub(super) limited_until: u64,
 }
 
 /// A node's announcement that it is ordering.
@@ -166,6 +193,7 @@ pub(super) enum Change<'a> {
     Certificate { name: &'a str, issued: &'a Issued, not_after: Wall },
     Attempts(&'a str, &'a Attempts),
     Renewal(&'a str, &'a Renewal),
+    Request(&'a str, &'a RenewalRequest),
     Claim(Option<&'a Claim>),
     Acknowledge(&'a [u32]),
 }
@@ -184,6 +212,9 @@ pub(super) struct Store {
     certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
     attempts: BTreeMap<String, Attempts>,
     renewals: BTreeMap<String, Renewal>,
+    requests: BTreeMap<String, RenewalRequest>,
+    /// An index of the challenges in `attempts`.
+    challenges: BTreeMap<String, Challenge>,
     /// Claims by node, with the time at which they were received.
     claims: BTreeMap<String, (Claim, Instant)>,
     acknowledgments: BTreeMap<String, Vec<u32>>,
@@ -220,7 +251,12 @@ impl Store {
             _ if ca != self.ca => {}
             "account" => set(&mut self.accounts, name, decode(value)),
             "budget" => self.budget = decode(value).unwrap_or_default(),
-            "attempts" => set(&mut self.attempts, name, decode(value)),
+            "attempts" => {
+                set(&mut self.attempts, name, decode(value));
+                let order = self.attempts.get(name).and_then(|it| it.order.as_ref());
+                set(&mut self.challenges, name, order.and_then(|it| it.challenge.clone()));
+            }
+            "request" => set(&mut self.requests, name, decode(value)),
             "renewal" => set(&mut self.renewals, name, decode(value)),
             _ => {}
         }
@@ -241,6 +277,7 @@ impl Store {
             }
             Change::Attempts(name, it) => (format!("attempts/{ca}/{name}"), encode(it), retained),
             Change::Renewal(name, it) => (format!("renewal/{ca}/{name}"), encode(it), retained),
+            Change::Request(name, it) => (format!("request/{ca}/{name}"), encode(it), retained),
             Change::Claim(it) => (format!("claim//{node}"), it.and_then(encode), after(now, DAY)),
             Change::Acknowledge(ids) => {
                 (format!("acknowledged//{node}"), encode(ids), after(now, DAY))
@@ -249,14 +286,8 @@ impl Store {
         (key.into(), value, expires)
     }
 
-    /// Returns the oldest registered account, to which CAA records may refer, or else the oldest
-    /// key.
-    pub(super) fn account(&self) -> Option<&Account> {
-        self.accounts.values().min_by_key(|account| (account.url.is_none(), account.created))
-    }
-
-    pub(super) fn has_account(&self, account: &Account) -> bool {
-        self.accounts.values().any(|other| other == account)
+    pub(super) fn accounts(&self) -> impl Iterator<Item = &Account> {
+        self.accounts.values()
     }
 
     pub(super) const fn budget(&self) -> Budget {
@@ -282,8 +313,42 @@ impl Store {
 
     /// Returns a copy of [`Self::attempts`] to change and write.
     pub(super) fn edit_attempts(&self, name: &str) -> Attempts {
-        let first = || Attempts { serial: self.serial(name).to_string(), ..Attempts::default() };
+        let first = || Attempts {
+            serial: self.serial(name).to_string(),
+            fallback: self.uses_fallback(name),
+            ..Attempts::default()
+        };
         self.attempts(name).cloned().unwrap_or_else(first)
+    }
+
+    /// Returns the challenge type for the next order.
+    pub(super) fn method(&self, wanted: &Wanted) -> Method {
+        wanted.fallback.filter(|_| self.uses_fallback(&wanted.name)).unwrap_or(wanted.method)
+    }
+
+    /// Returns the challenge of a name's open order.
+    pub(super) fn challenge(&self, name: &str) -> Option<&Challenge> {
+        self.challenges.get(name).filter(|_| self.attempts(name).is_some())
+    }
+
+    /// Returns the challenges of all open orders.
+    pub(super) fn challenges(&self) -> impl Iterator<Item = &Challenge> {
+        self.challenges.keys().filter_map(|name| self.challenge(name))
+    }
+
+    /// Returns the request to replace the current certificate.
+    pub(super) fn request(&self, name: &str) -> Option<&RenewalRequest> {
+        self.requests.get(name).filter(|request| request.serial == self.serial(name))
+    }
+
+    /// Returns the node at which the operator is waiting for the result of a renewal.
+    pub(super) fn requester(&self, name: &str) -> Option<&str> {
+        self.request(name).filter(|it| it.state != RenewalState::Failed).map(|it| &*it.node)
+    }
+
+    pub(super) fn renewal_state(&self, name: &str) -> Option<RenewalState> {
+        let state = || self.request(name).map_or(RenewalState::Issued, |request| request.state);
+        self.requests.contains_key(name).then(state)
     }
 
     /// Returns the renewal information for the current certificate.
@@ -299,8 +364,13 @@ impl Store {
         self.acknowledgments.get(node).is_some_and(|ids| ids.contains(&claim))
     }
 
-    fn serial(&self, name: &str) -> &str {
+    /// Returns the serial number of the current certificate, which is empty if there is none.
+    pub(super) fn serial(&self, name: &str) -> &str {
         self.certificate(name).map_or("", |certificate| &certificate.serial)
+    }
+
+    fn uses_fallback(&self, name: &str) -> bool {
+        self.attempts.get(name).is_some_and(|attempts| attempts.fallback)
     }
 }
 

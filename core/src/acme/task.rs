@@ -1,16 +1,18 @@
 //! Runs one job on this node: claims it, performs its requests and waits, and records its progress
 //! and result for the other nodes.
 
-use super::dates::{DAY, HOUR, MINUTE};
+use super::account::AccountChoice;
+use super::attempt;
+use super::dates::HOUR;
 use super::failure::{Cause, Failure};
-use super::http::Response;
+use super::http::{Request, Response};
 use super::job::{Job, Next};
 use super::local::Local;
 use super::message::{Action, Challenge, Event};
 use super::options::{Method, Wanted};
 use super::peers::CLAIM_LIFETIME;
-use super::schedule::{CHECK_INTERVAL_MAX, RETRY_AFTER_MAX};
-use super::store::{Account, Budget, Certificate, Change, Claim, Issued, Key, Renewal};
+use super::schedule::CHECK_INTERVAL_MAX;
+use super::store::{Certificate, Change, Claim, Issued, Key, Renewal};
 use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
@@ -21,11 +23,16 @@ const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// A command may wait until a DNS provider has published the record.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(10);
+const FLUSH_TIMEOUT: Duration = Duration::from_mins(1);
+/// The uptime from which a node renews an expiring certificate that it cannot store. Let's Encrypt
+/// allows five certificates per name and week, or one in 34 hours.
+const STABLE_UPTIME: Duration = Duration::from_hours(36);
 
 pub(super) struct Task {
     wanted: Wanted,
-    /// The serial number of the certificate whose renewal information is checked. Orders have none.
-    checked: Option<String>,
+    /// The serial number of the certificate that is checked or replaced.
+    serial: String,
+    accounts: AccountChoice,
     /// The conversation with the CA. An order has none until its claim is acknowledged.
     job: Option<Job>,
     wait: Wait,
@@ -37,11 +44,13 @@ pub(super) struct Task {
     outcome: Option<Outcome>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Wait {
     Acknowledgments(u32),
     Response(u64),
     Command(u64),
+    /// The request follows when the records are on disk.
+    Flush(u64, Request),
     Timer,
 }
 
@@ -51,6 +60,8 @@ pub(super) enum Outcome {
     Checked,
     /// Another node is doing the work, or has done it.
     Yielded,
+    /// The CA is still working on the order, which a later task resumes.
+    Suspended,
     OrderFailed(Failure),
     CheckFailed(Failure),
 }
@@ -68,7 +79,7 @@ impl Task {
     pub(super) fn check(local: &Local, wanted: Wanted) -> Option<Self> {
         let certificate = local.store.certificate(&wanted.name)?;
         let job = Some(Job::PrepareCheck(certificate.ari_id.clone()?));
-        Some(Self { job, checked: Some(certificate.serial.clone()), ..Self::new(local, wanted) })
+        Some(Self { job, ..Self::new(local, wanted) })
     }
 
     pub(super) fn response(
@@ -80,7 +91,7 @@ impl Task {
         let job = self.job.as_mut().filter(|_| self.wait == Wait::Response(id))?;
         let next = match result {
             Ok(response) => job.receive(&mut local.context(), &response),
-            Err(error) => Err(Failure::temporary(format!("cannot reach the CA: {error}"))),
+            Err(error) => job.retry(Failure::temporary(format!("cannot reach the CA: {error}"))),
         };
         self.perform(local, next)
     }
@@ -102,10 +113,27 @@ impl Task {
                 self.finish(local, outcome)
             }
             (None, Ok(())) => self.proceed(local),
-            (None, Err(error)) => {
-                self.fail(local, Failure::temporary(format!("the DNS command failed: {error}")))
-            }
+            (None, Err(error)) => self.fail(
+                local,
+                Failure::new(Cause::Command, format!("the DNS command failed: {error}")),
+            ),
         }
+    }
+
+    pub(super) fn flushed(&mut self, local: &mut Local, id: u64, success: bool) -> Option<Outcome> {
+        let Wait::Flush(awaited, request) = &self.wait else { return None };
+        let request = (*awaited == id).then(|| request.clone())?;
+        let is_last_resort =
+            local.uptime() >= STABLE_UPTIME && local.schedule().is_expiring(self.name());
+        if success || is_last_resort {
+            return self.perform(local, Ok(Next::Send(request)));
+        }
+        let text = format!(
+            "node {} cannot store its state, so a restart would lose the certificate; \
+             check that state-dir is writable and has free space",
+            local.options.node
+        );
+        self.fail(local, Failure::temporary(text))
     }
 
     /// Continues after [`Self::is_due`] has returned true.
@@ -113,6 +141,7 @@ impl Task {
         match self.wait {
             Wait::Acknowledgments(_) | Wait::Timer => self.proceed(local),
             Wait::Response(id) => self.response(local, id, Err("timed out".into())),
+            Wait::Flush(id, _) => self.flushed(local, id, false),
             Wait::Command(id) => self.command_done(local, id, Err("timed out".into())),
         }
     }
@@ -127,6 +156,15 @@ impl Task {
         &self.wanted.name
     }
 
+    /// Returns whether the task has read the CA's directory, which is the same for all names.
+    pub(super) const fn has_reached_ca(&self) -> bool {
+        matches!(self.job, Some(Job::Order(_) | Job::Check))
+    }
+
+    pub(super) const fn started(&self) -> Instant {
+        self.started
+    }
+
     pub(super) const fn deadline(&self) -> Instant {
         self.wait_until
     }
@@ -134,8 +172,9 @@ impl Task {
     fn new(local: &Local, wanted: Wanted) -> Self {
         let now = local.clock.now();
         Self {
+            serial: local.store.serial(&wanted.name).into(),
             wanted,
-            checked: None,
+            accounts: AccountChoice::default(),
             job: None,
             wait: Wait::Timer,
             wait_until: now,
@@ -162,7 +201,10 @@ impl Task {
         } else if self.must_yield(local) {
             return self.finish(local, Outcome::Yielded);
         } else {
-            self.prepare(local).and_then(|job| self.job.insert(job).proceed(&mut local.context()))
+            local.log(Event::Ordering { name: self.name().into() });
+            attempt::start(local, self.name());
+            self.txt_record = self.open_txt_record(local);
+            self.start_order(local)
         };
         self.perform(local, next)
     }
@@ -172,33 +214,35 @@ impl Task {
     fn must_yield(&self, local: &Local) -> bool {
         let first = local.peers().ordering().next().map(|(node, _)| node);
         first.is_some_and(|node| node != local.options.node)
-            || local.schedule().order_at(self.name()) > local.wall()
+            || local.schedule().order_at(&self.wanted) > local.wall()
     }
 
-    fn prepare(&self, local: &mut Local) -> Result<Job, Failure> {
-        local.log(Event::Ordering { name: self.name().into() });
-        let account = if let Some(account) = local.store.account() {
-            account.clone()
-        } else {
-            // The key is stored before it is registered, because a CA may accept the credentials
-            // for external account binding only once.
-            let key = Key(local.crypto.generate_key()?);
-            let account = Account { key, url: None, created: local.wall() };
-            local.write(&Change::Account(&account));
-            account
-        };
-        Ok(Job::Prepare {
-            wanted: self.wanted.clone(),
-            account,
-            open: local.store.attempts(self.name()).and_then(|attempts| attempts.order.clone()),
+    fn start_order(&mut self, local: &mut Local) -> Result<Next, Failure> {
+        let attempts = local.store.edit_attempts(self.name());
+        let job = Job::Prepare {
+            wanted: Wanted { method: local.store.method(&self.wanted), ..self.wanted.clone() },
+            account: self.accounts.choose(local)?.into(),
+            open: attempts.order.filter(|_| !self.accounts.is_replacing()),
             replaces: local.store.certificate(self.name()).and_then(|it| it.ari_id.clone()),
-        })
+            suspensions: attempts.suspensions,
+        };
+        self.job.insert(job).proceed(&mut local.context())
     }
 
     fn perform(&mut self, local: &mut Local, next: Result<Next, Failure>) -> Option<Outcome> {
+        if local.store.serial(self.name()) != self.serial {
+            return self.finish(local, Outcome::Yielded);
+        }
         self.save_progress(local);
         match next {
             Err(failure) => return self.fail(local, failure),
+            Ok(Next::Suspend { retry_after, failure }) => {
+                attempt::suspend(local, self.name(), retry_after);
+                return match failure {
+                    Some(failure) => self.fail(local, failure),
+                    None => self.finish(local, Outcome::Suspended),
+                };
+            }
             Ok(Next::Issued { chain, key }) => {
                 return match self.install(local, chain, key) {
                     Ok(()) => self.finish(local, Outcome::Issued),
@@ -217,14 +261,20 @@ impl Task {
                 local.actions.push_back(Action::Request { id, request });
                 self.wait_for(local, Wait::Response(id), REQUEST_TIMEOUT);
             }
+            Ok(Next::Spend(request)) => {
+                let id = local.next_id();
+                local.actions.push_back(Action::Flush(id));
+                self.wait_for(local, Wait::Flush(id, request), FLUSH_TIMEOUT);
+            }
             Ok(Next::Sleep(span)) => self.wait_for(local, Wait::Timer, span),
-            Ok(Next::Publish(Challenge::Dns { name, value }))
-                if self.wanted.method == Method::Dns01Command =>
-            {
-                if let Some(earlier) = self.txt_record.replace((name.clone(), value.clone())) {
-                    self.run_command(local, false, earlier);
+            Ok(Next::Publish(Challenge::Dns { name, value })) if self.has_command() => {
+                let record = (name, value);
+                match self.txt_record.replace(record.clone()) {
+                    Some(earlier) if earlier == record => return self.proceed(local),
+                    Some(earlier) => self.run_command(local, false, earlier),
+                    None => {}
                 }
-                self.run_command(local, true, (name, value));
+                self.run_command(local, true, record);
             }
             Ok(Next::Publish(challenge)) => self.claim(local, Some(challenge)),
         }
@@ -233,24 +283,27 @@ impl Task {
 
     /// Stores a new account or order as soon as the CA has created it, so that it is not lost with
     /// this node.
-    fn save_progress(&self, local: &mut Local) {
+    fn save_progress(&mut self, local: &mut Local) {
         let Some(Job::Order(order)) = &self.job else { return };
-        if order.account().url.is_some() && !local.store.has_account(order.account()) {
-            local.write(&Change::Account(order.account()));
-        }
+        self.accounts.save(local, order.account(), order.open().is_some());
         let mut attempts = local.store.edit_attempts(self.name());
-        if order.open().is_some() && attempts.order.as_ref() != order.open() {
-            attempts.order = order.open().cloned();
+        if let Some(open) = order.open().filter(|open| attempts.order.as_ref() != Some(open)) {
+            let is_new = attempts.order.replace(open.clone()).is_none_or(|old| old.key != open.key);
             local.write(&Change::Attempts(self.name(), &attempts));
-            local.write(&Change::Budget(local.schedule().spend()));
+            if is_new {
+                local.write(&Change::Budget(local.schedule().spend()));
+            }
         }
     }
 
     fn install(&self, local: &mut Local, chain: String, key: Key) -> Result<(), String> {
         let mut issued = Issued { chain, key, keep_until: 0 };
-        let not_after = Certificate::new(&*local.crypto, self.name(), issued.clone())
-            .map_err(|error| format!("the CA issued an unusable certificate: {error}"))?
-            .not_after;
+        let Certificate { not_after, serial, .. } =
+            Certificate::new(&*local.crypto, self.name(), issued.clone())
+                .map_err(|error| format!("the CA issued an unusable certificate: {error}"))?;
+        if serial == self.serial {
+            return Err("the CA sent the current certificate instead of a new one".into());
+        }
         if not_after.as_unix() <= local.wall() {
             return Err(format!("the CA issued a certificate that expired on {not_after}"));
         }
@@ -262,56 +315,65 @@ impl Task {
 
     /// Stores the result of a check. Without a new window, the previous one remains in effect.
     fn save_renewal(&self, local: &mut Local, window: Option<(u64, u64)>, interval: u64) {
-        let Some(serial) = self.checked.clone() else { return };
+        let serial = self.serial.clone();
         let window = window.or_else(|| local.store.renewal(self.name())?.window);
         let renewal = Renewal { serial, window, check_at: local.wall() + interval };
         local.write(&Change::Renewal(self.name(), &renewal));
     }
 
-    fn fail(&mut self, local: &mut Local, failure: Failure) -> Option<Outcome> {
-        let now = local.wall();
-        let retry_after = failure.retry_after.unwrap_or(0).min(RETRY_AFTER_MAX);
-        let pause = match failure.cause {
-            Cause::Overloaded => retry_after.min(DAY),
-            // A response does not tell whether its rate limit also applies to other names.
-            Cause::Deferred => retry_after.min(MINUTE),
-            Cause::Temporary | Cause::Rejected => 0,
-        };
-        if pause > 0 {
-            let budget = Budget { retry_after: now + pause, ..local.schedule().budget() };
-            local.write(&Change::Budget(budget));
-        }
-        if self.checked.is_some() {
-            if matches!(self.job, Some(Job::Check)) {
-                self.save_renewal(local, None, retry_after.clamp(HOUR, CHECK_INTERVAL_MAX));
+    fn fail(&mut self, local: &mut Local, mut failure: Failure) -> Option<Outcome> {
+        attempt::pause_others(local, &failure);
+        match &self.job {
+            Some(Job::PrepareCheck(_)) => return Some(Outcome::CheckFailed(failure)),
+            Some(Job::Check) => {
+                let interval = failure.retry_after.unwrap_or(0).clamp(HOUR, CHECK_INTERVAL_MAX);
+                self.save_renewal(local, None, interval);
+                return Some(Outcome::CheckFailed(failure));
             }
-            return Some(Outcome::CheckFailed(failure));
+            Some(Job::Order(order)) if failure.cause == Cause::Deactivated => {
+                self.accounts.refuse(order.account());
+                self.job = None;
+                let next = self.start_order(local);
+                return self.perform(local, next);
+            }
+            Some(Job::Order(order))
+                if self.accounts.is_replacing() && order.account().url.is_none() =>
+            {
+                failure.text = format!(
+                    "cannot replace the account, which the CA has deactivated: {}; if the CA \
+                     requires external account binding, set a new acme.eab.key-id and its key",
+                    failure.text
+                );
+            }
+            Some(Job::Order(_) | Job::Prepare { .. }) | None => {}
         }
-        let mut attempts = local.store.edit_attempts(self.name());
-        attempts.failures = attempts.failures.saturating_add(1);
-        attempts.error = Some(failure.text.clone());
-        if !failure.is_local() {
-            attempts.rejections = attempts.rejections.saturating_add(1);
-            attempts.rejected_at = now;
-            attempts.retry_after = now + retry_after;
-        }
-        if failure.cause == Cause::Rejected {
-            attempts.order = None;
-        }
-        local.write(&Change::Attempts(self.name(), &attempts));
+        attempt::fail(local, &self.wanted, &failure);
         self.finish(local, Outcome::OrderFailed(failure))
     }
 
-    /// Releases the claim. If there is a TXT record, it is removed first, because the next order
-    /// may use the same name.
+    /// Releases the claim. A TXT record that the CA no longer needs is removed first, because the
+    /// next order may use the same name.
     fn finish(&mut self, local: &mut Local, outcome: Outcome) -> Option<Outcome> {
-        if let Some(record) = self.txt_record.take() {
+        let needed = self.open_txt_record(local);
+        if let Some(record) = self.txt_record.take().filter(|it| Some(it) != needed.as_ref()) {
             self.outcome = Some(outcome);
             self.run_command(local, false, record);
             return None;
         }
         local.write(&Change::Claim(None));
         Some(outcome)
+    }
+
+    /// Returns the TXT record that the command has created for the open order, on any node.
+    fn open_txt_record(&self, local: &Local) -> Option<(String, String)> {
+        let Challenge::Dns { name, value } = local.store.challenge(self.name())? else {
+            return None;
+        };
+        self.has_command().then(|| (name.clone(), value.clone()))
+    }
+
+    fn has_command(&self) -> bool {
+        [Some(self.wanted.method), self.wanted.fallback].contains(&Some(Method::Dns01Command))
     }
 
     fn run_command(&mut self, local: &mut Local, present: bool, (name, value): (String, String)) {

@@ -1,5 +1,6 @@
 //! A node's certificates, as the status API and the metrics report them.
 
+use crate::acme::RenewalState;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -46,6 +47,9 @@ pub struct Row {
     pub failures: u32,
     /// Why the last attempt failed. It contains text from the CA.
     pub last_error: Option<String>,
+    /// The state of the last renewal that an operator requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub renewal: Option<RenewalState>,
 }
 
 impl Row {
@@ -84,6 +88,16 @@ pub struct Entry {
     pub nodes: BTreeSet<String>,
     /// The number of nodes.
     pub nodes_total: usize,
+}
+
+/// The response to `POST /certificates/renew`.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RenewalReceipt {
+    /// The certificate's name.
+    pub name: String,
+    /// The node that has accepted the request, whose status already includes it.
+    pub node: String,
 }
 
 /// The states of a certificate.

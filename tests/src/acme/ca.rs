@@ -4,7 +4,7 @@
 
 use super::crypto::{FakeCertificate, KEY_BYTES, digest};
 use super::limits::{Limit, Limits};
-use super::{DAY, HOUR};
+use super::{DAY, HOUR, Quirk};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::Wall;
 use pico_core::internal::acme::{Challenge, Request, Response};
@@ -16,6 +16,10 @@ pub(crate) const ORIGIN: &str = "https://ca.example";
 pub(super) const MAC_KEY: &[u8] = b"external";
 /// How long an order and a successful validation last.
 const ORDER_LIFETIME: u64 = 7 * HOUR;
+/// How long a validation takes with [`Quirk::SlowValidation`], in seconds.
+const SLOW_VALIDATION: u64 = 20;
+/// The domains of the simulated servers, for [`Quirk::BlockedHttp`].
+const OWN_DOMAINS: [&str; 2] = ["example.com", "pico.test"];
 
 /// The settings of the CA.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +62,12 @@ type Corruption = Box<dyn FnOnce(&mut Response)>;
 pub struct Ca {
     /// The settings.
     pub policy: Policy,
+    /// The unusual behaviors.
+    pub quirks: BTreeSet<Quirk>,
+    /// The names whose validations never end.
+    pub stalled: BTreeSet<String>,
+    /// The positions of the deactivated accounts.
+    pub deactivated: BTreeSet<usize>,
     /// All certificates, by serial number.
     pub issued: Vec<Issuance>,
     /// A description of each request that exceeded a rate limit.
@@ -73,6 +83,7 @@ pub struct Ca {
     /// The keys of the accounts.
     pub accounts: Vec<Vec<u8>>,
     orders: Vec<Order>,
+    polls: usize,
     pub(super) nonces: BTreeSet<String>,
     limits: Limits,
 }
@@ -89,8 +100,8 @@ struct Order {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Pending,
-    /// Validating the DNS challenge (true) or the HTTP challenge.
-    Validating(bool),
+    /// Validating the DNS challenge (true) or the HTTP challenge, at least until this time.
+    Validating(bool, u64),
     Ready,
     /// Issuing the certificate with this serial number.
     Processing(usize),
@@ -111,7 +122,17 @@ impl Ca {
         validate: &mut dyn FnMut(&Challenge) -> Option<bool>,
     ) -> Response {
         self.requests += 1;
-        let mut response = self.route(now, request, validate).unwrap_or_else(|refusal| refusal);
+        let is_poll = ["/order/", "/authorization/"].iter().any(|path| request.url.contains(path));
+        self.polls += usize::from(is_poll);
+        let mut response =
+            if is_poll && self.has(Quirk::FailedPolls) && self.polls.is_multiple_of(3) {
+                problem([429, 500, 503][self.polls / 3 % 3], "serverInternal")
+            } else {
+                self.route(now, request, validate).unwrap_or_else(|refusal| refusal)
+            };
+        if is_poll && self.has(Quirk::LongRetryAfter) && response.status == 200 {
+            response = retry_after(response, DAY);
+        }
         if request.body.is_some() || request.url.ends_with("/nonce") {
             let nonce = self.requests.to_string();
             self.nonces.insert(nonce.clone());
@@ -129,6 +150,18 @@ impl Ca {
         self.issued.iter().filter(|issuance| issuance.name == name).collect()
     }
 
+    /// Returns the challenges that the CA is validating.
+    pub(super) fn validating(&self) -> impl Iterator<Item = Challenge> {
+        self.orders.iter().enumerate().filter_map(|(id, order)| {
+            let State::Validating(is_dns, _) = order.state else { return None };
+            Some(expected_answer(id, &order.name, is_dns, &self.accounts[order.account]))
+        })
+    }
+
+    fn has(&self, quirk: Quirk) -> bool {
+        self.quirks.contains(&quirk)
+    }
+
     fn route(
         &mut self,
         now: u64,
@@ -143,14 +176,23 @@ impl Ca {
         let [resource, id] = core::array::from_fn(|_| segments.next().unwrap_or_default());
         let Some(body) = &request.body else { return self.get(resource, id) };
         let (key, header, payload) = self.verify(&request.url, body)?;
+        let account = self.accounts.iter().position(|known| *known == key);
+        if self.has(Quirk::Deactivation) && resource == "new-order" && !self.issued.is_empty() {
+            self.deactivated.extend(account.filter(|account| *account == 0));
+        }
+        if account.is_some_and(|account| self.deactivated.contains(&account)) {
+            return Err(problem(if self.has(Quirk::StepCa) { 401 } else { 403 }, "unauthorized"));
+        }
         if resource == "account" {
             return self.register(now, key, &header, &payload);
         }
-        let account = self.accounts.iter().position(|known| *known == key).ok_or_else(malformed)?;
+        let account = account.ok_or_else(malformed)?;
         if resource == "new-order" {
             return self.create_order(now, account, &payload);
         }
         let id: usize = id.parse().map_err(|_| malformed())?;
+        let duration = if self.has(Quirk::SlowValidation) { SLOW_VALIDATION } else { 0 };
+        let blocks_http = self.has(Quirk::BlockedHttp);
         let order = self.orders.get_mut(id).filter(|order| now < order.expires);
         let order = order.ok_or_else(|| problem(404, "malformed"))?;
         if order.account != account {
@@ -158,7 +200,7 @@ impl Ca {
         }
         match (resource, order.state) {
             ("http-01" | "dns-01", State::Pending) => {
-                order.state = State::Validating(resource == "dns-01");
+                order.state = State::Validating(resource == "dns-01", now + duration);
                 // The validation starts now, but only a later poll reports its result.
                 validate(&expected_answer(id, &order.name, resource == "dns-01", &key));
                 return Ok(success(200, &json!({})));
@@ -168,11 +210,14 @@ impl Ca {
             ("finalize", _) => return Err(problem(403, "orderNotReady")),
             ("certificate", State::Valid(serial)) => return Ok(self.certificate(serial)),
             (_, State::Processing(serial)) => order.state = State::Valid(serial),
-            (_, State::Validating(is_dns)) => {
+            (_, State::Validating(is_dns, end))
+                if end <= now && !self.stalled.contains(&order.name) =>
+            {
+                let is_blocked = blocks_http && !is_dns && OWN_DOMAINS.contains(&&*order.name);
                 match validate(&expected_answer(id, &order.name, is_dns, &key)) {
                     None => {}
-                    Some(true) => order.state = State::Ready,
-                    Some(false) => {
+                    Some(true) if !is_blocked => order.state = State::Ready,
+                    Some(_) => {
                         order.state = State::Invalid;
                         self.failed_validations += 1;
                         self.limits.spend(Limit::FailedValidations, &order.name, now);
@@ -235,6 +280,9 @@ impl Ca {
     ) -> Result<Response, Refusal> {
         let known = self.accounts.iter().position(|known| *known == key);
         if known.is_none() {
+            if payload["onlyReturnExisting"] == true {
+                return Err(problem(400, "accountDoesNotExist"));
+            }
             let binding = &payload["externalAccountBinding"];
             let is_bound = is_signed::<32>(binding, MAC_KEY)
                 && decode_json(&binding["payload"]) == header["jwk"]
@@ -273,7 +321,8 @@ impl Ca {
         }
         let is_own =
             |order: &Order| order.account == account && order.name == name && is_live(order);
-        let is_open = |state| matches!(state, State::Pending | State::Validating(_) | State::Ready);
+        let is_open =
+            |state| matches!(state, State::Pending | State::Validating(..) | State::Ready);
         if let Some(id) = self.orders.iter().position(|order| is_own(order) && is_open(order.state))
         {
             return Ok(self.order(201, id));
@@ -324,10 +373,11 @@ impl Ca {
     fn order(&self, status: u16, id: usize) -> Response {
         let url = |resource: &str| format!("{ORIGIN}/{resource}/{id}");
         let state = match self.orders[id].state {
-            State::Pending | State::Validating(_) => "pending",
+            State::Pending | State::Validating(..) => "pending",
             State::Ready => "ready",
             State::Processing(_) => "processing",
             State::Valid(_) => "valid",
+            State::Invalid if self.has(Quirk::StepCa) => "pending",
             State::Invalid => "invalid",
         };
         let order = json!({
@@ -342,11 +392,17 @@ impl Ca {
     fn authorization(&self, id: usize) -> Response {
         let (state, challenge_state) = match self.orders[id].state {
             State::Pending => ("pending", "pending"),
-            State::Validating(_) => ("pending", "processing"),
+            State::Validating(..) if self.has(Quirk::SlowValidation) => ("pending", "pending"),
+            // step-ca marks the challenge as invalid only after a wrong answer.
+            State::Invalid if self.has(Quirk::StepCa) => {
+                ("pending", ["pending", "invalid"][id % 2])
+            }
+            State::Validating(..) => ("pending", "processing"),
             State::Ready | State::Processing(_) | State::Valid(_) => ("valid", "valid"),
             State::Invalid => ("invalid", "invalid"),
         };
-        let error = (state == "invalid").then(|| json!({ "detail": "no answer found" }));
+        let has_failed = self.orders[id].state == State::Invalid;
+        let error = has_failed.then(|| json!({ "detail": "no answer found" }));
         let wildcard = usize::from(self.orders[id].name.starts_with('*'));
         let challenges = ["http-01", "dns-01"].map(|kind| {
             json!({

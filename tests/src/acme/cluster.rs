@@ -45,6 +45,8 @@ struct Node {
     run: u32,
     has_joined: bool,
     replica: Replica,
+    /// While the disk is full, the records that it held when it filled up.
+    full_disk: Option<Replica>,
     /// The position in each other node's log, by node and run.
     cursors: BTreeMap<(usize, u32), u64>,
     challenges: Vec<Challenge>,
@@ -93,10 +95,25 @@ impl Cluster {
         cluster
     }
 
-    /// Adds a name on all nodes.
+    /// Adds a custom domain on all nodes.
     pub fn want(&mut self, name: &str, method: Method) {
-        self.wanted.push(Wanted { name: name.into(), method });
-        (0..self.nodes.len()).for_each(|node| self.send(node, Input::Wanted(self.wanted.clone())));
+        self.add(Wanted { name: name.into(), method, fallback: None, is_own: false });
+    }
+
+    /// Adds one of the server's own names on all nodes.
+    pub fn want_own(&mut self, name: &str, method: Method, fallback: Option<Method>) {
+        self.add(Wanted { name: name.into(), method, fallback, is_own: true });
+    }
+
+    /// Asks a node to renew a certificate now.
+    pub fn renew(&mut self, index: usize, name: &str) {
+        self.send(index, Input::Renew(name.into()));
+    }
+
+    /// Fills a node's disk, or frees it.
+    pub fn set_disk_full(&mut self, index: usize, is_full: bool) {
+        let node = &mut self.nodes[index];
+        node.full_disk = is_full.then(|| node.replica.clone());
     }
 
     /// Starts or restarts a node with its stored records.
@@ -104,6 +121,10 @@ impl Cluster {
         self.kill(index);
         let node = &mut self.nodes[index];
         node.run += 1;
+        if let Some(stored) = &node.full_disk {
+            node.replica = stored.clone();
+            node.cursors.clear();
+        }
         let seed = self.seed.fork_at(&name(index), node.run.into());
         let mut options = Options::new(format!("{ORIGIN}/directory"), name(index));
         let external = ExternalAccount { key_id: "id".into(), hmac_key: MAC_KEY.into() };
@@ -222,6 +243,16 @@ impl Cluster {
         })
     }
 
+    /// Returns whether every node answers all challenges that the CA is validating.
+    pub fn answers_validations(&self) -> bool {
+        self.ca.validating().all(|it| self.nodes.iter().all(|node| node.challenges.contains(&it)))
+    }
+
+    fn add(&mut self, wanted: Wanted) {
+        self.wanted.push(wanted);
+        (0..self.nodes.len()).for_each(|node| self.send(node, Input::Wanted(self.wanted.clone())));
+    }
+
     fn handle(&mut self, event: Event) {
         match event {
             Event::Deliver { node, run, input } if self.nodes[node].run == run => {
@@ -261,13 +292,22 @@ impl Cluster {
         let asked = members.get(self.rng.index(members.len()));
         let is_answered =
             |challenge: &Challenge| asked.is_some_and(|it| it.challenges.contains(challenge));
+        let has_command = |record: &str| {
+            let domain = record.trim_start_matches("_acme-challenge.");
+            let mut names =
+                self.wanted.iter().filter(|it| it.name.trim_start_matches("*.") == domain);
+            names.any(|it| it.fallback.unwrap_or(it.method) == Method::Dns01Command)
+        };
         self.ca.respond(wall, request, &mut |challenge| match challenge {
             Challenge::Http { host, .. } => {
                 Some(is_answered(challenge) && !self.misdirected.contains(host))
             }
-            Challenge::Dns { name, value } => Some(
-                is_answered(challenge) || self.txt_records.contains(&(name.clone(), value.clone())),
-            ),
+            Challenge::Dns { name, value } if has_command(name) => {
+                Some(self.txt_records.contains(&(name.clone(), value.clone())))
+            }
+            Challenge::Dns { name, .. } => {
+                Some(is_answered(challenge) && !self.misdirected.contains(name))
+            }
         })
     }
 
@@ -310,6 +350,11 @@ impl Cluster {
                     self.schedule_soon(Event::Request { node, run, id, request });
                 }
                 Action::Write { key, value, .. } => self.write(node, key, value),
+                Action::Flush(id) => {
+                    let input =
+                        Input::Flushed { id, success: self.nodes[node].full_disk.is_none() };
+                    self.schedule_soon(Event::Deliver { node, run, input });
+                }
                 Action::Command { id, present, name, value } => {
                     let result = if self.misdirected.contains(&name) {
                         Err("no such zone".into())

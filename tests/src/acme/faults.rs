@@ -1,6 +1,6 @@
 //! Random faults over months, and the invariants that must hold throughout.
 
-use super::{Cluster, DAY, HOUR, MINUTE, Policy};
+use super::{Cluster, DAY, HOUR, MINUTE, Policy, Quirk};
 use crate::draw::Draw as _;
 use pico_core::internal::acme::Method;
 
@@ -24,8 +24,15 @@ pub fn run_with_faults(seed: u64, days: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, [3, 5][usize::from(seed % 7 > 4)], policy);
     cluster.misdirected.insert(MISDIRECTED.into());
     for (name, method) in NAMES.into_iter().chain([(MISDIRECTED, Method::Http01)]) {
-        cluster.want(name, method);
+        if name.ends_with("example.com") {
+            cluster.want_own(name, method, (method == Method::Http01).then_some(Method::Dns01));
+        } else {
+            cluster.want(name, method);
+        }
     }
+    cluster.ca.quirks = Quirk::draw(&mut cluster.rng);
+    // The credentials for the binding work only once.
+    cluster.ca.quirks.retain(|quirk| *quirk != Quirk::Deactivation || !policy.needs_binding);
     cluster.run(HOUR);
     cluster.loss = 2;
     let end = cluster.wall() + days * DAY;
@@ -51,7 +58,7 @@ fn inject(cluster: &mut Cluster, node: usize, seed: u64) {
         cluster.run(duration);
         check(cluster, seed);
     };
-    match cluster.rng.index(10) {
+    match cluster.rng.index(13) {
         0 | 1 => {
             cluster.kill(node);
             wait(cluster);
@@ -77,6 +84,24 @@ fn inject(cluster: &mut Cluster, node: usize, seed: u64) {
         8 => {
             let offset = *cluster.rng.pick(&[5, 3_000, 40_000_000, -5, -3_000, -40_000_000]);
             all.for_each(|other| cluster.set_clock(other, if other == node { offset } else { 0 }));
+        }
+        9 => {
+            all.clone().for_each(|node| cluster.set_disk_full(node, true));
+            for _ in 0..6 {
+                cluster.run(duration / 6);
+                all.clone().for_each(|node| cluster.start(node));
+            }
+            all.for_each(|node| cluster.set_disk_full(node, false));
+        }
+        10 if !cluster.ca.policy.needs_binding => {
+            cluster.ca.deactivated.extend(cluster.ca.issued.last().map(|it| it.account));
+        }
+        11 => {
+            // Requested renewals count against the CA's limits, so the operator is sparing.
+            let (name, _) = *cluster.rng.pick(&NAMES);
+            if cluster.ca.issued_for(name).iter().all(|it| it.at + 3 * DAY < cluster.wall()) {
+                cluster.renew(node, name);
+            }
         }
         _ => {
             for node in all {

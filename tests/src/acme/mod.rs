@@ -10,6 +10,7 @@ mod crypto;
 mod faults;
 mod limits;
 mod node;
+mod quirk;
 mod replica;
 mod server;
 
@@ -19,6 +20,7 @@ pub use cluster::Cluster;
 pub use crypto::FakeCrypto;
 pub use faults::run_with_faults;
 pub use node::AcmeDriver;
+pub use quirk::Quirk;
 pub use server::{CaServer, DNS_PORT, HTTP_PORT};
 
 /// One minute, in seconds.

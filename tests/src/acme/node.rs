@@ -20,6 +20,8 @@ pub struct AcmeDriver {
     pub client: AcmeClient,
     /// The expiry of each certificate that the node serves.
     pub installed: BTreeMap<String, Wall>,
+    /// A name whose renewal the operator requests as soon as the node has its certificate.
+    pub to_renew: Option<&'static str>,
     responder: DnsResponder,
     ca: SocketAddr,
     io: Io<Self>,
@@ -29,7 +31,7 @@ impl AcmeDriver {
     /// Creates the driver of a client whose CA listens at `ca`.
     pub fn new(client: AcmeClient, ca: SocketAddr) -> Self {
         let (installed, responder, io) = Default::default();
-        Self { client, installed, responder, ca, io }
+        Self { client, installed, to_renew: None, responder, ca, io }
     }
 
     /// Reports the result of the request on a connection, and closes the connection.
@@ -58,6 +60,10 @@ impl AcmeDriver {
             Action::Install => {
                 let certificates = self.client.manager().certificates();
                 self.installed = certificates.map(|it| (it.name.clone(), it.not_after)).collect();
+                if let Some(name) = self.to_renew.take_if(|name| self.installed.contains_key(*name))
+                {
+                    self.client.handle(now, Input::Renew(name.into()));
+                }
             }
             Action::Event(_) | Action::WriteFailed(_) => {}
             Action::Command { .. } | Action::HostSkipped(_) => {

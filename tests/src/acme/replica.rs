@@ -10,7 +10,7 @@ pub(super) struct Record {
     pub(super) value: Option<Bytes>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Replica {
     /// The latest change of each record, by sequence number.
     log: BTreeMap<u64, Record>,

@@ -1,7 +1,7 @@
 //! The CA as a host of the main simulator. Each request and each response is one line of JSON, on a
 //! connection of its own.
 
-use super::Ca;
+use super::{Ca, Quirk};
 use crate::draw::Draw as _;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -11,6 +11,7 @@ use pico_core::id::ConnId;
 use pico_core::internal::acme::{Challenge, Request};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 
 /// Serves a [`Ca`], and validates its challenges at the nodes' ports.
 ///
@@ -44,8 +45,10 @@ pub enum Timer {
 
 impl CaServer {
     /// Creates the CA for a cluster of `nodes`.
-    pub fn new(nodes: Vec<IpAddr>, dice: Dice) -> Self {
-        let (ca, validations, wall, io) = Default::default();
+    pub fn new(nodes: Vec<IpAddr>, quirks: BTreeSet<Quirk>, dice: Dice) -> Self {
+        let mut ca = Ca::default();
+        ca.quirks = quirks;
+        let (validations, wall, io) = Default::default();
         Self { ca, nodes, validations, wall, dice, io }
     }
 
@@ -53,13 +56,15 @@ impl CaServer {
         let method = if body.is_some() { http::Method::POST } else { http::Method::GET };
         let request = Request { method, url, body: body.map(Into::into) };
         let Self { ca, nodes, validations, dice, io, .. } = self;
+        let delay =
+            if ca.quirks.contains(&Quirk::SlowValidation) { SLOW_START } else { Duration::ZERO };
         let response = ca.respond(self.wall, &request, &mut |challenge| {
             if let Some(known) = validations.iter().find(|it| it.challenge == *challenge) {
                 return known.result;
             }
             let mut untried = nodes.repeat(2);
             untried.rotate_left(dice.index(nodes.len()));
-            io.timers.set(Timer::Ask(validations.len()), io.clock.now());
+            io.timers.set(Timer::Ask(validations.len()), io.clock.now() + delay);
             validations.push(Validation { challenge: challenge.clone(), untried, result: None });
             None
         });
@@ -192,4 +197,6 @@ pub const HTTP_PORT: u16 = 80;
 pub const DNS_PORT: u16 = 53;
 /// How long the CA waits for one node's answer to a challenge.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// When a slow validation asks the first node. The order is suspended at that time.
+const SLOW_START: Duration = Duration::from_secs(13);
 const CONNECTION_TIMEOUT: Duration = Duration::from_mins(1);

@@ -1,6 +1,7 @@
 //! The topology of a simulation: its hosts, their names and their configuration.
 
 use super::{Span, TcpWay};
+use crate::acme::Quirk;
 use core::net::{IpAddr, Ipv4Addr};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +65,10 @@ pub struct Shape {
     pub quotas: BTreeMap<String, u32>,
     /// Whether the nodes order certificates from the host `ca`. A cluster then needs `keys`.
     pub acme: bool,
+    /// The unusual behaviors of the CA.
+    pub ca_quirks: BTreeSet<Quirk>,
+    /// Whether the operator asks one node to renew the wildcard certificate once it is issued.
+    pub acme_renewal: bool,
     /// The lifetime of agent tokens. If it is not 0, nodes require tokens on their ports. Agents
     /// receive new tokens before the old ones expire.
     pub token_lifetime: Span,
@@ -143,6 +148,8 @@ impl Default for Shape {
             rules_every: Span::default(),
             quotas: BTreeMap::new(),
             acme: false,
+            ca_quirks: BTreeSet::new(),
+            acme_renewal: false,
             token_lifetime: Span::default(),
             balancer: false,
             operator: false,

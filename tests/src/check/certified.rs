@@ -30,10 +30,14 @@ impl InvariantChecker for Checker {
         sometimes!(ValidationFailed if ca.failed_validations > 0);
         sometimes!(WildcardCertified if names().any(|name| name.starts_with('*')));
         sometimes!(DomainCertified if names().any(|name| name.ends_with(".example")));
+        // The unfinished orders of a deactivated account are lost.
+        let is_undisturbed = run.is_fault_free() && ca.deactivated.is_empty();
+        let needed =
+            |name: &str| 1 + usize::from(run.case.shape.acme_renewal && name.starts_with('*'));
         if let Some(name) =
-            names().find(|name| run.is_fault_free() && ca.issued_for(name).len() > 1)
+            names().find(|name| is_undisturbed && ca.issued_for(name).len() > needed(name))
         {
-            let detail = format!("{name} got a second certificate although no fault was injected");
+            let detail = format!("{name} got an extra certificate although no fault was injected");
             return Err(self.violation(run, detail));
         }
         run.missing_certificate().map_or(Ok(()), |detail| Err(self.violation(run, detail)))

@@ -12,7 +12,8 @@ pub(super) fn play(data: &[u8]) {
     let policy = Policy { lifetime: 6 * DAY, has_ari: setup & 1 == 0, ..Policy::default() };
     let method = [Method::Http01, Method::Dns01, Method::Dns01Command][usize::from(setup) % 3];
     let mut cluster = Cluster::new(u64::from(setup), 2, policy);
-    cluster.want("example.com", method);
+    let fallback = (method == Method::Http01).then_some(Method::Dns01Command);
+    cluster.want_own("example.com", method, fallback);
     for part in parts.take(16) {
         let [skipped, kind, offset, _, content @ ..] = part else { continue };
         let (offset, content) = (usize::from(*offset), content.to_vec());

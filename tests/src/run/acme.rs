@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Seed;
 use pico_core::host::{Address, Port};
-use pico_core::internal::acme::{Manager, Options};
+use pico_core::internal::acme::{Manager, Method, Options, RenewalState};
 use pico_core::internal::certificates::{AcmeClient, Names};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::server::Node;
@@ -18,7 +18,8 @@ use std::collections::BTreeSet;
 impl Run {
     pub(super) fn add_ca(&mut self, process: ProcessId, name: &str) -> MachineId {
         let nodes = (0..self.case.shape.nodes).map(|at| Member { role: Role::Node, at }.ip());
-        let make = |seed: &Seed, _| CaServer::new(nodes.collect(), seed.clone().roll());
+        let quirks = self.case.shape.ca_quirks.clone();
+        let make = |seed: &Seed, _| CaServer::new(nodes.collect(), quirks, seed.clone().roll());
         let machine = self.world.add_machine(Place { process, address: Address::Node }, name, make);
         self.world.listen(ca_address(), Port::Proxy, vec![machine]);
         self.world.bind(ca_address(), machine);
@@ -39,14 +40,18 @@ impl Run {
             domains: DOMAINS.map(String::from).into(),
             has_public_ca: false,
             has_http_port: true,
-            has_dns_command: false,
+            dns: Some(Method::Dns01),
             name_server: None,
         };
         let clocks = (self.world.local(process), self.world.wall(process));
         let node = self.world.host::<Node>(machines[0]);
         let client = AcmeClient::new(clocks, manager, names, vec!["proxy".into()], node);
         let place = Place { process, address: Recipient::Acme.address() };
-        let make = |_: &Seed, _| AcmeDriver::new(client, ca_address());
+        let mut driver = AcmeDriver::new(client, ca_address());
+        let shape = &self.case.shape;
+        let starts_last = self.acme_drivers.len() + 1 == shape.nodes;
+        driver.to_renew = (shape.acme_renewal && starts_last).then_some(DOMAINS[1]);
+        let make = |_: &Seed, _| driver;
         let driver = self.world.add_machine(place, &format!("{name}/acme"), make);
         self.world.bind(SocketAddr::new(member.ip(), DNS_PORT), driver);
         let redirect = SocketAddr::new(member.ip(), HTTP_PORT);
@@ -71,7 +76,8 @@ impl Run {
         }
     }
 
-    /// Describes a running node whose valid certificates are not those that its rules require.
+    /// Describes a running node whose valid certificates are not those that its rules require, or
+    /// that still waits for a requested renewal.
     /// Nodes that cannot find each other fail each other's validations, so they are not judged.
     pub fn missing_certificate(&self) -> Option<String> {
         let now = START_UNIX_SECS + self.world.now().as_nanos() / 1_000_000_000;
@@ -80,8 +86,10 @@ impl Run {
             let valid = driver.installed.iter().filter(|(_, expiry)| expiry.as_unix() > now);
             let valid: BTreeSet<_> = valid.map(|(name, _)| name.clone()).collect();
             let wanted = self.wanted_names(node);
-            (valid != wanted).then(|| {
-                let status = driver.client.manager().status();
+            let status = driver.client.manager().status();
+            let is_renewing =
+                status.iter().filter_map(|it| it.renewal).any(|it| it != RenewalState::Issued);
+            (valid != wanted || is_renewing).then(|| {
                 format!("{} needs {wanted:?}, but serves {valid:?}: {status:?}", node.name)
             })
         })
@@ -103,5 +111,5 @@ fn ca_address() -> SocketAddr {
 
 /// The names in `acme.domains`. The CA validates the first by HTTP and the second by DNS.
 const DOMAINS: [&str; 2] = ["pico.test", "*.pico.test"];
-/// The backoff after the third failed validation of a name, and time for the next order.
-const BACKOFF_MAX: Duration = Duration::from_mins(20);
+/// The backoff after the third failed validation of a name, and time for the earlier attempts.
+const BACKOFF_MAX: Duration = Duration::from_mins(30);

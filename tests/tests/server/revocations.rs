@@ -37,7 +37,7 @@ fn edit(edit: Edit) -> Input<Message> {
     Input::Letter(Message::Node(ToNode::AdminRequest(Arc::new(request))))
 }
 
-fn settings(tokens: &[Port]) -> Settings {
+pub(crate) fn settings(tokens: &[Port]) -> Settings {
     let write = Some(pico_shell::admin::write as server::status::Write);
     Settings { tokens: tokens.into(), write, ..Settings::default() }
 }
@@ -165,7 +165,7 @@ fn is_closed(rig: &mut Rig, tunnel: At) -> bool {
 }
 
 /// Sends a request to the admin port.
-fn send(rig: &mut Rig, request: &str) -> At {
+pub(crate) fn send(rig: &mut Rig, request: &str) -> At {
     rig.grant = Some(grant("operator", "-", 0));
     let at = rig.accept(0, Port::Admin);
     let head = format!("{request} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer t\r\n\r\n");
@@ -173,7 +173,7 @@ fn send(rig: &mut Rig, request: &str) -> At {
     at
 }
 
-fn response(rig: &mut Rig, at: At) -> (u16, Value) {
+pub(crate) fn response(rig: &mut Rig, at: At) -> (u16, Value) {
     let text = rig.text(at);
     let (head, body) = text.split_once("\r\n\r\n").expect("a response");
     (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap())

@@ -2,8 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::Rig;
+use crate::revocations::{response, send, settings};
 use pico_core::endpoints::EndpointRules;
-use pico_core::host::Address;
+use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, Input, Manager, Method};
 use pico_core::internal::certificates::{
     AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
@@ -26,7 +27,11 @@ struct Site {
 
 impl Site {
     fn new(domains: &[&str]) -> Self {
-        let rig = Rig::new(1).reassembled(|node| node.acme = true);
+        Self::on(Rig::new(1), domains)
+    }
+
+    fn on(rig: Rig, domains: &[&str]) -> Self {
+        let rig = rig.reassembled(|node| node.acme = true);
         let options = acme::Options::new("https://ca.example.org/dir".into(), "pico".into());
         let manager = Manager::new(
             options,
@@ -37,7 +42,7 @@ impl Site {
             domains: domains.iter().map(|name| (*name).into()).collect(),
             has_public_ca: true,
             has_http_port: true,
-            has_dns_command: false,
+            dns: Some(Method::Dns01),
             name_server: None,
         };
         let time = (rig.now, Wall::from_unix(1_800_000_000));
@@ -157,4 +162,44 @@ fn acme_client_contacts_the_ca_only_after_the_workers_have_its_challenges() {
     assert_eq!(site.requests, 0);
     site.settle();
     assert_eq!(site.requests, 1);
+}
+
+#[test]
+fn flush_reports_the_result_of_the_write_to_disk() {
+    let mut site = Site::on(Rig::new(1).with_storage(), &[]);
+    let write = CertificateUpdate::Write("key".into(), Some("1".into()), Wall::from_unix(1 << 32));
+    site.send(ToNode::Certificates(write));
+    for (id, success) in [(1, false), (2, true)] {
+        site.rig.sent_to_driver.clear();
+        site.send(ToNode::Certificates(CertificateUpdate::Flush(id)));
+        assert!(site.rig.sent_to_driver.is_empty());
+        site.send(ToNode::Stored(success));
+        let [ToDriver::Acme(ToAcme::Flushed(found, result))] = site.rig.sent_to_driver[..] else {
+            panic!("{:?}", site.rig.sent_to_driver)
+        };
+        assert_eq!((found, result), (id, success));
+    }
+}
+
+#[test]
+fn renewal_is_accepted_only_for_automatic_certificates_and_appears_in_the_status() {
+    let mut site =
+        Site::on(Rig::with(1, settings(&[Port::Admin])), &["*.example.com", "example.com"]);
+    site.settle();
+    let mut call = |request: &str| {
+        let operator = send(&mut site.rig, request);
+        site.settle();
+        response(&mut site.rig, operator)
+    };
+    for (query, status) in [
+        ("", 400),
+        ("name=a/b", 400),
+        ("name=example.com&x=1", 400),
+        ("name=a.example.com", 404),
+        ("name=Example.com.", 200),
+    ] {
+        assert_eq!(call(&format!("POST /certificates/renew?{query}")).0, status, "{query}");
+    }
+    let (_, page) = call("GET /status/certificates?name=example.com");
+    assert_eq!(page["certificates"][0]["renewal"], "requested", "{page}");
 }

@@ -4,22 +4,22 @@ use pico_core::internal::acme::{Method, Status};
 use pico_sim::acme::{Cluster, DAY, HOUR, MINUTE, Policy, run_with_faults};
 use pico_sim::effort;
 
-const NAME: &str = "example.com";
+pub(crate) const NAME: &str = "example.com";
 
-fn cluster(policy: Policy) -> Cluster {
+pub(crate) fn cluster(policy: Policy) -> Cluster {
     let mut cluster = Cluster::new(1, 3, policy);
     cluster.want(NAME, Method::Http01);
     cluster
 }
 
-fn with_certificate(policy: Policy) -> Cluster {
+pub(crate) fn with_certificate(policy: Policy) -> Cluster {
     let mut cluster = cluster(policy);
     cluster.run(MINUTE);
     assert!(cluster.serves(NAME), "{:#?}", cluster.log);
     cluster
 }
 
-fn status(cluster: &Cluster, node: usize) -> Status {
+pub(crate) fn status(cluster: &Cluster, node: usize) -> Status {
     cluster.manager(node).expect("the node is running").status().remove(0)
 }
 
@@ -167,10 +167,10 @@ fn a_restart_shortens_the_backoff() {
 #[test]
 fn no_node_sends_a_request_before_retry_after() {
     let mut cluster = cluster(Policy::default());
-    cluster.ca.overloaded_until = cluster.wall() + 5 * HOUR;
-    cluster.run(HOUR);
+    cluster.ca.overloaded_until = cluster.wall() + 50 * MINUTE;
+    cluster.run(10 * MINUTE);
     (0..3).for_each(|node| cluster.start(node));
-    cluster.run(4 * HOUR - MINUTE);
+    cluster.run(39 * MINUTE);
     assert_eq!(cluster.ca.requests, 1);
     cluster.run(2 * MINUTE);
     assert!(cluster.serves(NAME));
@@ -255,10 +255,10 @@ fn a_404_from_a_lagging_replica_does_not_lose_the_order() {
 fn a_node_that_orders_before_it_joins_does_not_replace_the_account() {
     let mut cluster = with_certificate(Policy::default());
     cluster.replace(2);
-    cluster.isolate(2, true);
+    (0..2).for_each(|node| cluster.kill(node));
     cluster.run(HOUR);
     assert_eq!(cluster.ca.accounts.len(), 2);
-    cluster.isolate(2, false);
+    (0..2).for_each(|node| cluster.start(node));
     cluster.run(70 * DAY);
     assert_eq!(cluster.ca.issued.iter().map(|it| it.account).collect::<Vec<_>>(), [0, 1, 0]);
 }

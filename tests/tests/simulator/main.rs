@@ -1,6 +1,7 @@
 //! Tests of the simulator's kernel, actors and invariant checkers, and of Pico running in it.
 
 mod acme;
+mod acme_recovery;
 mod actors;
 mod cases;
 mod checkers;

@@ -26,6 +26,11 @@ pub(crate) fn event(event: &Event) {
             let (retry, hint) = (utc(retry_at), "any previous certificate remains in use");
             warn!(target: PROCESS, name, why, retry, hint, "cannot obtain a certificate");
         }
+        Event::AccountReplaced { url: account } => {
+            let why = "the CA has deactivated the previous account";
+            let hint = "update any CAA record that has an accounturi";
+            warn!(target: PROCESS, account, why, hint, "ACME account replaced");
+        }
         Event::CleanupFailed { name, error: why } => {
             let hint = "acme.dns.command failed; remove the TXT record at your DNS provider";
             warn!(target: PROCESS, name, why, hint, "cannot remove a challenge");

@@ -2,6 +2,7 @@
 
 use crate::challenges::HttpChallenges;
 use crate::records::WriteError;
+use crate::server::admin::RequestId;
 use crate::server::certificates::{AcmeReport, Row};
 use crate::server::snapshot::Snapshot;
 use crate::wall::Wall;
@@ -24,6 +25,10 @@ pub enum ToAcme {
     Snapshot(Arc<Snapshot>),
     /// A [`CertificateUpdate::Write`] has failed.
     WriteFailed(WriteError),
+    /// The ID of a [`CertificateUpdate::Flush`], and whether the writes are on disk.
+    Flushed(u64, bool),
+    /// An operator requests a new certificate for this name.
+    Renew(RequestId, String),
 }
 
 /// A message to the control plane about certificates.
@@ -31,6 +36,10 @@ pub enum ToAcme {
 pub enum CertificateUpdate {
     /// Write the ACME record with this key, value and expiry time, or delete it.
     Write(Bytes, Option<Bytes>, Wall),
+    /// Send [`ToAcme::Flushed`] with this ID once all earlier writes are on disk or have failed.
+    Flush(u64),
+    /// The last report includes the effect of this [`ToAcme::Renew`].
+    RenewalRequested(RequestId, String),
     /// The certificates in all earlier records are in use.
     Installed,
     /// Serve these challenges. The snapshot that contains them is the confirmation.
@@ -48,6 +57,10 @@ impl core::fmt::Debug for ToAcme {
             Self::Record(key, _) => f.debug_tuple("Record").field(key).finish_non_exhaustive(),
             Self::Members(members) => f.debug_tuple("Members").field(members).finish(),
             Self::Snapshot(snapshot) => snapshot.fmt(f),
+            Self::Flushed(id, success) => {
+                f.debug_tuple("Flushed").field(id).field(success).finish()
+            }
+            Self::Renew(id, name) => f.debug_tuple("Renew").field(id).field(name).finish(),
             Self::JoinFailed => f.write_str("JoinFailed"),
             Self::WriteFailed(error) => f.debug_tuple("WriteFailed").field(error).finish(),
         }
@@ -59,6 +72,10 @@ impl core::fmt::Debug for CertificateUpdate {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         match self {
             Self::Write(key, ..) => f.debug_tuple("Write").field(key).finish_non_exhaustive(),
+            Self::Flush(id) => f.debug_tuple("Flush").field(id).finish(),
+            Self::RenewalRequested(id, name) => {
+                f.debug_tuple("RenewalRequested").field(id).field(name).finish()
+            }
             Self::Installed => f.write_str("Installed"),
             Self::Challenges(challenges) => challenges.fmt(f),
             Self::Acme(report) => report.fmt(f),

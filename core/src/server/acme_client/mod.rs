@@ -41,6 +41,8 @@ pub struct AcmeClient {
     reported: Arc<AcmeReport>,
     /// Whether an input may have changed the state since the last report.
     is_report_due: bool,
+    /// The confirmations of requested renewals, which follow the next report.
+    receipts: Vec<CertificateUpdate>,
     wall: Wall,
     actions: VecDeque<Action>,
 }
@@ -106,6 +108,7 @@ impl AcmeClient {
             join: Join::Syncing,
             reported: Arc::default(),
             is_report_due: true,
+            receipts: Vec::new(),
             wall,
             actions: VecDeque::new(),
         };
@@ -152,6 +155,11 @@ impl AcmeClient {
                     self.update_names(now);
                 }
             }
+            ToAcme::Flushed(id, success) => self.handle(now, Input::Flushed { id, success }),
+            ToAcme::Renew(id, name) => {
+                self.handle(now, Input::Renew(name.clone()));
+                self.receipts.push(CertificateUpdate::RenewalRequested(id, name));
+            }
             ToAcme::WriteFailed(why) => self.actions.push_back(Action::WriteFailed(why)),
         }
     }
@@ -196,6 +204,7 @@ impl AcmeClient {
             acme::Action::Write { key, value, expires } => {
                 Action::ToNode(CertificateUpdate::Write(key, value, expires))
             }
+            acme::Action::Flush(id) => Action::ToNode(CertificateUpdate::Flush(id)),
             acme::Action::CertificatesChanged => Action::Install,
             acme::Action::Event(event) => Action::Event(event),
             acme::Action::Challenges(challenges) => {
@@ -233,6 +242,7 @@ impl AcmeClient {
                 self.actions.push_back(Action::ToNode(update));
             }
         }
+        self.actions.extend(self.receipts.drain(..).map(Action::ToNode));
         if self.join == Join::Installing {
             self.join = Join::Done;
             self.actions.push_back(Action::ToNode(CertificateUpdate::Installed));
@@ -241,19 +251,19 @@ impl AcmeClient {
 
     fn row(&self, status: Status) -> Row {
         let (not_before, not_after) = status.validity.unzip();
-        let challenge = if status.method == Method::Http01 { "http-01" } else { "dns-01" };
         let row = Row {
             names: Vec::from([status.name.clone()]),
             name: status.name,
             source: "acme".into(),
             ports: self.ports.clone(),
-            challenge: Some(challenge.into()),
+            challenge: Some(status.method.as_str().into()),
             not_before: not_before.map(Wall::as_unix),
             not_after: not_after.map(Wall::as_unix),
             next_attempt: status.next_attempt.map(Wall::as_unix),
             ordering_node: status.ordering_node,
             failures: status.failures,
             last_error: status.last_error,
+            renewal: status.renewal,
             ..Row::default()
         };
         row.with_state_at(self.wall.as_unix())

@@ -17,8 +17,8 @@ pub struct Names {
     pub has_public_ca: bool,
     /// Whether the nodes serve plain HTTP, which HTTP-01 requires.
     pub has_http_port: bool,
-    /// Whether a command publishes DNS challenges, instead of the nodes' DNS responders.
-    pub has_dns_command: bool,
+    /// How DNS challenges are published, if the nodes can do that.
+    pub dns: Option<Method>,
     /// The host name to which the NS record for DNS challenges points.
     pub name_server: Option<String>,
 }
@@ -40,17 +40,19 @@ impl Names {
             certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
         });
         let names = self.domains.iter().cloned().chain(fit);
-        (names.map(|name| Wanted { method: self.method(&name), name }).collect(), unfit)
+        (names.map(|name| self.describe(name)).collect(), unfit)
     }
 
     /// Prefers HTTP, which requires nothing from the owner of a domain but an address record.
-    fn method(&self, name: &str) -> Method {
-        if self.has_http_port && !name.starts_with("*.") {
-            Method::Http01
-        } else if self.has_dns_command {
-            Method::Dns01Command
+    /// Custom domains do not fall back to DNS, which their owners have probably not delegated.
+    fn describe(&self, name: String) -> Wanted {
+        let is_own =
+            self.domains.iter().any(|own| *own == name || own.strip_prefix("*.") == Some(&name));
+        let (method, fallback) = if self.has_http_port && !name.starts_with("*.") {
+            (Method::Http01, self.dns.filter(|_| is_own))
         } else {
-            Method::Dns01
-        }
+            (self.dns.unwrap_or(Method::Dns01), None)
+        };
+        Wanted { name, method, fallback, is_own }
     }
 }

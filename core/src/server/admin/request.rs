@@ -49,6 +49,8 @@ pub enum Operation {
     Query(Job, Option<String>),
     /// Change the revocations.
     Revocations(Edit),
+    /// Renew the automatic certificate with this name now.
+    Renew(String),
 }
 
 /// The control plane's response to a [`Request`].

@@ -1,6 +1,7 @@
 //! The routes of the admin API (`spec/admin.md`).
 
 use super::{Caller, Operation, Request};
+use crate::acme::certificate_name;
 use crate::auth::jwt::contains_jwt;
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::gossip::NodeId;
@@ -50,6 +51,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/status/traffic/endpoints/*", cluster::<traffic::Detail>),
     ("GET", "/status/failures", cluster::<traffic::Failures>),
     ("GET", "/status/requests/*", cluster::<traffic::Explain>),
+    ("POST", "/certificates/renew", renew),
     ("POST", "/revocations", |to| revoke(to, Revoked::Endpoint)),
     ("DELETE", "/revocations", |to| revoke(to, Revoked::Endpoint)),
     ("POST", "/disconnect", |to| revoke(to, Revoked::Tunnels)),
@@ -181,6 +183,13 @@ fn is_endpoint(text: &str) -> bool {
 
 fn is_revocation(text: &str) -> bool {
     Revocation::from_key(text.as_bytes()).is_some() || is_endpoint(text)
+}
+
+fn renew(target: &Target<'_>) -> Result<Route, Reason> {
+    let mut parameters = Parameters::read(target.query)?;
+    let name = parameters.convert("name", |name| certificate_name(name).ok())?;
+    parameters.finish()?;
+    Ok(Route::Run(Operation::Renew(name.ok_or(Reason::InvalidQuery)?)))
 }
 
 /// Parses a request to add or remove a revocation. `endpoint` is the meaning of that parameter.

@@ -16,6 +16,7 @@ pub(in crate::server) struct Certificates {
     /// The maximum number of names.
     limit: usize,
     after: Option<String>,
+    name: Option<String>,
     state: Option<String>,
 }
 
@@ -31,12 +32,14 @@ impl ClusterQuery for Certificates {
             let why = "parameter state: expected pending, valid, failing or expired";
             return Err(Refusal::new(Reason::InvalidQuery, why));
         }
-        Ok(Self { limit: parameters.limit()?, after: parameters.take("after"), state })
+        let (after, name) = (parameters.take("after"), parameters.take("name"));
+        Ok(Self { limit: parameters.limit()?, after, name, state })
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Self::Part) {
         for row in node.certificates() {
             if self.after.as_ref().is_none_or(|after| row.name > *after)
+                && self.name.as_ref().is_none_or(|name| row.name == *name)
                 && self.state.as_ref().is_none_or(|state| row.state == *state)
             {
                 let nodes = BTreeSet::from([cx.node.into()]);

@@ -3,12 +3,16 @@
 use super::Node;
 use super::cluster::Cluster;
 use crate::host::Action;
-use crate::records::Kind;
+use crate::reason::Reason;
+use crate::records::{self, Kind};
 use crate::routing::PeerHealth;
 use crate::server::acme_client::{CertificateUpdate, ToAcme};
-use crate::server::certificates::{AcmeReport, Row};
+use crate::server::admin::{RequestId, Response};
+use crate::server::certificates::{AcmeReport, RenewalReceipt, Row};
+use crate::server::cluster_query::Refusal;
 use crate::server::message::{Message, ToDriver};
 use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -20,6 +24,10 @@ pub(super) struct Acme {
     pub(super) report: Arc<AcmeReport>,
     client: Client,
     members: Vec<String>,
+    /// The ID of the flush in progress, and the sequence number that it waits for.
+    flush: Option<(u64, u64)>,
+    /// Whether the records have refused a write since the last flush.
+    has_lost_write: bool,
 }
 
 /// The control plane's queue of actions.
@@ -39,7 +47,13 @@ enum Client {
 impl Acme {
     pub(super) fn new(is_enabled: bool) -> Self {
         let client = if is_enabled { Client::Joining } else { Client::Disabled };
-        Self { report: Arc::default(), client, members: Vec::new() }
+        Self {
+            report: Arc::default(),
+            client,
+            members: Vec::new(),
+            flush: None,
+            has_lost_write: false,
+        }
     }
 
     /// Ends the ACME client's initial sync. Returns whether the node must wait for the client
@@ -76,6 +90,16 @@ impl Acme {
         }
     }
 
+    /// Reports the result of the flush in progress, if storage has finished its write.
+    pub(super) fn confirm_flush(&mut self, records: &records::Machine, out: &mut Out) {
+        if let Some((id, sequence)) = self.flush
+            && let Some(is_stored) = records.is_stored(sequence)
+        {
+            self.send(ToAcme::Flushed(id, is_stored && !self.has_lost_write), out);
+            (self.flush, self.has_lost_write) = (None, false);
+        }
+    }
+
     pub(super) fn send(&self, message: ToAcme, out: &mut Out) {
         if self.client != Client::Disabled {
             out.push_back(ToDriver::Acme(message).send());
@@ -97,9 +121,20 @@ impl Node {
                     None => self.records.delete(Kind::ACME, &key),
                 };
                 if let Err(error) = written {
+                    self.acme.has_lost_write = true;
                     self.acme.send(ToAcme::WriteFailed(error), &mut self.actions);
                 }
                 self.pump_records();
+            }
+            CertificateUpdate::Flush(id) => {
+                self.acme.flush = Some((id, self.records.summary().sequence));
+                self.records.retry_storage();
+                self.pump_records();
+            }
+            CertificateUpdate::RenewalRequested(id, name) => {
+                let receipt = RenewalReceipt { name, node: self.settings.node_id.clone() };
+                let json = serde_json::to_string_pretty(&receipt).unwrap_or_default() + "\n";
+                self.respond(id, Response::Json(200, json.into()));
             }
             CertificateUpdate::Installed => {
                 self.acme.client = Client::Running;
@@ -111,6 +146,34 @@ impl Node {
             }
             CertificateUpdate::Files(rows) => self.publish(|it| it.certificate_files = rows),
         }
+    }
+
+    /// Passes an operator's request for a new certificate to the ACME client.
+    pub(super) fn renew_certificate(&mut self, id: RequestId, name: &str) {
+        let is_managed = |name: &str| self.acme.report.rows.iter().any(|row| row.name == name);
+        let refusal = match self.acme.client {
+            Client::Running if is_managed(name) => {
+                return self.acme.send(ToAcme::Renew(id, name.into()), &mut self.actions);
+            }
+            Client::Running => {
+                let wildcard = name.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+                let hint = wildcard.filter(|wildcard| is_managed(wildcard)).map_or_else(
+                    || "see pico status certificates".into(),
+                    |wildcard| format!("renew '{wildcard}', which covers it"),
+                );
+                let why = format!("no automatic certificate has the name {name}; {hint}");
+                Refusal::new(Reason::NotFound, why)
+            }
+            Client::Disabled => {
+                let why = "this node has no automatic certificates; set acme.domains";
+                Refusal::new(Reason::NotFound, why)
+            }
+            Client::Joining | Client::Installing => {
+                let why = "this node is still joining the cluster; retry when it is ready";
+                Refusal::new(Reason::Overloaded, why)
+            }
+        };
+        self.respond(id, refusal.response().into());
     }
 
     pub(super) fn report_acme_record(&mut self, key: &[u8]) {

@@ -32,6 +32,7 @@ impl Node {
                     members.map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state)).collect();
                 self.send_to_queries(Input::Start(request, members));
             }
+            Operation::Renew(name) => self.renew_certificate(request.id, name),
             Operation::Revocations(edit) => {
                 let edit = edit.clone();
                 self.send_to_revocations(revocations::Input::Edit(request, edit));

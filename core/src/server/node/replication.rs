@@ -51,6 +51,7 @@ impl Node {
                 Action::Changed(_) | Action::Stored { .. } => {}
             }
         }
+        self.acme.confirm_flush(&self.records, &mut self.actions);
         let gossip = self.cluster.as_ref().map(|cluster| &cluster.gossip);
         self.revocations.confirm(&self.records, gossip);
         self.pump_revocations();

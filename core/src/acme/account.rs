@@ -1,0 +1,73 @@
+//! Chooses the account for an order, and replaces an account that the CA has deactivated
+//! (`spec/acme.md#accounts`).
+
+use super::dates::HOUR;
+use super::failure::Failure;
+use super::local::Local;
+use super::message::Event;
+use super::store::{Account, Change, Key};
+use alloc::vec::Vec;
+
+/// How many accounts may be created in [`PERIOD`]. Let's Encrypt allows 10 per address.
+const ACCOUNTS_MAX: usize = 3;
+const PERIOD: u64 = 3 * HOUR;
+
+/// The choice of an account during one attempt.
+#[derive(Default)]
+pub(super) struct AccountChoice {
+    /// The accounts that the CA has refused. They are retired only after another account has
+    /// worked, because a faulty CA may refuse all accounts for a while.
+    refused: Vec<Account>,
+}
+
+impl AccountChoice {
+    /// Returns the oldest registered account, to which CAA records may refer, or else the oldest
+    /// key, or else a new key.
+    pub(super) fn choose(&self, local: &mut Local) -> Result<Account, Failure> {
+        let is_refused = |account: &Account| self.refused.iter().any(|it| it.key == account.key);
+        let usable = local.store.accounts().filter(|it| !it.deactivated && !is_refused(it));
+        if let Some(account) = usable.min_by_key(|it| (it.url.is_none(), it.created)) {
+            return Ok(account.clone());
+        }
+        let mut created = local.wall();
+        let recent = local.store.accounts().filter(|it| it.created.abs_diff(created) < PERIOD);
+        if recent.count() >= ACCOUNTS_MAX {
+            return Err(Failure::temporary(
+                "the CA keeps deactivating new accounts; contact the CA, or change acme.directory",
+            ));
+        }
+        // The time is part of the record's key.
+        while local.store.accounts().any(|account| account.created == created) {
+            created += 1;
+        }
+        // The key is stored before it is registered, because a CA may accept the credentials for
+        // external account binding only once.
+        let key = Key(local.crypto.generate_key()?);
+        let account = Account { key, url: None, created, deactivated: false };
+        local.write(&Change::Account(&account));
+        Ok(account)
+    }
+
+    pub(super) fn refuse(&mut self, account: &Account) {
+        self.refused.push(account.clone());
+    }
+
+    /// Stores the account in use once it is registered, and retires the refused accounts once it
+    /// has an order.
+    pub(super) fn save(&mut self, local: &mut Local, account: &Account, has_order: bool) {
+        let Some(url) = &account.url else { return };
+        if !local.store.accounts().any(|stored| stored == account) {
+            local.write(&Change::Account(account));
+        }
+        if has_order && self.is_replacing() {
+            for old in self.refused.drain(..) {
+                local.write(&Change::Account(&Account { url: None, deactivated: true, ..old }));
+            }
+            local.log(Event::AccountReplaced { url: url.as_str().into() });
+        }
+    }
+
+    pub(super) const fn is_replacing(&self) -> bool {
+        !self.refused.is_empty()
+    }
+}

@@ -1,0 +1,70 @@
+//! This node's backoff after failures that may be its own fault. Other nodes do not share the
+//! backoff, so they can take over.
+
+use crate::backoff::Backoff;
+use crate::time::Instant;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use core::time::Duration;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));
+/// The longest that failures of one name delay the others. Some delay is necessary, because the
+/// same fault may affect all names.
+const SHARED_DELAY_MAX: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct Backoffs {
+    node: Streak,
+    names: BTreeMap<String, Streak>,
+}
+
+/// Consecutive failures, and the end of the resulting wait.
+#[derive(Default)]
+struct Streak {
+    failures: u32,
+    until: Option<Instant>,
+}
+
+impl Backoffs {
+    /// Records a failure that would have happened for any name.
+    pub(super) fn fail_node(&mut self, now: Instant) {
+        self.node.until = Some(now + self.node.extend());
+    }
+
+    /// Records the failure of an attempt that took `elapsed`. The other names get at least as much
+    /// time before the next attempt.
+    pub(super) fn fail_name(&mut self, now: Instant, name: &str, elapsed: Duration) {
+        self.node.until = Some(now + self.node.extend().min(SHARED_DELAY_MAX));
+        let streak = self.names.entry(name.into()).or_default();
+        streak.until = Some(now + streak.extend() + elapsed);
+    }
+
+    /// Ends the backoff of the node and of one name.
+    pub(super) fn reset(&mut self, name: &str) {
+        self.node = Streak::default();
+        self.names.remove(name);
+    }
+
+    pub(super) fn retain(&mut self, is_wanted: impl Fn(&str) -> bool) {
+        self.names.retain(|name, _| is_wanted(name));
+    }
+
+    /// Returns the end of the wait for all names.
+    pub(super) fn node_until(&self) -> Instant {
+        self.node.until.unwrap_or(Instant::ZERO)
+    }
+
+    /// Returns the end of the additional wait for one name.
+    pub(super) fn name_until(&self, name: &str) -> Instant {
+        self.names.get(name).and_then(|streak| streak.until).unwrap_or(Instant::ZERO)
+    }
+}
+
+impl Streak {
+    /// Counts a failure, and returns the delay after it.
+    fn extend(&mut self) -> Duration {
+        let delay = BACKOFF.delay(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        delay
+    }
+}
