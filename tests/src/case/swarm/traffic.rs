@@ -2,6 +2,7 @@
 //! quotas, health checks, TCP endpoints and automatic certificates, and their faults.
 
 use super::{When, host, is_shutdown_only};
+use crate::acme::Quirk;
 use crate::case::access::QUOTAS;
 use crate::case::{Case, Fault, Load, Shape, Span, TcpWay, Traffic};
 use crate::draw::Draw as _;
@@ -17,6 +18,11 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     let is_small = shape.nodes <= 6;
     shape.tcp = dice.chance(1, 7) && is_small;
     shape.acme = dice.chance(1, 7) && is_small;
+    if shape.acme {
+        let mut dice = root.fork("ca").roll();
+        shape.ca_quirks = Quirk::draw(&mut dice);
+        shape.acme_renewal = dice.chance(1, 4);
+    }
     shape.disk |= shape.acme;
     shape.keys |= shape.acme && shape.nodes > 1;
     shape.health_checks = dice.chance(1, 8) && !shape.tcp;
