@@ -3,6 +3,8 @@
 #![cfg(unix)]
 
 use crate::kit::Authority;
+use crate::revoke::operate;
+use crate::tokens::{self, Folder};
 use pico_sim::e2e::{
     Agent, Client, Https, PATIENCE, Pebble, Runtime, Server, Service, listening, reserved_address,
     until, until_some,
@@ -18,6 +20,7 @@ use std::time::Duration;
 pico_sim::once!(
     single_node_serves_acme_certificates_alongside_certificate_files,
     a_command_publishes_dns_challenges_and_its_failure_is_reported,
+    renew_command_tries_both_challenges_and_reports_the_result,
     cluster_obtains_each_certificate_once_despite_crashes_restarts_and_joins,
     cluster_renews_certificates_without_a_failed_request,
 );
@@ -196,6 +199,32 @@ fn a_command_publishes_dns_challenges_and_its_failure_is_reported(on: &'static R
     assert!(metrics.contains("pico_acme_certificates{state=\"failing\"} 1\n"), "{metrics}");
     let expiry = "pico_certificate_expiry_seconds{port=\"upstream\"}";
     until("the expiry metric", || node.admin("/metrics").contains(expiry));
+}
+
+fn renew_command_tries_both_challenges_and_reports_the_result(on: &'static Runtime) {
+    let Some(site) = Site::start(on, "renew-command", DAY) else { return };
+    fs::write(site.folder.join("rules.yaml"), "- endpoint: shop\n").unwrap();
+    let folder = Folder::new();
+    let auth = format!("--admin.auth.keys-file={}", folder.write("keys", tokens::KEY));
+    let node =
+        site.node(1, &["--acme.domains=pico.test", "--acme.dns.bind-addr=127.0.0.1:0", &auth]);
+    until("the node to be ready", || node.admin("/ready") == "ready\n");
+    let renew = || operate(on, &node.server, &folder, &["cert", "renew", "pico.test"]);
+    let failed = renew();
+    let error = format!("{failed:?}");
+    assert!(
+        !failed.status.success() && error.contains("http-01") && error.contains("dns-01"),
+        "{error}"
+    );
+
+    site.pebble.network.route(Vec::new(), Vec::from_iter(node.dns));
+    let client = site.pebble.client();
+    let [first, second] = [(); 2].map(|()| {
+        let renewed = renew();
+        assert!(renewed.status.success(), "{renewed:?}");
+        client.get(node.server.proxy, "pico.test", "/").unwrap().certificate.to_vec()
+    });
+    assert_ne!(first, second);
 }
 
 fn cluster_obtains_each_certificate_once_despite_crashes_restarts_and_joins(on: &'static Runtime) {

@@ -31,7 +31,7 @@ fn with(mut claims: Value, name: &str, value: Value) -> Value {
 }
 
 /// Runs `pico` with `args` and an admin token against the server's admin port.
-fn operate(on: &Runtime, server: &Server, folder: &Folder, args: &[&str]) -> Ended {
+pub(crate) fn operate(on: &Runtime, server: &Server, folder: &Folder, args: &[&str]) -> Ended {
     let file = folder.write("admin", &token("pico-admin", 0));
     let url = format!("http://{}", server.admin);
     on.run(&[args, &["--url", &url, "--token-file", &file]].concat()).wait()

@@ -104,7 +104,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("doctor", matches)) => doctor::run::<P>(matches),
         Some(("forward", matches)) => forward::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
-        Some(("cert", matches)) => cert::run(matches),
+        Some(("cert", matches)) => cert::run::<P>(matches),
         Some(("config", matches)) => config::run(matches),
         Some(("keygen", _)) => {
             Ok(log::write_stdout(&Key::new(process::random()?).reveal()).map(|_| ())?)

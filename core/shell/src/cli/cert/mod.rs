@@ -1,7 +1,9 @@
-//! `pico cert`: creates a local CA and certificates, for testing and private networks.
+//! `pico cert`: creates a local CA and certificates, for testing and private networks, and renews
+//! automatic certificates.
 
 mod authority;
 mod files;
+mod renew;
 mod subject;
 
 use super::{flag, option};
@@ -10,6 +12,7 @@ use crate::log;
 use crate::parse::address::format_host_port;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
 use authority::{Authority, InvalidFile, Issued};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 pub(super) use files::quoted;
@@ -43,7 +46,7 @@ pub(super) fn command() -> Command {
     let sub =
         |name: &'static str, about: &'static str| Command::new(name).about(about).after_help(HELP);
     Command::new("cert")
-        .about("Create TLS certificates from a local CA, for testing and private networks")
+        .about("Create TLS certificates from a local CA, or renew an automatic certificate")
         .after_help(HELP)
         .subcommand_required(true)
         .subcommand(
@@ -59,12 +62,16 @@ pub(super) fn command() -> Command {
         .subcommand(
             sub(CA, "Create only the CA (the other commands create it if it is missing)").arg(dir),
         )
+        .subcommand(renew::command())
 }
 
-pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((kind, matches)) = matches.subcommand() else {
-        return Err(Refusal("expected pico cert server, client or ca".into()).into());
+        return Err(Refusal("expected pico cert server, client, ca or renew".into()).into());
     };
+    if kind == renew::COMMAND {
+        return renew::run::<P>(matches);
+    }
     let names = matches.try_get_many::<String>(NAME).ok().flatten().unwrap_or_default();
     let subject = match kind {
         SERVER => Some(Subject::server(names)),

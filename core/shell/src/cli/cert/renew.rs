@@ -1,0 +1,100 @@
+//! `pico cert renew`: orders a new automatic certificate now, and reports the result.
+
+use crate::cli::admin::{self, Session};
+use crate::cli::option;
+use crate::config::{Refusal, long_duration};
+use crate::folder::target::encode;
+use crate::log::{self, escape};
+use crate::run::Failure;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use clap::{Arg, ArgMatches, Command};
+use pico_core::Instant;
+use pico_core::internal::acme::{RenewalState, certificate_name};
+use pico_core::internal::certificates::{Page, RenewalReceipt, Row};
+use pico_core::internal::revocations::contains_jwt;
+use std::time::Duration;
+use std::{io, thread};
+
+pub(super) fn command() -> Command {
+    let help = "Name of the certificate, as in pico status certificates";
+    let timeout = option(TIMEOUT, "DURATION", "Maximum time to wait for the result");
+    Command::new(COMMAND)
+        .about("Order a new automatic (ACME) certificate now, and wait for the result")
+        .after_help(HELP)
+        .arg(Arg::new(NAME).value_name("NAME").required(true).help(help))
+        .arg(timeout.default_value("10m").value_parser(long_duration))
+        .args(admin::arguments())
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let name = matches.get_one::<String>(NAME).map_or("", String::as_str);
+    if contains_jwt(name) {
+        return Err(Refusal("expected the name of a certificate, not a token".into()).into());
+    }
+    let name = certificate_name(name).map_err(Refusal)?;
+    let timeout = matches.get_one::<Duration>(TIMEOUT).copied().unwrap_or_default();
+    let mut session = Session::open::<P>(matches)?;
+    let receipt = request(&mut session, &name)?;
+    log::write_stderr(&format!("ordering a certificate for {name}"));
+    let row = await_result(&mut session, &receipt, timeout)?;
+    if row.renewal == Some(RenewalState::Issued) {
+        let expires = row.not_after.and_then(Clock::utc).unwrap_or_default();
+        log::write_stdout(&format!("Renewed {name}. The new certificate expires at {expires}.\n"))?;
+        return Ok(());
+    }
+    let why = escape(row.last_error.as_deref().unwrap_or("the node has lost the request"));
+    let retry = row.next_attempt.and_then(Clock::utc).map(|at| format!("; next attempt: {at}"));
+    Err(io::Error::other(format!("cannot renew {name}: {why}{}", retry.unwrap_or_default())).into())
+}
+
+fn request(session: &mut Session, name: &str) -> io::Result<RenewalReceipt> {
+    match session.post(&format!("/certificates/renew?name={}", encode(name))) {
+        Ok(text) => serde_json::from_slice(text.as_bytes()).map_err(io::Error::other),
+        // An unknown path has the same error code as an unknown name.
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound
+                && !error.to_string().contains("certificate") =>
+        {
+            Err(io::Error::other("this command requires a node of version 0.1.3 or later"))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Polls the node that has accepted the request, because others may still report an earlier renewal.
+fn await_result(
+    session: &mut Session,
+    receipt: &RenewalReceipt,
+    timeout: Duration,
+) -> io::Result<Row> {
+    let (name, node) = (encode(&receipt.name), encode(&receipt.node));
+    let clock = Clock::start();
+    loop {
+        let text = session.get(&format!("/status/certificates?name={name}&node={node}"))?;
+        let page: Page = serde_json::from_slice(text.as_bytes()).map_err(io::Error::other)?;
+        let row = page.certificates.into_iter().map(|it| it.row).find(|row| row.source == "acme");
+        let why = "the node no longer reports the certificate; see pico status certificates";
+        let row = row.ok_or_else(|| io::Error::other(why))?;
+        if !matches!(row.renewal, Some(RenewalState::Requested | RenewalState::Ordering)) {
+            return Ok(row);
+        }
+        if clock.now() - Instant::ZERO >= timeout {
+            let why = "timed out, but the renewal continues; see pico status certificates";
+            return Err(io::Error::other(why));
+        }
+        thread::park_timeout(POLL_INTERVAL);
+    }
+}
+
+pub(super) const COMMAND: &str = "renew";
+const NAME: &str = "name";
+const TIMEOUT: &str = "timeout";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+const HELP: &str = "\
+Works on any node, also while the name waits after a failure, and needs an admin token.
+Let's Encrypt issues at most five certificates per name and week.
+
+Example:
+  pico cert renew '*.example.com'";
