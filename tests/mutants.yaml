@@ -1253,6 +1253,23 @@
   replace: false && self.subdomains && self.grant
   killed-by: { tests: [server::tokens] }
 
+# Clocks and problems
+- name: revocation-ignores-other-clocks
+  file: core/src/server/node/clocks.rs
+  find: "revocation.at.saturating_add(shift)"
+  replace: "revocation.at.saturating_add(shift.min(1))"
+  killed-by: { tests: [server::clocks] }
+- name: doubtful-revocation-is-confirmed
+  file: core/src/server/node/admin.rs
+  find: "clocks.uncovered(added)"
+  replace: "clocks.uncovered(added).filter(|_| false)"
+  killed-by: { tests: [server::clocks] }
+- name: half-of-the-clocks-is-a-majority
+  file: core/src/server/node/clocks.rs
+  find: "agreeing > half"
+  replace: "agreeing >= half"
+  killed-by: { tests: [server::clocks] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

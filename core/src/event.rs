@@ -147,6 +147,22 @@ pub enum Event {
         /// The event's ID.
         id: String,
     },
+    /// The wall clock of this node or of another node differs from the rest of the cluster.
+    #[non_exhaustive]
+    ClockSkew {
+        /// The name of the node.
+        node: String,
+        /// How far the clock is ahead of the reference. It is negative for a late clock.
+        seconds: i64,
+        /// The node whose clock is the reference, or `None` for the majority of the nodes.
+        reference: Option<String>,
+    },
+    /// A node's wall clock no longer differs from the others, or the node is gone.
+    #[non_exhaustive]
+    ClockSkewEnded {
+        /// The name of the node.
+        node: String,
+    },
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {

@@ -5,6 +5,7 @@ use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, Missed};
 use super::wire::{self, Message};
 use crate::id::{AskId, Boot};
+use crate::time::Instant;
 use bytes::Bytes;
 use core::net::SocketAddr;
 
@@ -32,6 +33,7 @@ pub(super) struct PendingSync {
     peer: Boot,
     addr: SocketAddr,
     purpose: SyncPurpose,
+    sent: Instant,
 }
 
 impl Machine {
@@ -58,7 +60,7 @@ impl Machine {
         }
         self.last_sync_id += 1;
         let (ask, to) = (AskId(self.last_sync_id), packet.to);
-        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose });
+        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose, sent: self.now() });
         self.after(Key::SyncTimeout(ask), self.settings.pace.consult);
         let bytes = packet.into_bytes();
         self.act(Action::Consult { ask, to, addr, bytes });
@@ -90,6 +92,7 @@ impl Machine {
         let mut reply = self.packet(Boot(0), None);
         if let Some((boot, messages)) = self.parse_packet(bytes) {
             reply = self.packet(boot, None);
+            self.start_with_clock(&mut reply, 0);
             self.handle_messages(Source { boot, addr: None, ours: true }, messages, &mut reply);
             self.piggyback_updates(&mut reply);
         }
@@ -98,7 +101,9 @@ impl Machine {
 
     /// Handles the response to a sync request, or its failure if `answer` is `None`.
     pub(super) fn handle_sync_response(&mut self, ask: AskId, answer: Option<&Bytes>) {
-        let Some(PendingSync { peer, addr, purpose }) = self.syncs.remove(&ask) else { return };
+        let Some(PendingSync { peer, addr, purpose, sent }) = self.syncs.remove(&ask) else {
+            return;
+        };
         self.timers.forget(Key::SyncTimeout(ask));
         if let (SyncPurpose::Identify, Some(bytes)) = (purpose, answer) {
             self.check_responder(addr, bytes);
@@ -126,7 +131,11 @@ impl Machine {
         let source = Source { boot: peer, addr: None, ours: true };
         let mut reply = self.packet(peer, None);
         let missing = self.prepare_catch_up(purpose);
+        let clock = messages.clock();
         self.handle_messages(source, messages, &mut reply);
+        if let Some((_, wall)) = clock {
+            self.record_clock(peer, sent, wall);
+        }
         if let Some(messages) = join_messages {
             self.handle_join_response(peer, messages);
         }

@@ -89,7 +89,13 @@ impl Machine {
             // amplification.
             reply.left = 0;
         }
+        let clock = messages.clock().filter(|_| ours);
+        let clock = clock.and_then(|(seq, wall)| Some((self.probes.sent_at(seq, boot)?, wall)));
         self.handle_messages(source, messages, &mut reply);
+        // The messages may have introduced the sender.
+        if let Some((asked, wall)) = clock {
+            self.record_clock(boot, asked, wall);
+        }
         self.send(reply);
     }
 
@@ -210,6 +216,7 @@ impl Machine {
     }
 
     fn handle_ping(&mut self, from: Source, seq: u64, target: Boot, reply: &mut PacketBuilder) {
+        self.start_with_clock(reply, seq);
         let ours = target == self.me.boot;
         let known = self.members.get(from.boot).is_some();
         if !ours || !known {
@@ -250,6 +257,13 @@ impl Machine {
         let (recipient, start, left, scans_left) =
             (to, bytes.len(), REPLY_DATAGRAMS, FULL_SCANS_PER_PACKET);
         PacketBuilder { to, recipient, addr, bytes, max, start, left, scans_left }
+    }
+
+    /// Adds this node's wall-clock time to a reply that has no messages yet.
+    pub(super) fn start_with_clock(&self, reply: &mut PacketBuilder, seq: u64) {
+        if let Some(wall) = self.wall.filter(|_| reply.is_empty()) {
+            wire::put_clock(seq, wall, &mut reply.bytes);
+        }
     }
 
     /// Sends `messages` to one node over UDP.

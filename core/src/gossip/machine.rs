@@ -227,6 +227,8 @@ pub struct Machine {
     pub(super) me: Member,
     pub(super) rng: Dice,
     pub(super) clock: Monotonic,
+    /// The wall-clock time, which is only compared with that of other members.
+    pub(super) wall: Option<crate::wall::Wall>,
     pub(super) timers: Agenda<Key>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,
@@ -285,6 +287,7 @@ impl Machine {
             me,
             rng: seed.fork("gossip").roll(),
             clock: Monotonic::starting_at(now),
+            wall: None,
             timers: Agenda::new(),
             actions: VecDeque::new(),
             counts: Counts::default(),

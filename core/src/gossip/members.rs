@@ -45,6 +45,8 @@ pub(super) struct Known {
     pub(super) suspicion: Option<Box<Suspicion>>,
     /// The smoothed round-trip time.
     pub(super) rtt: Option<Duration>,
+    /// The latest reading of the member's wall clock.
+    pub(super) clock: Option<super::clocks::Reading>,
     /// The number of consecutive probes that succeeded over TCP but not over UDP.
     pub(super) udp_misses: u32,
     /// When the member entered its current state.
@@ -97,6 +99,7 @@ impl Members {
                 member: member.clone(),
                 suspicion: None,
                 rtt: None,
+                clock: None,
                 udp_misses: 0,
                 since: now,
                 changed: 0,

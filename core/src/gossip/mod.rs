@@ -16,6 +16,7 @@
 //! replication), and `join` (joining and leaving).
 
 mod catch_up;
+mod clocks;
 mod compare;
 mod consult;
 pub mod directory;

@@ -83,6 +83,12 @@ impl Probes {
         self.recent_senders.push_front(boot);
     }
 
+    /// Returns when the ping `seq` was sent, if it still awaits a reply from `responder`.
+    pub(super) fn sent_at(&self, seq: u64, responder: Boot) -> Option<Instant> {
+        let ping = self.pending.get(&seq)?;
+        [responder, Boot(0)].contains(&ping.responder).then_some(ping.at)
+    }
+
     pub(super) fn forget(&mut self, boot: Boot) {
         self.active.remove(&boot);
         self.recent_senders.retain(|other| *other != boot);

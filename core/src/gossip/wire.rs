@@ -9,6 +9,7 @@ use super::page;
 use crate::id::Boot;
 use crate::routing::EndpointId;
 use crate::varint::{self, Cursor};
+use crate::wall::Wall;
 use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 use core::net::SocketAddr;
@@ -210,6 +211,13 @@ pub fn inside(bytes: &[u8]) -> Result<(Boot, Messages<'_>), Malformed> {
     Ok((from, Messages(cursor)))
 }
 
+/// Appends a Clock message, for which the released [`Message`] has no variant.
+pub(super) fn put_clock(seq: u64, wall: Wall, out: &mut BytesMut) {
+    let mut payload = BytesMut::new();
+    payload.number(seq).number(wall.as_unix());
+    varint::put_text(out.byte(CLOCK), &payload);
+}
+
 /// An iterator over the messages of a packet. It skips unknown message types, and ends with an
 /// error at the first malformed message.
 #[derive(Clone)]
@@ -233,6 +241,14 @@ impl Iterator for Messages<'_> {
 }
 
 impl Messages<'_> {
+    /// Returns the sequence number and the time of the next message, if it is a valid Clock.
+    pub(super) fn clock(&self) -> Option<(u64, Wall)> {
+        let Self(mut cursor) = self.clone();
+        cursor.byte().ok().filter(|kind| *kind == CLOCK)?;
+        let mut payload = Cursor::new(cursor.text().ok()?);
+        Some((payload.number().ok()?, Wall::from_unix(payload.number().ok()?)))
+    }
+
     fn one(&mut self) -> Result<Option<Message>, Malformed> {
         let kind = self.0.byte()?;
         let mut payload = Cursor::new(self.0.text()?);
@@ -360,6 +376,8 @@ impl From<crate::reason::Reason> for Malformed {
     }
 }
 
+/// The type of a Clock message.
+const CLOCK: u8 = 17;
 /// The header size in bytes of a short message: one byte for the type and one for the length.
 const HEAD: usize = 2;
 /// The exclusive limit on payload lengths that fit in a one-byte varint.

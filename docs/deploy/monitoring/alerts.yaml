@@ -143,6 +143,14 @@ groups:
           summary: "Pico cannot obtain or renew the certificates of {{ $value }} names"
           description: Existing certificates stay in use. pico status certificates shows the names and the errors.
 
+      - alert: PicoClockSkew
+        expr: pico_clock_skew_seconds != 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the cluster's"
+          description: The node may reject valid tokens or accept expired ones. Check NTP.
+
       - alert: PicoStorageFailing
         expr: pico_storage_failing > 0
         for: 1m

@@ -121,7 +121,7 @@ fn check_list(run: &Run, change: &Confirmation<'_>, list: &[Revocation]) -> Resu
 /// without a response may take effect at any later time.
 fn may_be_undone(run: &Run, change: &Confirmation<'_>) -> bool {
     let Query { method, path, began, .. } = change.query;
-    let tolerance = run.clock_error().saturating_mul(2) + Duration::from_secs(1);
+    let tolerance = run.clock_error().saturating_mul(2) + Duration::from_secs(2);
     let is_over = |other: &Query| {
         let has_response = matches!(other.answer, Answer::Said(status, _) if status != 504);
         other.answer == Answer::Unreachable

@@ -54,6 +54,7 @@ impl Collector for Scrape {
         self.calls(&mut page)?;
         self.1.iter().try_for_each(|details| health(&mut page, &details.health))?;
         self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
+        self.1.iter().try_for_each(|details| membership(&mut page, details))?;
         self.1.iter().try_for_each(|details| fixed_ports(&mut page, details))?;
         self.1.iter().try_for_each(|details| acme::write(&mut page, &details.acme))?;
         self.1.iter().try_for_each(|details| endpoints::write(&mut page, &details.traffic))?;
@@ -203,6 +204,13 @@ fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {
     page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
     let help = "1 if the last write to state-dir or the revocations file failed, otherwise 0.";
     page.gauge("pico_storage_failing", help, details.storage_failing.into())
+}
+
+fn membership(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+    let help = "How far the node's clock is ahead of the cluster's, or 0 within 5 seconds.";
+    let unit = Some(&Unit::Seconds);
+    let mut skew = page.0.encode_descriptor("pico_clock_skew", help, unit, MetricType::Gauge)?;
+    skew.encode_gauge(&details.clock_skew)
 }
 
 fn fixed_ports(page: &mut MetricWriter<'_>, details: &Details) -> Result {

@@ -58,7 +58,7 @@ impl Extent {
         let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
         let open_ports: Vec<String> = receipt.open_ports.iter().map(name).map(Into::into).collect();
         let (stored, older_nodes) = (receipt.stored, receipt.older_nodes);
-        let mut warnings = Vec::new();
+        let mut warnings = receipt.warnings.clone();
         if let Some(added) = &receipt.added {
             if !stored {
                 warnings.push(NOT_STORED.into());

@@ -189,6 +189,7 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
     if let Some(lasts) = asked.or(target.remaining().filter(|remaining| *remaining > TEN_YEARS)) {
         let _ = write!(path, "&lasts={lasts}");
     }
+    let sent = Clock::unix_now();
     let answer = Session::open::<P>(matches)?.post(&path)?;
     let Ended { revocation, tunnels, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
@@ -197,6 +198,7 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
         return Err(io::Error::other(error).into());
     }
     if target.of != "token" {
+        check_time(revocation.at.into(), sent)?;
         wait_for_next_second();
     }
     let closed = match tunnels {
@@ -216,6 +218,24 @@ fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), 
         warn(&format!("a clock is ahead, so tokens with an issue time up to {at} are revoked too"));
     }
     extent.iter().flat_map(|extent| &extent.warnings).for_each(|warning| warn(warning));
+    Ok(())
+}
+
+/// Compares the time of a revocation with this machine's clock, because a node without peers cannot
+/// detect that its own clock is late.
+fn check_time(at: u64, sent: u64) -> io::Result<()> {
+    let late = sent.saturating_sub(at);
+    let why = format!(
+        "the revocation covers only tokens issued up to {}, because the node's clock is {} behind \
+         this machine's; correct the clocks and repeat the command, or revoke the tokens by ID",
+        Clock::utc(at).unwrap_or_default(),
+        log::units::span(late),
+    );
+    if late > CLOCK_SKEW {
+        return Err(io::Error::other(why));
+    } else if late > 1 {
+        warn(&why);
+    }
     Ok(())
 }
 
@@ -304,3 +324,14 @@ needs an admin token.
 
 Example:
   pico disconnect shop --token-file admin.token";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revocation_that_is_dated_long_before_its_request_is_an_error() {
+        assert!(check_time(1_000, 1_600).is_err());
+        assert!(check_time(1_000, 1_001).is_ok() && check_time(1_600, 1_000).is_ok());
+    }
+}

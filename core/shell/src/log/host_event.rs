@@ -39,6 +39,12 @@ pub fn node_event(event: &Event) {
         let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
             have expired";
         warn!(target: PROCESS, count, limit, hint, "the revocation list is nearly full");
+    } else if let Event::ClockSkew { node, seconds, reference, .. } = event {
+        let reference = reference.as_deref().unwrap_or("most nodes");
+        let hint = "tokens and certificates depend on the time; synchronize the clocks with NTP";
+        warn!(target: CLUSTER, node, seconds_ahead = seconds, reference, hint, "clock skew");
+    } else if let Event::ClockSkewEnded { node, .. } = event {
+        info!(target: CLUSTER, node, "clock skew ended");
     } else if let Event::AgentStateChanged { endpoint, upstream, state, .. } = event {
         let (is_unhealthy, state) = (*state == AgentState::Unhealthy, state.name());
         if is_unhealthy {
@@ -102,4 +108,5 @@ pub fn agent_event(event: &Event) {
     }
 }
 
+const CLUSTER: &str = Part::Cluster.name();
 const UPSTREAM: &str = Part::Upstream.name();

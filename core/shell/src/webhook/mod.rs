@@ -99,7 +99,8 @@ impl Receiver {
 
     fn request(&self, delivery: &Delivery) -> Result<Request, String> {
         // The file is read each time, so that the secret can be rotated without a restart.
-        let (secret, timestamp) = (read_secret(&self.secret_file)?, Clock::wall().as_unix());
+        let secret = read_secret(&self.secret_file)?;
+        let timestamp = Clock::unix_now().saturating_add_signed(delivery.clock_correction);
         if delivery.is_probe {
             return Ok(Request::new(Method::OPTIONS, self.url.clone()));
         }

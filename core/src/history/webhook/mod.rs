@@ -37,6 +37,8 @@ pub struct Delivery {
     pub body: String,
     /// Whether the driver must only check that it can reach the receiver, without sending the event.
     pub is_probe: bool,
+    /// The seconds to add to the system clock for the signature's timestamp.
+    pub clock_correction: i64,
 }
 
 /// The result of a [`Delivery`].
@@ -206,7 +208,8 @@ impl Webhook {
                 view::webhook_body(&id, &endpoint, &notice, &log, cx.nodes)
             };
             self.in_flight.insert(endpoint.clone(), (!is_probe).then_some(notice));
-            cx.actions.push_back(Action::Deliver(Delivery { endpoint, id, body, is_probe }));
+            let delivery = Delivery { endpoint, id, body, is_probe, clock_correction: 0 };
+            cx.actions.push_back(Action::Deliver(delivery));
         }
     }
 

@@ -2,6 +2,7 @@
 //! cluster.
 
 use super::peer_request::Purpose;
+use super::revocations::Edit;
 use super::{Node, revocations};
 use crate::gossip;
 use crate::machine::Machine as _;
@@ -10,6 +11,7 @@ use crate::server::admin::queries::{Action, Input};
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::cluster_query::{Context, Job};
 use crate::server::message::ToWorker;
+use alloc::format;
 use alloc::sync::Arc;
 
 impl Node {
@@ -35,7 +37,7 @@ impl Node {
             Operation::Renew(name) => self.renew_certificate(request.id, name),
             Operation::Revocations(edit) => {
                 let edit = edit.clone();
-                self.send_to_revocations(revocations::Input::Edit(request, edit));
+                self.edit_revocations(request, edit);
             }
         }
     }
@@ -70,11 +72,39 @@ impl Node {
                     self.respond(request.id, json.into());
                 }
                 Action::Revoke(request, edit) => {
-                    self.send_to_revocations(revocations::Input::Edit(request, edit));
+                    self.edit_revocations(request, edit);
                 }
                 Action::Respond(id, response) => self.respond(id, response),
             }
         }
+    }
+
+    fn edit_revocations(&mut self, request: Arc<Request>, mut edit: Edit) {
+        if let Edit::Add { revocation, .. } = &mut edit {
+            *revocation = self.clocks().postdate(revocation);
+        }
+        self.send_to_revocations(revocations::Input::Edit(request, edit));
+    }
+
+    /// Adds warnings about the cluster to the confirmation of a change of revocations. Returns an
+    /// error instead if a new revocation may miss tokens.
+    pub(super) fn qualify(&self, mut response: Response) -> Response {
+        let Response::Report(report) = &mut response else { return response };
+        let Some(receipt) = &mut report.1.receipt else { return response };
+        if let Some(added) = &receipt.added {
+            let clocks = self.clocks();
+            if let Some(skew) = clocks.uncovered(added) {
+                let why = format!(
+                    "the revocation is in effect but may miss recent tokens, because {}: correct \
+                     the clocks and repeat the request, or revoke the tokens by ID",
+                    skew.describe()
+                );
+                return revocations::refusal(Reason::Internal, &why);
+            }
+            let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
+            receipt.warnings.extend(worst.map(|it| it.describe() + "; synchronize the clocks"));
+        }
+        response
     }
 
     fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {

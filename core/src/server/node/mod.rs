@@ -3,6 +3,7 @@
 mod acme;
 mod admin;
 mod balance;
+mod clocks;
 mod cluster;
 mod guards;
 mod health;
@@ -44,6 +45,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
+use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
 use guards::Guards;
 use health::Health;
@@ -90,6 +92,7 @@ pub struct Node {
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
+    skew_log: SkewLog,
     actions: VecDeque<Action<Message>>,
     events: Events,
     settings: Arc<Settings>,
@@ -134,6 +137,7 @@ impl Node {
             lifecycle: Lifecycle::Joining,
             cluster: assembly.membership.clone().map(join),
             clock: Monotonic::starting_at(now),
+            skew_log: SkewLog::default(),
             actions: VecDeque::new(),
             events: Events::default(),
             settings,
@@ -497,6 +501,11 @@ impl Machine for Node {
             let before = self.records.wall();
             self.send_to_records(records::Input::Wall(wall));
             self.set_history_time(before, wall);
+            if let Some(Cluster { gossip, .. }) = &mut self.cluster {
+                gossip.set_wall(wall);
+                let clocks = Clocks::new(now, &self.settings.node_id, Some(gossip));
+                self.skew_log.update(now, &clocks, &mut self.events);
+            }
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
             self.receive(now, message);

@@ -83,7 +83,7 @@ impl Node {
             match action {
                 Action::Gossip(input) => self.send_to_gossip(input),
                 Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
-                Action::Respond(id, response) => self.respond(id, response),
+                Action::Respond(id, response) => self.respond(id, self.qualify(response)),
                 Action::Note(note) => self.actions.push_back(host::Action::Note(note)),
                 Action::Event(event) => self.events.push(event),
             }

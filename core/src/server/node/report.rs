@@ -1,6 +1,6 @@
 //! The control plane's part in answering status queries.
 
-use super::{Lifecycle, Node};
+use super::{Clocks, Lifecycle, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
 use crate::id::Boot;
 use crate::routing::{EndpointId, Peer, PeerHealth, Place, Upstream};
@@ -44,12 +44,17 @@ impl Node {
         Details {
             revocations: self.revocations.len(),
             storage_failing: self.records.is_failing(),
+            clock_skew: self.clocks().own_skew(),
             renew_by: self.renew_by.clone(),
             acme: self.acme.report.clone(),
             health: self.health_details(query, part).unwrap_or_default(),
             traffic: if *query == Query::Metrics { self.endpoint_metrics() } else { Vec::new() },
             ..Details::default()
         }
+    }
+
+    pub(in crate::server) fn clocks(&self) -> Clocks<'_> {
+        Clocks::new(self.clock.now(), &self.settings.node_id, self.gossip())
     }
 
     pub(in crate::server) const fn traffic(&self) -> &Store {

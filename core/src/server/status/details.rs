@@ -18,6 +18,8 @@ pub struct Details {
     pub revocations: usize,
     /// Whether the last write to storage failed.
     pub storage_failing: bool,
+    /// The seconds by which the node's clock is ahead of the cluster's.
+    pub clock_skew: i64,
     /// For each port with TLS, by name: the earliest time at which the renewal of a certificate is
     /// overdue, in Unix seconds.
     pub renew_by: BTreeMap<&'static str, u64>,
@@ -73,6 +75,8 @@ pub struct Receipt {
     pub older_nodes: usize,
     /// Whether the revocation names an issuer for which this node has no rule.
     pub unknown_issuer: bool,
+    /// Warnings about the state of the cluster.
+    pub warnings: Vec<String>,
 }
 
 /// A pure function that renders a page with its details.

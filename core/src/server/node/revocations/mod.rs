@@ -5,6 +5,8 @@ pub(super) mod legacy;
 pub(crate) mod list;
 mod requests;
 
+pub(super) use requests::refusal;
+
 use crate::auth::index::{Change, Update};
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::event::Event;
@@ -25,7 +27,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use legacy::{LegacyEntries, older_nodes};
 use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
-use requests::{Requested, Unconfirmed, ambiguous, refusal};
+use requests::{Requested, Unconfirmed, ambiguous};
 
 /// The revocations that the node enforces, decoded from its records.
 ///
@@ -278,8 +280,14 @@ impl Revocations {
         let mut open_ports = Vec::from([Port::Upstream, Port::Proxy]);
         open_ports.retain(|port| !self.token_ports.contains(port));
         let older_nodes = older().count();
-        let mut receipt =
-            Receipt { added: None, stored, open_ports, older_nodes, unknown_issuer: false };
+        let mut receipt = Receipt {
+            added: None,
+            stored,
+            open_ports,
+            older_nodes,
+            unknown_issuer: false,
+            warnings: Vec::new(),
+        };
         let report = match change {
             Requested::Add(revocation, tunnels) => {
                 if !older().all(|node| self.legacy.reaches(&revocation, node, self.list.now())) {

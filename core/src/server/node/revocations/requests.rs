@@ -83,7 +83,7 @@ impl Unconfirmed {
 }
 
 /// Returns an error response with the message `why`.
-pub(super) fn refusal(reason: Reason, why: &str) -> Response {
+pub(in crate::server) fn refusal(reason: Reason, why: &str) -> Response {
     let (head, body) = answer::error_with_message(reason, &why, "");
     Response::Json(head.status.as_u16(), body.freeze())
 }

@@ -1,0 +1,49 @@
+//! Reads the wall clocks of other members from their replies (`spec/clocks.md`).
+
+use super::machine::Machine;
+use super::member::Member;
+use crate::id::Boot;
+use crate::time::Instant;
+use crate::wall::Wall;
+use core::time::Duration;
+
+/// A member's wall-clock time, and when it arrived. The reading does not depend on this node's wall
+/// clock, so a jump of that clock changes all offsets immediately.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading {
+    wall: Wall,
+    at: Instant,
+}
+
+impl Machine {
+    /// Sets the time that this node reports to other members.
+    pub(crate) const fn set_wall(&mut self, wall: Wall) {
+        self.wall = Some(wall);
+    }
+
+    /// Stores the time in a member's reply to a request that was sent at `asked`. A slow reply is
+    /// ignored, as in Cristian's algorithm, because its delay would look like a late clock.
+    pub(super) fn record_clock(&mut self, from: Boot, asked: Instant, wall: Wall) {
+        let at = self.now();
+        if at.since(asked) <= ROUND_TRIP_MAX
+            && let Some(known) = self.members.get_mut(from)
+        {
+            known.clock = Some(Reading { wall, at });
+        }
+    }
+
+    /// Iterates over the live members with a recent reading, and the seconds by which each member's
+    /// clock is ahead of this node's clock.
+    pub(crate) fn clock_offsets(&self, now: Instant) -> impl Iterator<Item = (&Member, i64)> {
+        self.members.live_members().filter_map(move |known| {
+            let reading = known.clock.filter(|it| now.since(it.at) <= READING_LIFETIME)?;
+            let theirs = reading.wall.as_unix() + now.since(reading.at).as_secs();
+            Some((&known.member, theirs.checked_signed_diff(self.wall?.as_unix())?))
+        })
+    }
+}
+
+/// The longest round trip that yields a reading.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
+/// How long a reading is used. A node probes 1,200 members in this time.
+const READING_LIFETIME: Duration = Duration::from_mins(5);
