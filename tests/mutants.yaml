@@ -1269,6 +1269,11 @@
   find: "agreeing > half"
   replace: "agreeing >= half"
   killed-by: { tests: [server::clocks] }
+- name: node-that-lists-itself-is-isolated
+  file: core/src/server/node/cluster.rs
+  find: "is_alone && *why != Missing::Oneself"
+  replace: "is_alone || *why == Missing::Other"
+  killed-by: { tests: [server::isolation] }
 
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step

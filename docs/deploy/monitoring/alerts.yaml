@@ -143,6 +143,14 @@ groups:
           summary: "Pico cannot obtain or renew the certificates of {{ $value }} names"
           description: Existing certificates stay in use. pico status certificates shows the names and the errors.
 
+      - alert: PicoNodeIsolated
+        expr: pico_isolated > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot join the cluster"
+          description: The node lacks the other nodes' endpoints and revocations. pico status shows why.
+
       - alert: PicoClockSkew
         expr: pico_clock_skew_seconds != 0
         for: 5m

@@ -19,6 +19,7 @@ mod history;
 mod history_kit;
 mod history_reasons;
 mod http2;
+mod isolation;
 mod join;
 mod kit;
 mod link_dialing;

@@ -207,6 +207,8 @@ fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {
 }
 
 fn membership(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+    let help = "1 if the node is alone although cluster.join names other nodes, otherwise 0.";
+    page.gauge("pico_isolated", help, details.isolated.into())?;
     let help = "How far the node's clock is ahead of the cluster's, or 0 within 5 seconds.";
     let unit = Some(&Unit::Seconds);
     let mut skew = page.0.encode_descriptor("pico_clock_skew", help, unit, MetricType::Gauge)?;

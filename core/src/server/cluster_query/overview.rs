@@ -27,6 +27,7 @@ pub(in crate::server) struct Health {
     pub(in crate::server) started: u64,
     pub(in crate::server) workers: u16,
     pub(in crate::server) storage_failing: bool,
+    pub(in crate::server) join_failures: Vec<String>,
     tunnels: u64,
     requests: u64,
     requests_failed: u64,

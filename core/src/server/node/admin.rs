@@ -91,6 +91,9 @@ impl Node {
     pub(super) fn qualify(&self, mut response: Response) -> Response {
         let Response::Report(report) = &mut response else { return response };
         let Some(receipt) = &mut report.1.receipt else { return response };
+        if !self.join_failures().is_empty() {
+            receipt.warnings.push(ISOLATED.into());
+        }
         if let Some(added) = &receipt.added {
             let clocks = self.clocks();
             if let Some(skew) = clocks.uncovered(added) {
@@ -111,3 +114,6 @@ impl Node {
         Context { now: self.clock.now(), node: &self.settings.node_id, request }
     }
 }
+
+const ISOLATED: &str = "this node cannot join the cluster, so the other nodes lack this change: \
+    repeat it on one of them, and see pico status";

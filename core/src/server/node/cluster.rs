@@ -3,7 +3,7 @@
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::revocations::legacy;
-use super::seeds::Seeds;
+use super::seeds::{Seeds, WARN_MIN};
 use crate::auth::Revocation;
 use crate::gossip::{self, Machine as Gossip, State};
 use crate::guard::Guard;
@@ -24,6 +24,7 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::message::{Message, ToWorker};
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -62,6 +63,8 @@ pub(super) struct Cluster {
     awaiting_records: Option<bool>,
     /// When the initial sync times out.
     join_deadline: Instant,
+    /// From when a lack of peers is a failure. It is `None` after a peer has left gracefully.
+    expects_peers: Option<Instant>,
     seeds: Seeds,
     abort: bool,
     consult: Duration,
@@ -125,6 +128,7 @@ impl Cluster {
             peers_have_records: false,
             awaiting_records: None,
             join_deadline,
+            expects_peers: Some(join_deadline.min(now + WARN_MIN)),
             seeds,
             abort,
             consult,
@@ -311,6 +315,7 @@ impl Cluster {
                 }
                 gossip::Action::Member { member, before } => {
                     self.member(&member, before.is_some_and(State::is_live));
+                    self.expects_peers = (member.state != State::Left).then_some(now);
                     if !member.state.is_live() {
                         events.push(Event::Records(records::Input::PeerGone(member.boot)));
                     }
@@ -377,6 +382,14 @@ impl Cluster {
     /// Returns whether this node is alone although its seeds may name another node.
     pub(super) fn is_missing_peers(&self) -> bool {
         self.peers.is_empty() && self.seeds.may_reach_other_node(self.gossip.me().addr)
+    }
+
+    /// Describes the failure of each seed if this node is isolated (`spec/gossip.md`).
+    pub(super) fn join_failures(&self, now: Instant) -> Vec<String> {
+        let is_alone = self.peers.is_empty() && self.expects_peers.is_some_and(|at| at <= now);
+        let all = self.seeds.failures(self.gossip.me().addr);
+        let failed = all.filter(|(_, why)| is_alone && *why != Missing::Oneself);
+        failed.map(|(seed, why)| format!("{seed}: {why}")).collect()
     }
 
     /// Handles the end of the initial sync, which has either completed or timed out.

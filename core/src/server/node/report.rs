@@ -45,6 +45,7 @@ impl Node {
             revocations: self.revocations.len(),
             storage_failing: self.records.is_failing(),
             clock_skew: self.clocks().own_skew(),
+            isolated: !self.join_failures().is_empty(),
             renew_by: self.renew_by.clone(),
             acme: self.acme.report.clone(),
             health: self.health_details(query, part).unwrap_or_default(),
@@ -55,6 +56,10 @@ impl Node {
 
     pub(in crate::server) fn clocks(&self) -> Clocks<'_> {
         Clocks::new(self.clock.now(), &self.settings.node_id, self.gossip())
+    }
+
+    pub(super) fn join_failures(&self) -> Vec<String> {
+        self.cluster.as_ref().map(|it| it.join_failures(self.clock.now())).unwrap_or_default()
     }
 
     pub(in crate::server) const fn traffic(&self) -> &Store {
@@ -96,6 +101,7 @@ impl Node {
         (health.ready, health.draining) = (ready, draining);
         health.started = self.settings.about.started_ms / 1_000;
         health.workers = self.workers;
+        health.join_failures = self.join_failures();
         health.storage_failing = self.records.is_failing();
         for certificate in &mut health.certificates {
             certificate.renew_by = self.renew_by.get(certificate.port.as_str()).copied();

@@ -124,27 +124,36 @@ impl Seeds {
 
     /// Returns one log event per seed that explains why no node was found there.
     pub(super) fn failure_notes(&self, me: SocketAddr) -> Vec<Note> {
-        let report = |name: &Name| {
+        self.failures(me).map(|(seed, why)| Note::Alone { seed, why }).collect()
+    }
+
+    /// Iterates over the seeds, each with the reason why no other node was found there.
+    pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, Missing)> {
+        self.names.iter().map(move |name| {
             let Name { host, port, .. } = name;
             let seed = match port {
                 0 => host.clone(),
                 _ if host.contains(':') => format!("[{host}]:{port}"),
                 _ => format!("{host}:{port}"),
             };
-            Note::Alone { seed, why: self.missing(name, me) }
-        };
-        self.names.iter().map(report).collect()
+            (seed, self.missing(name, me))
+        })
     }
 
     fn missing(&self, name: &Name, me: SocketAddr) -> Missing {
         if let (Some(fault), true) = (name.fault, name.found.is_empty()) {
             return Missing::Name(fault);
         }
-        if !name.found.is_empty() && name.found.iter().all(|addr| *addr == me) {
+        let is_own =
+            |addr: &SocketAddr| *addr == me || self.failures.get(addr) == Some(&Missing::Oneself);
+        let (own, others): (Vec<_>, Vec<_>) = name.found.iter().copied().partition(is_own);
+        // A name with one address of each IP version, such as localhost, is one host.
+        let is_dual_stack = matches!((&own[..], &others[..]), ([own], [other])
+            if own.is_ipv4() != other.is_ipv4() && own.port() == other.port());
+        if !own.is_empty() && others.is_empty() || is_dual_stack {
             return Missing::Oneself;
         }
-        let others = name.found.iter().filter(|addr| **addr != me);
-        let answers: Vec<&Missing> = others.filter_map(|addr| self.failures.get(addr)).collect();
+        let answers: Vec<_> = others.iter().filter_map(|addr| self.failures.get(addr)).collect();
         // If one of the seed's addresses responded but is not a node of this cluster, report that.
         // It is more informative than an address that did not respond.
         let foreign = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
@@ -169,6 +178,6 @@ const LOOKUPS_MAX: usize = 32;
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), LOOKUP_INTERVAL);
 /// The delay before the first warning that no other node was found. The delay doubles after each
 /// warning.
-const WARN_MIN: Duration = Duration::from_secs(5);
+pub(super) const WARN_MIN: Duration = Duration::from_secs(5);
 /// The maximum interval between warnings that no other node was found.
 const WARN_MAX: Duration = Duration::from_mins(5);

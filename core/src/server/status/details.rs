@@ -20,6 +20,8 @@ pub struct Details {
     pub storage_failing: bool,
     /// The seconds by which the node's clock is ahead of the cluster's.
     pub clock_skew: i64,
+    /// Whether the node is alone although its seeds name other nodes.
+    pub isolated: bool,
     /// For each port with TLS, by name: the earliest time at which the renewal of a certificate is
     /// overdue, in Unix seconds.
     pub renew_by: BTreeMap<&'static str, u64>,

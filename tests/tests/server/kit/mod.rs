@@ -58,6 +58,8 @@ pub struct Rig {
     pub unlistened: Vec<(usize, Port)>,
     /// Dials that have not completed yet.
     pub dials: Vec<(At, SocketAddr)>,
+    /// The DNS lookups that the node has started.
+    pub lookups: Vec<pico_core::id::AskId>,
     /// Datagrams that the node sent.
     pub datagrams: Vec<(SocketAddr, Bytes)>,
     /// The peers for which a worker has reported a lost link to the control plane.
@@ -118,6 +120,7 @@ impl Rig {
             unlistening: Vec::new(),
             unlistened: Vec::new(),
             dials: Vec::new(),
+            lookups: Vec::new(),
             datagrams: Vec::new(),
             lost: Vec::new(),
             grant: None,
@@ -400,7 +403,7 @@ impl Rig {
             Action::Note(note) => self.notes.push(note),
             Action::Done => self.done[who] = true,
             Action::Dial { conn, to, .. } => self.dials.push(((who, conn), to)),
-            Action::Resolve { .. } => panic!("unexpected DNS lookup"),
+            Action::Resolve { ask, .. } => self.lookups.push(ask),
             Action::Datagram { .. } if self.node.gossip().is_none() => {
                 panic!("a node without gossip sent a datagram")
             }

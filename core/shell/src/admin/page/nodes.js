@@ -29,6 +29,7 @@ export async function nodesView(loader, { query: { after } }) {
   ]);
   const state = (node) => [
     badge(node.state === "alive" && node.health ? readiness(node.health) : node.state),
+    node.health?.join_failures.length > 0 && [" ", badge("not joined", "bad")],
     node.health?.storage_failing && [" ", badge("storage failing", "bad")],
     node.health?.unusable_files > 0 && [" ", badge("reload failed", "warn")],
     detail(node.state === "alive" ? loader.missing.has(node.id) && words(loader.missing.get(node.id)) : `for ${duration(node.age_seconds)}`),

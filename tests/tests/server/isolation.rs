@@ -1,0 +1,61 @@
+//! What a node reports if it cannot join its cluster (`spec/gossip.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::mesh::{Mesh, address};
+use pico_core::Machine as _;
+use pico_core::host::{Fault, Input};
+use pico_core::note::Missing;
+use serde_json::json;
+use std::net::SocketAddr;
+
+/// Starts `count` nodes. The seed of the first one resolves to `found`.
+pub(crate) fn joining(count: usize, found: &[SocketAddr], fault: Fault) -> Mesh {
+    let mut mesh = Mesh::with(&vec![0; count], |node| {
+        node.membership.as_mut().unwrap().join = vec![("seed".into(), 1)];
+    });
+    let rig = &mut mesh.nodes[0];
+    rig.node.handle(rig.now, Input::Resolved { ask: rig.lookups[0], result: Ok(found.into()) });
+    mesh.fault = fault;
+    mesh.pass(5);
+    mesh
+}
+
+#[test]
+fn a_node_that_cannot_join_reports_why() {
+    for (found, fault, why) in [
+        (&[][..], Fault::Refused, Missing::Name(Fault::NoSuchHost)),
+        (&[address(0), address(1)], Fault::Refused, Missing::Silent(Fault::Refused)),
+        (&[address(1)], Fault::Reset, Missing::Other),
+    ] {
+        let mut mesh = joining(1, found, fault);
+        let health = mesh.request(0, "GET /status/cluster").1["nodes"][0]["health"].take();
+        assert_eq!(health["join_failures"], json!([format!("seed:1: {why}")]));
+        assert_eq!(mesh.metric(0, "pico_isolated"), 1);
+        let (_, receipt) = mesh.request(0, "POST /revocations?subject=ann");
+        assert!(receipt["warnings"].to_string().contains("join"), "{receipt}");
+    }
+}
+
+#[test]
+fn a_node_without_seeds_other_than_itself_is_not_isolated() {
+    assert_eq!(Mesh::new(&[0]).metric(0, "pico_isolated"), 0);
+    for found in [&[address(0)][..], &[address(0), "[2001:db8::1]:1".parse().unwrap()]] {
+        assert_eq!(joining(1, found, Fault::Refused).metric(0, "pico_isolated"), 0);
+    }
+}
+
+#[test]
+fn the_last_node_is_isolated_unless_its_peer_left_gracefully() {
+    for is_graceful in [false, true] {
+        let mut mesh = joining(2, &[address(1)], Fault::Refused);
+        assert_eq!(mesh.metric(0, "pico_isolated"), 0);
+        if is_graceful {
+            mesh.nodes[1].drain();
+        } else {
+            mesh.nodes.pop();
+        }
+        mesh.pass(40);
+        assert_eq!(mesh.metric(0, "pico_isolated"), i64::from(!is_graceful));
+    }
+}
