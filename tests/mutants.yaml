@@ -1274,6 +1274,16 @@
   find: "is_alone && *why != Missing::Oneself"
   replace: "is_alone || *why == Missing::Other"
   killed-by: { tests: [server::isolation] }
+- name: clean-shutdown-counts-as-lost
+  file: core/src/history/view/losses.rs
+  find: "cause != Cause::Shutdown"
+  replace: "cause != Cause::Unknown"
+  killed-by: { tests: [server::problems] }
+- name: killed-previews-hide-a-customer
+  file: core/src/server/problems/endpoints.rs
+  find: ".or_default() += 1"
+  replace: ".or_default() = 1"
+  killed-by: { tests: [server::problems] }
 
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step

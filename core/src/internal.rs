@@ -34,7 +34,7 @@ pub mod agent {
 
 /// The JSON responses of cluster-wide queries.
 pub mod api {
-    pub use crate::api::{Absence, Envelope, Error, MissingNode, Text, history, traffic};
+    pub use crate::api::{Absence, Envelope, Error, MissingNode, Text, history, problems, traffic};
 }
 
 /// A node's certificates, and its ACME client.

@@ -1,10 +1,10 @@
 //! The parts of an endpoint's history that queries across all endpoints need. Decoding every
 //! history instead would block the control plane.
 
-use super::Millis;
 use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::log::Log;
 use super::nodes::Nodes;
+use super::{Cause, Millis};
 use crate::id::Boot;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -20,10 +20,14 @@ pub(super) struct Summary {
     pub(super) addresses: Box<[IpAddr]>,
     /// The times of the first and the latest refusal.
     pub(super) refused: Option<(Millis, Millis)>,
+    /// The reason of the latest refusal.
+    pub(super) refusal: Option<Cause>,
+    /// The start of the oldest entry.
+    pub(super) first: Millis,
     /// The entries that their nodes have not closed.
     open: Box<[OpenEntry]>,
-    /// The latest end of a tunnel that its node has closed.
-    closed: Option<Millis>,
+    /// The latest end of a tunnel that its node has closed, and the reason.
+    closed: Option<(Millis, Option<Cause>)>,
 }
 
 /// The fields of an open [`Entry`] that describe its agent.
@@ -50,8 +54,10 @@ impl Summary {
             owner: newest.map_or(0, |entry| entry.agent.owner()),
             addresses: addresses.into_iter().collect(),
             refused: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
+            refusal: of_kind(Kind::Refused).max_by_key(|it| it.last).and_then(|it| it.cause),
+            first: log.entries.iter().map(|entry| entry.first).min().unwrap_or(0),
             open: log.entries.iter().filter(|entry| entry.end.is_none()).map(open).collect(),
-            closed: of_kind(Kind::Tunnel).filter_map(|entry| entry.end).max(),
+            closed: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
         }
     }
 
@@ -60,11 +66,24 @@ impl Summary {
         self.open.iter().filter(|entry| nodes.is_live(entry.node))
     }
 
+    /// Returns when and why the last tunnel closed or, without one, an agent was refused. Returns
+    /// `None` while a tunnel is recorded as open.
+    pub(super) fn end(&self, nodes: &Nodes) -> Option<(Millis, Cause)> {
+        let mut last = self.closed;
+        for tunnel in self.open.iter().filter(|entry| entry.kind == Kind::Tunnel) {
+            last = last.max(Some(nodes.end_of_open(tunnel.node, tunnel.last)?));
+        }
+        let (at, cause) = last.or_else(|| Some((self.refused?.0, self.refusal)))?;
+        Some((at, cause.unwrap_or(Cause::Unknown)))
+    }
+
     /// Returns when the last tunnel closed or, without one, when the first agent was refused. A
     /// tunnel that is still recorded as open counts as closed at `now`.
     pub(super) fn offline_since(&self, nodes: &Nodes, now: Millis) -> Option<Millis> {
         let tunnels = self.open.iter().filter(|entry| entry.kind == Kind::Tunnel);
         let ends = tunnels.map(|it| nodes.end_of_open(it.node, it.last).map_or(now, |end| end.0));
-        ends.chain(self.closed).max().or_else(|| self.refused.map(|(first, _)| first))
+        ends.chain(self.closed.map(|end| end.0))
+            .max()
+            .or_else(|| self.refused.map(|(first, _)| first))
     }
 }

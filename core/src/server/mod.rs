@@ -27,6 +27,7 @@ pub(crate) mod error_page;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod options;
+mod problems;
 mod settings;
 mod shares;
 mod shortcuts;

@@ -95,6 +95,11 @@ impl Activity {
         self.counts.is_empty() && self.open == 0
     }
 
+    /// Returns whether the latest errors were mainly caused by the lack of an agent.
+    pub(crate) fn lacks_upstream(&self) -> bool {
+        matches!(self.latest.counts().main_error(), Some(Cause::Pico(Reason::NoUpstream)))
+    }
+
     /// Returns the state of an endpoint with this many upstreams, of which `available` are neither
     /// paused nor unhealthy.
     pub(crate) fn state(&self, upstreams: u64, available: u64) -> State {

@@ -367,12 +367,13 @@ const PATHS: [&str; 9] = [
     "/status/gossip",
 ];
 /// The cluster-wide queries.
-pub const CLUSTER_PATHS: [&str; 11] = [
+pub const CLUSTER_PATHS: [&str; 12] = [
     "/status/agents",
     "/status/offline",
     "/status/history",
     "/status/history/endpoint-0",
     "/status/cluster",
+    "/status/problems?limit=1000",
     "/status/certificates",
     "/status/traffic?window=900",
     "/status/traffic/endpoints?window=900",

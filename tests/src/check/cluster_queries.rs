@@ -109,6 +109,7 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
             expect("storage_failing", &is_failing, &false)?;
             expect("endpoints", &body["endpoints"], &json!(online.len()))
         }
+        "/status/problems" => check_problems(run, body, &online),
         "/status/agents" => {
             let names = agents.iter().map(|(agent, _)| agent.name.as_str()).collect();
             expect("total", &body["total"], &json!(agents.len()))?;
@@ -145,6 +146,25 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that a cluster at rest reports clock skew, and no problem that it does not have.
+fn check_problems(run: &Run, body: &Value, online: &BTreeSet<&str>) -> Result<(), String> {
+    let affected = |kind: &str| -> BTreeSet<&str> {
+        let problems = list(&body["problems"]).filter(|problem| problem["kind"] == kind);
+        problems.flat_map(|it| list(&it["affected"])).map(|it| text(&it["name"])).collect()
+    };
+    let nodes = gossipers::running(run);
+    let clocks = || nodes.iter().map(|node| run.world.wall(node.process).as_unix());
+    let spread = clocks().max().unwrap_or(0) - clocks().min().unwrap_or(0);
+    // Clocks agree within 5 s on either side of the median, and a reading can be 3 s off.
+    if !(3..=13).contains(&spread) {
+        expect("clock skew", &!affected("clock_skew").is_empty(), &(spread > 13))?;
+    }
+    if nodes.len() > 1 {
+        expect("isolated nodes", &affected("not_joined"), &BTreeSet::new())?;
+    }
+    expect("lost online endpoints", &(&affected("offline") & online), &BTreeSet::new())
 }
 
 fn expect<T: PartialEq + core::fmt::Debug>(what: &str, found: &T, truth: &T) -> Result<(), String> {

@@ -50,6 +50,9 @@ fn any_node_diagnoses_dead_slow_and_failing_services(on: &Runtime) {
         assert!(has(&status, &[&format!("{endpoint} is {state}")]), "{status:?}");
         assert!(has(&endpoints, &[&format!("{endpoint} ({state}")]), "{endpoints:?}");
     }
+    let json = pico(&other, &["status", "--json"]).stdout.concat();
+    let json: serde_json::Value = serde_json::from_str(&json).expect("the output is JSON");
+    assert_eq!([&json["problems"][0]["kind"], &json["attention"][0]["state"]], ["failing"; 2]);
     assert!(has(&pico(&other, &["status", "failures", "dead"]), &[id, "GET /cart"]));
     let explained = until_some("the trace", || {
         Some(pico(&other, &["explain", id])).filter(|ended| ended.status.success())

@@ -218,6 +218,7 @@ fn status_responses_match_the_openapi_schemas() {
         ("/status/traffic/endpoints/a", "TrafficEndpoint"),
         ("/status/failures", "Traces"),
         ("/status/requests/failed", "Traces"),
+        ("/status/problems", "Problems"),
         ("/status/cluster", "ClusterHealth"),
         ("/status/nodes", "Nodes"),
         ("/status/endpoints?limit=1", "Endpoints"),

@@ -43,7 +43,7 @@ pub(crate) fn get(rig: &mut Rig, path: &str) -> (u16, Value) {
     response(rig, at)
 }
 
-fn http(status: u16, body: &str) -> Vec<u8> {
+pub(crate) fn http(status: u16, body: &str) -> Vec<u8> {
     format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into()
 }
 

@@ -30,6 +30,7 @@ mod mesh;
 mod node_lifecycle;
 mod overload;
 mod passwords;
+mod problems;
 mod quotas;
 mod read_buffers;
 mod rebalance;

@@ -3,6 +3,7 @@
 mod agents;
 mod endpoint;
 mod lifetime;
+mod losses;
 mod offline;
 mod payload;
 mod timeline;
@@ -10,6 +11,7 @@ mod unattributed;
 
 pub use agents::AgentFilter;
 pub(super) use lifetime::Lifetime;
+pub(crate) use losses::Loss;
 pub use offline::OfflineFilter;
 pub(super) use payload::{webhook_body, webhook_text_body};
 

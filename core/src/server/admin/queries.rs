@@ -80,7 +80,9 @@ struct Query {
     /// The nodes that have not been asked yet.
     queued: VecDeque<Member>,
     /// The nodes that have been asked and have not responded.
-    asked: BTreeMap<String, Boot>,
+    asked: BTreeMap<String, Member>,
+    /// For each node that lacks the query, the index of the fallback that it is asked instead.
+    fallbacks: BTreeMap<String, usize>,
     missing: Missing,
     due: Instant,
 }
@@ -130,6 +132,7 @@ impl Queries {
             missing: dead.map(|(name, ..)| (name, Absence::Dead)).collect(),
             queued: members.into(),
             asked: BTreeMap::new(),
+            fallbacks: BTreeMap::new(),
             due: now + limits.status_remote_timeout,
             request,
         };
@@ -161,9 +164,10 @@ impl Queries {
             // A node that has probably failed must not delay every query by the full timeout.
             let soon = now + self.settings.limits.status_timeout;
             let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
-            query.asked.insert(node.clone(), boot);
+            query.asked.insert(node.clone(), (node.clone(), boot, addr, state));
             self.requests += 1;
-            let target = query.job.peer_target();
+            let fallback = query.fallbacks.get(&node).and_then(|at| query.job.fallback_target(*at));
+            let target = fallback.unwrap_or_else(|| query.job.peer_target());
             self.actions.push_back(Action::AskPeer { query: id, node, addr, target, due });
         }
         true
@@ -185,18 +189,28 @@ impl Queries {
 impl Query {
     /// Merges another node's part, or records why it is missing.
     fn add_peer_part(&mut self, node: String, result: Result<(u16, Bytes), Reason>) {
-        let Some(boot) = self.asked.remove(&node) else {
+        let Some(member) = self.asked.remove(&node) else {
             return debug_assert!(false, "{node} was not asked");
         };
+        let fallback = self.fallbacks.remove(&node);
         let absence = match (result, &mut self.job) {
-            (Ok((200, json)), Job::Cluster(job)) => job.merge_json(boot, &json).err(),
+            (Ok((200, json)), Job::Cluster(job)) => job.merge_json(member.1, fallback, &json).err(),
             (Ok((400 | 404, _)), _) => Some(Absence::Unsupported),
             (Ok((503, _)), _) => Some(Absence::Overloaded),
             (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(Absence::Timeout),
             (Ok(_), _) => Some(Absence::Failed),
             (Err(_), _) => Some(Absence::Unreachable),
         };
-        self.missing.extend(absence.map(|absence| (node, absence)));
+        let next = match fallback {
+            None => matches!(absence, Some(Absence::Unsupported)).then_some(0),
+            Some(index) => absence.is_none().then_some(index + 1),
+        };
+        if let Some(next) = next.filter(|next| self.job.fallback_target(*next).is_some()) {
+            self.fallbacks.insert(node, next);
+            self.queued.push_back(member);
+        } else {
+            self.missing.extend(absence.map(|absence| (node, absence)));
+        }
     }
 
     fn add_node_part(&mut self, part: Job) {

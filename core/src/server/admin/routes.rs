@@ -13,6 +13,7 @@ use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
 };
 use crate::server::node::revocations::Edit;
+use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::route::format;
 use crate::server::status::{Page, Paging, Query, tunnel_key};
@@ -40,6 +41,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/status/tunnels", |to| list(to, Query::Tunnels, |key| tunnel_key(key).is_some())),
     ("GET", "/status/gossip", |to| status(to, |_| Ok(Query::Gossip))),
     ("GET", "/status/revocations", |to| list(to, Query::Revocations, is_revocation)),
+    ("GET", "/status/problems", cluster::<Problems>),
     ("GET", "/status/cluster", cluster::<overview::Overview>),
     ("GET", "/status/certificates", cluster::<certificates::Certificates>),
     ("GET", "/status/agents", cluster::<history::Agents>),

@@ -53,6 +53,12 @@ impl Job {
         }
     }
 
+    /// Returns the request target for one of the query's [fallbacks](ClusterQuery::FALLBACKS).
+    pub(in crate::server) fn fallback_target(&self, index: usize) -> Option<String> {
+        let Self::Cluster(job) = self else { return None };
+        job.query.fallback(index).map(|name| format!("{PREFIX}{PART_PREFIX}{name}"))
+    }
+
     pub(in crate::server) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
         match self {
             Self::Status(status) => status.gather_worker(worker),
@@ -98,8 +104,13 @@ impl ClusterJob {
     }
 
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
-    pub(in crate::server) fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence> {
-        self.query.merge_json(from, json)
+    pub(in crate::server) fn merge_json(
+        &mut self,
+        from: Boot,
+        fallback: Option<usize>,
+        json: &[u8],
+    ) -> Result<(), Absence> {
+        self.query.merge_json(from, fallback, json)
     }
 
     /// Returns the whole result for an operator, or this node's part for another node.
@@ -118,10 +129,16 @@ impl Clone for ClusterJob {
 trait AnyQuery: Any + Debug + Send + Sync {
     fn clone_box(&self) -> Box<dyn AnyQuery>;
     fn asks_workers(&self) -> bool;
+    fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
     fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
-    fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence>;
+    fn merge_json(
+        &mut self,
+        from: Boot,
+        fallback: Option<usize>,
+        json: &[u8],
+    ) -> Result<(), Absence>;
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
 }
 
@@ -132,6 +149,10 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
 
     fn asks_workers(&self) -> bool {
         Q::ASKS_WORKERS
+    }
+
+    fn fallback(&self, index: usize) -> Option<&'static str> {
+        Q::FALLBACKS.get(index).copied()
     }
 
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
@@ -149,8 +170,17 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         }
     }
 
-    fn merge_json(&mut self, from: Boot, json: &[u8]) -> Result<(), Absence> {
-        let other: NodePart<Q::Part> = serde_json::from_slice(json).or(Err(Absence::Failed))?;
+    fn merge_json(
+        &mut self,
+        from: Boot,
+        fallback: Option<usize>,
+        json: &[u8],
+    ) -> Result<(), Absence> {
+        let other = match fallback.and_then(|index| self.fallback(index)) {
+            Some(query) => Q::read_fallback(query, json),
+            None => NodePart::read(json),
+        };
+        let other = other.ok_or(Absence::Failed)?;
         // Another node can take over the address of a member that has not been declared dead yet.
         if other.boot.is_some_and(|boot| boot != from.0) {
             return Err(Absence::Unreachable);

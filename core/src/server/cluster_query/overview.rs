@@ -32,7 +32,7 @@ pub(in crate::server) struct Health {
     requests: u64,
     requests_failed: u64,
     requests_in_flight: u64,
-    unusable_files: u64,
+    pub(in crate::server) unusable_files: u64,
     pub(in crate::server) certificates: Vec<Certificate>,
 }
 
@@ -41,7 +41,7 @@ pub(in crate::server) struct Health {
 #[serde(default)]
 pub(in crate::server) struct Certificate {
     pub(in crate::server) port: String,
-    expires: u64,
+    pub(in crate::server) expires: u64,
     pub(in crate::server) renew_by: Option<u64>,
 }
 
@@ -62,6 +62,10 @@ struct Row {
     version: Option<String>,
     endpoints: usize,
     health: Option<Health>,
+}
+
+impl Overview {
+    pub(in crate::server) const ALL: Self = Self { limit: usize::MAX };
 }
 
 impl ClusterQuery for Overview {

@@ -6,6 +6,7 @@ use crate::reason::Reason;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// An HTTP status code and a JSON body.
@@ -23,12 +24,22 @@ pub(in crate::server) struct Refusal {
 
 /// One node's response to the node that merges the parts.
 #[derive(Serialize, Deserialize)]
-pub(super) struct NodePart<T> {
+pub(in crate::server) struct NodePart<T> {
     /// The responding node's instance ID. Nodes before version 0.1.3 do not send it.
     pub(super) boot: Option<u64>,
     /// Whether all workers have contributed.
     pub(super) complete: bool,
     pub(super) part: T,
+}
+
+impl<T: DeserializeOwned> NodePart<T> {
+    pub(in crate::server) fn read(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok()
+    }
+
+    pub(in crate::server) fn map<U>(self, convert: impl FnOnce(T) -> U) -> NodePart<U> {
+        NodePart { boot: self.boot, complete: self.complete, part: convert(self.part) }
+    }
 }
 
 impl Refusal {

@@ -9,6 +9,7 @@ mod summary;
 
 pub(super) use detail::Detail;
 pub(super) use list::List;
+pub(super) use part::Part;
 pub(super) use requests::{Explain, Failures};
 pub(super) use summary::Summary;
 
@@ -41,11 +42,11 @@ fn choice<T: Clone>(
 }
 
 /// Returns the ID of the endpoint that has this routing key.
-fn name(key: &EndpointId) -> &str {
+pub(super) fn name(key: &EndpointId) -> &str {
     key.tcp_name().unwrap_or(key.as_str())
 }
 
-fn protocol(key: &EndpointId) -> &'static str {
+pub(super) fn protocol(key: &EndpointId) -> &'static str {
     if key.tcp_name().is_some() { "tcp" } else { "http" }
 }
 

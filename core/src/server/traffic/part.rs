@@ -1,10 +1,10 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
-use super::{by_name, name, page};
+use super::{WINDOW_DEFAULT_SECONDS, by_name, name, page};
 use crate::routing::{EndpointId, Routes, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::traffic::{Activity, Rank, Sparse, State};
+use crate::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
 use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -52,6 +52,35 @@ struct Values {
 }
 
 impl Part {
+    /// Returns a node's recent traffic for the endpoints that are most likely to have a problem.
+    pub(in crate::server) fn worst(node: &Node, cx: &Context<'_>) -> Self {
+        let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
+        let mut part = Self { slow: node.slow_request, ..Self::default() };
+        let all = part.candidates(node, cx, (window, ""), Rank::State).into_iter();
+        // Requests for endpoints that have shut down must not displace those for online endpoints.
+        let (offline, online): (Vec<_>, Vec<_>) =
+            all.partition(|(_, id)| node.routes().get(id).is_empty());
+        for mut candidates in [online, offline] {
+            part.include_top((node, cx, window), &mut candidates, capacity(node) / 2, false);
+        }
+        part
+    }
+
+    /// Calls `report` with the routing key of each endpoint whose state needs attention.
+    pub(in crate::server) fn diagnose(
+        &self,
+        routes: &Routes,
+        mut report: impl FnMut(&EndpointId, State, &Activity, Diagnosis),
+    ) {
+        let (ranking, none) = (Ranking::new(self, routes), Activity::default());
+        for one in ranking.endpoints(routes, "").filter(|one| one.state > State::Ok) {
+            let activity = self.endpoints.get(one.endpoint.as_str()).unwrap_or(&none);
+            if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
+                report(one.endpoint, one.state, activity, diagnosis);
+            }
+        }
+    }
+
     /// Adds a node's traffic for one endpoint, if it has any.
     pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, id: &EndpointId) {
         if !self.endpoints.contains_key(id.as_str()) {
@@ -95,7 +124,7 @@ impl Part {
         }
     }
 
-    pub(super) fn add(&mut self, other: Self) {
+    pub(in crate::server) fn add(&mut self, other: Self) {
         for (endpoint, activity) in other.endpoints {
             if self.endpoints.len() < MERGED_MAX || self.endpoints.contains_key(&endpoint) {
                 self.endpoints.entry(endpoint).or_default().add(activity);

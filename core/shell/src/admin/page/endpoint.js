@@ -2,12 +2,12 @@
 
 import { AGENT_COLUMNS, ENTRY_COLUMNS } from "./agents.js";
 import { SLOW } from "./api.js";
-import { offlineCause } from "./attention.js";
 import { timeline, trafficCharts } from "./charts.js";
 import {
   badge, card, cursorPager, empty, filters, heading, relativeTime, selectField, soft, table, tone,
 } from "./components.js";
 import { h } from "./dom.js";
+import { offlineCause } from "./endpoints.js";
 import { bytes, count, percent, plural, words } from "./format.js";
 import { FAILURE_COLUMNS, diagnosis } from "./requests.js";
 

@@ -1,7 +1,6 @@
 // The lists of online and offline endpoints. The node searches, sorts and pages them.
 
 import { SLOW } from "./api.js";
-import { offlineCause } from "./attention.js";
 import {
   badge, card, commaList, cursorPager, detail, empty, endpointLink, filters, heading, pager, relativeTime,
   searchField, selectField, soft, table,
@@ -67,6 +66,15 @@ export async function endpointsView(loader, { query }) {
     offline?.total > 0 && card(plural(offline.total, "offline endpoint"),
       h("a", { href: href("offline", "", { search }) }, "All"), table(OFFLINE_COLUMNS, offline.items)),
   ];
+}
+
+/**
+ * Returns why an endpoint is offline, and why its agent cannot reconnect. Unverified refusals do not
+ * count, because they may concern another agent at the same address.
+ */
+export function offlineCause({ message, hint, reason, last_refusal: refusal }) {
+  if (refusal?.source !== "node" || refusal.reason === reason) return { message, hint };
+  return { message: `${sentence(message)} Reconnecting failed: ${refusal.message}`, hint: refusal.hint ?? hint };
 }
 
 export async function offlineView(loader, { query: { search, reason, after } }) {

@@ -1,6 +1,7 @@
 // The start page: the cluster's health, its traffic, and what needs attention.
 
-import { findProblems, problemList } from "./attention.js";
+import { SLOW } from "./api.js";
+import { problemColor, problemList } from "./attention.js";
 import { trafficCharts } from "./charts.js";
 import { badge, card, empty, endpointLink, heading, soft, tile } from "./components.js";
 import { h } from "./dom.js";
@@ -10,17 +11,22 @@ import { href } from "./router.js";
 const RANKED = 5;
 
 export async function overviewView(loader) {
-  const pending = [loader.get("cluster", { limit: 1000 }), loader.get("traffic", { limit: 50 })];
-  const [cluster, traffic, { problems, fleet, offline }] = await Promise.all([...pending, findProblems(loader, ...pending)]);
+  const [cluster, traffic, found, fleet] = await Promise.all([
+    loader.get("cluster", { limit: 1000 }),
+    loader.get("traffic", { limit: RANKED }),
+    loader.get("problems", {}, { maxAge: 5000 }),
+    loader.get("agents", { limit: 1 }, SLOW),
+  ]);
+  const problems = found?.problems ?? [];
   // Without complete data, the absence of problems proves nothing.
   const isComplete = loader.errors.size === 0 && loader.missing.size === 0;
   const verdict = problems.length > 0
-    ? badge(plural(problems.length, "problem"), problems[0].color)
+    ? badge(plural(problems.length, "problem"), problemColor(problems[0]))
     : badge(isComplete ? "healthy" : "incomplete data", isComplete ? "good" : "warn");
   const starts = cluster?.nodes.flatMap((node) => node.health?.started ?? []);
   return [
     heading("Overview", verdict, cluster?.cluster && soft(`Cluster ${cluster.cluster}`)),
-    h("div", { class: "tiles" }, clusterTiles(cluster, traffic, fleet, offline).map(tile)),
+    h("div", { class: "tiles" }, clusterTiles(cluster, traffic, fleet, found).map(tile)),
     traffic && trafficCharts(traffic.series, traffic.traffic, cluster ? Math.min(...starts) : 0),
     h("div", { class: "columns" },
       card("Needs attention", null, problems.length > 0
@@ -33,7 +39,7 @@ export async function overviewView(loader) {
   ];
 }
 
-function clusterTiles(cluster, traffic, fleet, offline) {
+function clusterTiles(cluster, traffic, fleet, found) {
   const members = cluster?.nodes.filter((node) => node.state !== "left") ?? [];
   const down = members.filter((node) => node.state !== "alive");
   const states = [...new Set(down.map((node) => node.state))];
@@ -45,7 +51,7 @@ function clusterTiles(cluster, traffic, fleet, offline) {
       note: states.map((state) => `${down.filter((node) => node.state === state).length} ${state}`).join(", ") ||
         (cluster && `Version ${[...new Set(members.map((node) => node.version ?? "unknown"))].join(", ")}`) },
     { label: "Endpoints online", link: href("endpoints"), value: count(cluster?.endpoints),
-      note: offline && `${count(offline.total)} lost in the last day` },
+      note: found && `${count(found.lost_endpoints)} lost in the last day` },
     { label: "Agents", link: href("agents"), value: count(fleet?.total), note: plural(tunnels, "tunnel") },
     { label: "Data in 5 min", link: href("endpoints", "", { sort: "bytes" }),
       value: bytes(totals && totals.bytes_in + totals.bytes_out), note: totals && plural(totals.requests, "request") },

@@ -4,6 +4,7 @@ mod certificates;
 pub(super) mod explain;
 mod history;
 mod missing;
+mod problems;
 mod summary;
 mod traffic;
 mod units;
@@ -204,8 +205,8 @@ const PAGE_MAX: usize = 1_000;
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 const OVERVIEW_HELP: &str = "\
-Without a command, summarizes the cluster and lists the endpoints that need attention. It queries
-the admin port of one node: --url selects the node, and --help lists all options.
+Without a command, summarizes the cluster and lists its problems. It queries the admin port of
+one node: --url selects the node, and --help lists all options.
 
 Examples:
   pico status

@@ -1,7 +1,7 @@
 //! `pico status`, `pico status top` and `pico status failures`: the traffic of the whole cluster.
 
 use super::units::{age, latency, percent, rate, size};
-use super::{is_name_byte, missing, view};
+use super::{is_name_byte, missing, problems, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
@@ -9,8 +9,8 @@ use crate::config::{Refusal, count, positive};
 
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use pico_core::internal::api::Envelope;
 use pico_core::internal::api::traffic::{Detail, List, Request, Requests, Row, Summary, Traffic};
+use pico_core::internal::api::{self, Envelope, MissingNode};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -23,6 +23,7 @@ type Width = Option<usize>;
 /// A query for one of the traffic views.
 pub(super) struct Query {
     target: String,
+    node: Option<String>,
     view: View,
     json: bool,
 }
@@ -99,18 +100,25 @@ impl Query {
             }
         }
         target.pop();
-        Ok(Self { target, view, json: matches.get_flag("json") })
+        Ok(Self { target, node: given("node"), view, json: matches.get_flag("json") })
     }
 
     /// Runs the query once and returns the text to print.
     pub(super) fn fetch(&self, session: &mut Session, width: Width) -> io::Result<String> {
         let json = get(session, &self.target)?;
+        let has_problems = self.view == View::Overview || self.view == View::Top && !self.json;
+        let list_json =
+            if has_problems { problems::fetch(session, self.node.as_deref())? } else { None };
         if self.json {
-            return Ok(json);
+            return match list_json {
+                Some(more) => problems::merge(&json, &more),
+                None => Ok(json),
+            };
         }
         match self.view {
-            View::Overview => render(&json, |found| overview(found, false, width)),
-            View::Top => render(&json, |found| overview(found, true, width)),
+            View::Overview | View::Top => {
+                overview(&json, list_json.as_deref(), self.view == View::Top, width)
+            }
             View::List => render(&json, |found| list(found, width)),
             View::Endpoint => render(&json, |found| vec![details(found, width)]),
             View::Failures => render(&json, |found| vec![failure_list(found, width)]),
@@ -124,9 +132,12 @@ fn render<T: DeserializeOwned + Default>(
     describe: impl Fn(&T) -> Vec<String>,
 ) -> io::Result<String> {
     let found: Envelope<T> = view::read(json)?;
-    let mut sections = describe(&found.fields);
-    sections.extend(missing::warning(&found.missing));
-    Ok(sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n"))
+    Ok(join(describe(&found.fields), &found.missing))
+}
+
+fn join(mut sections: Vec<String>, missing: &[MissingNode]) -> String {
+    sections.extend(missing::warning(missing));
+    sections.iter().map(|one| one.trim_end()).collect::<Vec<_>>().join("\n\n")
 }
 
 /// Requests a traffic route, which an older node does not have.
@@ -162,15 +173,32 @@ fn window(since: &str) -> Result<String, Refusal> {
     Ok(seconds.to_string())
 }
 
-fn overview(found: &Summary, with_lists: bool, width: Width) -> Vec<String> {
-    let mut sections = vec![entries(&totals(found), width)];
-    sections.extend(attention(found, width));
+fn overview(
+    traffic: &str,
+    problems: Option<&str>,
+    with_lists: bool,
+    width: Width,
+) -> io::Result<String> {
+    let Envelope::<Summary> { fields: mut found, mut missing, .. } = view::read(traffic)?;
+    let mut sections = Vec::new();
+    if let Some(json) = problems {
+        let list: Envelope<api::problems::Problems> = view::read(json)?;
+        // The traffic's own count omits endpoints without requests, and includes clean shutdowns.
+        found.states.insert("offline".into(), list.fields.lost_endpoints);
+        sections.push(problems::section(&list, width));
+        if missing.is_empty() {
+            missing = list.missing;
+        }
+    } else {
+        sections.extend(attention(&found, width).into_iter().chain([TOO_OLD.into()]));
+    }
+    sections.insert(0, entries(&totals(&found), width));
     let lists =
         [("Busiest", &found.busiest), ("Slowest", &found.slowest), ("Most errors", &found.failing)];
     let lists = lists.into_iter().filter(|(_, rows)| with_lists && !rows.is_empty());
     sections.extend(lists.map(|(title, rows)| format!("{title}:\n{}", table(rows, width))));
     sections.extend(found.approximate.then(|| APPROXIMATE.into()));
-    sections
+    Ok(join(sections, &missing))
 }
 
 fn list(found: &List, width: Width) -> Vec<String> {
@@ -224,7 +252,7 @@ fn traffic(traffic: &Traffic, window_seconds: f64) -> Vec<(&'static str, String)
     lines
 }
 
-/// Lists the endpoints that need attention, each with its diagnosis and remedy.
+/// Lists the endpoints whose traffic needs attention, for a node that has no list of problems.
 fn attention(found: &Summary, width: Width) -> Option<String> {
     found.attention.first()?;
     let mut section = "Needs attention:\n".to_owned();
@@ -328,6 +356,8 @@ fn state(row: &Row) -> String {
     }
 }
 
+const TOO_OLD: &str =
+    "this node is too old to list all problems; see pico status endpoints --offline";
 const APPROXIMATE: &str =
     "approximate result: so many endpoints are active that each node reported only its top ones";
 

@@ -1,0 +1,89 @@
+//! Requests and formats the list of problems that a node has computed.
+
+use super::units::and_more;
+use super::view::{self, with_protocol};
+use crate::cli::admin::Session;
+use crate::cli::table::wrapped;
+use crate::log::escape;
+use crate::log::units::span;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use pico_core::internal::api::Envelope;
+use pico_core::internal::api::problems::{Affected, Problem, Problems};
+use serde_json::{Map, Value};
+use std::io;
+
+/// Requests the list of problems. Returns `None` if the node is too old to have one.
+pub(super) fn fetch(session: &mut Session, node: Option<&str>) -> io::Result<Option<String>> {
+    let query = node.map(|node| format!("?node={}", utf8_percent_encode(node, NON_ALPHANUMERIC)));
+    match session.get(&format!("/status/problems{}", query.unwrap_or_default())) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns the fields of both responses as one object, which is incomplete if either is.
+pub(super) fn merge(traffic: &str, problems: &str) -> io::Result<String> {
+    let mut both: [Map<String, Value>; 2] = [view::read(traffic)?, view::read(problems)?];
+    if both[0].get("complete") == Some(&Value::Bool(false)) {
+        both.reverse();
+    }
+    Ok(format!("{:#}\n", Value::Object(both.into_iter().flatten().collect())))
+}
+
+/// Lists each problem with its hint.
+pub(super) fn section(found: &Envelope<Problems>, width: Option<usize>) -> String {
+    let mut text = String::from(match (found.fields.problems.is_empty(), found.complete) {
+        (false, _) => "Needs attention:",
+        (true, true) => "Nothing needs attention.",
+        (true, false) => "No problems were found in the available data.",
+    });
+    for problem in &found.fields.problems {
+        let more = full_list(problem).map(|command| format!("to list all: pico status {command}"));
+        let notes = problem.hint.as_deref().into_iter().chain(more.as_deref());
+        let notes = notes.map(|note| format!("    {note}"));
+        for line in [headline(problem, found.time)].into_iter().chain(notes) {
+            text.extend(["\n", &wrapped(&escape(&line), 4, width.unwrap_or(usize::MAX))]);
+        }
+    }
+    text
+}
+
+fn headline(problem: &Problem, now: u64) -> String {
+    let Problem { kind, message, total, affected, .. } = problem;
+    let names = affected.iter().map(name).collect::<Vec<_>>().join(", ");
+    let more = and_more(total.saturating_sub(affected.len()));
+    let state = match &**kind {
+        "offline" | "stopped" | "failing" | "unhealthy" | "slow" | "refused" => {
+            format!(" {} {kind}", if *total == 1 { "is" } else { "are" })
+        }
+        _ => String::new(),
+    };
+    let time = match problem.time_ms.map(|ms| ms / 1_000) {
+        Some(at) if at > now => format!(" (in {})", span(at - now)),
+        Some(at) => format!(" ({} ago)", span(now - at)),
+        None => String::new(),
+    };
+    format!("  {names}{more}{state}: {message}{time}")
+}
+
+fn name(Affected { name, protocol, possible_endpoint, .. }: &Affected) -> String {
+    match possible_endpoint {
+        Some(endpoint) => format!("{name} (possibly {endpoint})"),
+        None => with_protocol(name.clone(), protocol.as_deref()),
+    }
+}
+
+/// Returns the subcommand that lists the names that a problem omits.
+fn full_list(problem: &Problem) -> Option<String> {
+    Some(match (&*problem.kind, problem.reason.as_deref()) {
+        _ if problem.total <= problem.affected.len() => return None,
+        ("failing" | "unhealthy" | "slow", _) | (_, Some("no_upstream")) => {
+            "top --sort state".into()
+        }
+        ("offline", Some(reason)) => format!("endpoints --offline --reason {reason}"),
+        ("refused", _) => "history".into(),
+        ("token_expiring", _) => "agents --expiring".into(),
+        ("outdated", _) => "agents --outdated".into(),
+        _ => return None,
+    })
+}

@@ -1,0 +1,46 @@
+//! The endpoints that went offline unintentionally. This view decodes no history.
+
+use super::Window;
+use crate::history::{Cause, History, Millis};
+use crate::routing::EndpointId;
+use crate::time::Instant;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// An offline endpoint whose last agent did not shut down cleanly, or has since been refused.
+pub(crate) struct Loss<'a> {
+    pub(crate) endpoint: &'a EndpointId,
+    pub(crate) since: Millis,
+    pub(crate) cause: Cause,
+    /// Why the agent cannot reconnect, if that differs from `cause`.
+    pub(crate) refusal: Option<Cause>,
+    /// Identifies the token's subject or, without one, the agent's address.
+    pub(crate) owner: u64,
+    /// How far the history reaches back before the loss.
+    pub(crate) lifetime: Millis,
+}
+
+impl History {
+    /// Returns the offline endpoints that were lost or refused `within` this time, sorted by name.
+    pub(crate) fn losses(&self, now: Instant, within: Duration) -> Vec<Loss<'_>> {
+        let (from, _) = self.period(now, Window { since: Some(within), ..Window::default() });
+        let offline = self.summaries().filter(|(.., is_online)| !is_online);
+        let losses = offline.filter_map(|(endpoint, summary, _)| {
+            let (since, cause) = summary.end(&self.nodes)?;
+            let refused = summary.refused.map(|(_, latest)| latest).filter(|at| *at >= since);
+            let refusal = refused.and(summary.refusal).filter(|refusal| *refusal != cause);
+            let is_lost = cause != Cause::Shutdown || refusal.is_some();
+            let (owner, lifetime) = (summary.owner, since.saturating_sub(summary.first));
+            let loss = Loss { endpoint, since, cause, refusal, owner, lifetime };
+            (is_lost && refused.unwrap_or(since) >= from).then_some(loss)
+        });
+        losses.collect()
+    }
+
+    /// Returns whether the last agent of an offline endpoint has shut down cleanly, or may be doing
+    /// so: its tunnel stays open after its route is removed.
+    pub(crate) fn is_stopped(&self, endpoint: &EndpointId) -> bool {
+        let found = self.store.summary(endpoint).filter(|_| !self.online.contains(endpoint));
+        found.is_some_and(|(_, it)| it.end(&self.nodes).is_none_or(|end| end.1 == Cause::Shutdown))
+    }
+}

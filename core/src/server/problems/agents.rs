@@ -1,0 +1,51 @@
+//! The problems of agents.
+
+use super::list::List;
+use crate::api::history::{Agent, Page, Unattributed};
+use crate::api::problems::{Affected, Problem};
+use crate::history::History;
+use crate::history::view::{AgentFilter, Window};
+use crate::time::Instant;
+use alloc::collections::BTreeSet;
+use alloc::string::ToString as _;
+use core::time::Duration;
+
+/// Adds the addresses of recently refused connections that belong to no endpoint.
+pub(super) fn refused(list: &mut List, history: &History, now: Instant) {
+    let window = Window { since: Some(REFUSED_FOR), ..Window::default() };
+    let mut seen = BTreeSet::new();
+    for Unattributed { item, mut endpoints, endpoints_total, .. } in
+        history.unattributed(now, window).items
+    {
+        if let (Some(cause), Some(address)) = (item.reason, item.who.address)
+            && seen.insert((cause, address))
+        {
+            let problem = Problem::warning("refused", item.message).reason(cause.name());
+            let mut affected = Affected::new("address", &address.to_string());
+            affected.possible_endpoint = endpoints.pop().filter(|_| endpoints_total == 1);
+            list.add(problem.hint(cause.hint()).at(item.last_ms), affected);
+        }
+    }
+}
+
+/// Adds the agents whose token is expiring, and those that are outdated.
+pub(super) fn connected(list: &mut List, history: &History, now: Instant, limit: usize) {
+    let mut add = |problem, page: &Page<Agent>| {
+        let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
+        list.add_all(problem, page.total, names.map(|name| Affected::new("endpoint", name)));
+    };
+    let filter = AgentFilter { expiring: Some(true), ..AgentFilter::default() };
+    let found = history.agents(now, &filter, limit);
+    let problem = Problem::warning("token_expiring", "the agent's token expires soon")
+        .hint("give the agent a new token")
+        .at(found.page.items.iter().filter_map(|agent| agent.token_expires_ms).min());
+    add(problem, &found.page);
+    if found.outdated > 0 {
+        let filter = AgentFilter { outdated: Some(true), ..AgentFilter::default() };
+        let problem = Problem::warning("outdated", "the agent is older than this node");
+        add(problem.hint("upgrade the agent"), &history.agents(now, &filter, limit).page);
+    }
+}
+
+/// How long a refused connection is listed.
+const REFUSED_FOR: Duration = Duration::from_mins(15);

@@ -1,0 +1,84 @@
+//! The problems of endpoints, from the history and the traffic.
+
+use super::list::List;
+use crate::api::problems::{Affected, Problem};
+use crate::history::view::Loss;
+use crate::routing::EndpointId;
+use crate::server::node::Node;
+use crate::server::traffic::{Part, name, protocol};
+use crate::time::Instant;
+use crate::traffic::{Diagnosis, State};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// Adds the problems of all endpoints, and returns the number of lost endpoints.
+pub(super) fn find(list: &mut List, node: &Node, now: Instant, traffic: &Part) -> usize {
+    let mut losses = node.history().map(|it| it.losses(now, LOST_FOR)).unwrap_or_default();
+    let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
+    add_losses(list, &mut losses);
+    let mut count = lost.len();
+    let mut groups: BTreeMap<_, (Diagnosis, Vec<EndpointId>)> = BTreeMap::new();
+    traffic.diagnose(node.routes(), |key, state, activity, diagnosis| {
+        let mut kind = state.name();
+        if state == State::Offline {
+            let is_stopped =
+                node.history().is_some_and(|it| it.is_stopped(&key.without_protocol()));
+            if lost.contains(name(key)) || is_stopped && !activity.lacks_upstream() {
+                return;
+            } else if is_stopped {
+                kind = STOPPED;
+            } else {
+                count += 1;
+            }
+        }
+        let group = groups.entry((state, kind, diagnosis.cause));
+        group.or_insert((diagnosis, Vec::new())).1.push(key.clone());
+    });
+    for ((state, kind, _), (Diagnosis { cause, text, remedy }, keys)) in groups.into_iter().rev() {
+        let message = match text.rsplit_once(" (") {
+            _ if kind == STOPPED => "the agent shut down, but clients still send requests",
+            // The figures in parentheses apply to only one endpoint.
+            Some((general, _)) if keys.len() > 1 => general,
+            Some(_) | None => &text,
+        };
+        let problem =
+            Problem::warning(kind, message).error_if(state != State::Slow && kind != STOPPED);
+        let affected = keys.iter().map(|key| Affected {
+            protocol: Some(protocol(key).into()),
+            ..Affected::new("endpoint", name(key))
+        });
+        list.add_all(problem.reason(cause).hint(remedy), keys.len(), affected);
+    }
+    count
+}
+
+fn add_losses(list: &mut List, losses: &mut [Loss<'_>]) {
+    let mut by_owner: BTreeMap<u64, usize> = BTreeMap::new();
+    for loss in &*losses {
+        *by_owner.entry(loss.owner).or_default() += 1;
+    }
+    // A CI system may kill thousands of short-lived agents. Name the other endpoints first.
+    losses.sort_by_cached_key(|it| {
+        (it.cause, it.refusal, by_owner.get(&it.owner).copied(), core::cmp::Reverse(it.lifetime))
+    });
+    for group in losses.chunk_by(|a, b| (a.cause, a.refusal) == (b.cause, b.refusal)) {
+        let Some(&Loss { cause, refusal, .. }) = group.first() else { continue };
+        let mut message = String::from(cause.message());
+        if let Some(refusal) = refusal {
+            message.extend(["; reconnecting failed: ", refusal.message()]);
+        }
+        let latest = refusal.unwrap_or(cause);
+        let problem = Problem::error("offline", message)
+            .reason(latest.name())
+            .hint(latest.hint().or(cause.hint()))
+            .at(group.iter().map(|loss| loss.since).max());
+        let affected = group.iter().map(|loss| Affected::new("endpoint", loss.endpoint.as_str()));
+        list.add_all(problem, group.len(), affected);
+    }
+}
+
+const STOPPED: &str = "stopped";
+/// How long an endpoint is listed after its loss or its latest refusal.
+const LOST_FOR: Duration = Duration::from_hours(24);

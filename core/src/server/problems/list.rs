@@ -1,0 +1,78 @@
+//! Builds the list of problems.
+
+use crate::api::problems::{Affected, Problem};
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The problems found so far. Equal problems share an entry, so that a common one hides no other.
+pub(super) struct List {
+    problems: Vec<Problem>,
+    names_max: usize,
+}
+
+impl List {
+    pub(super) const fn new(names_max: usize) -> Self {
+        Self { problems: Vec::new(), names_max }
+    }
+
+    pub(super) fn add(&mut self, problem: Problem, affected: Affected) {
+        self.add_all(problem, 1, [affected].into_iter());
+    }
+
+    /// Adds a problem that affects `total` things, of which `affected` yields the first.
+    pub(super) fn add_all(
+        &mut self,
+        mut new: Problem,
+        total: usize,
+        affected: impl Iterator<Item = Affected>,
+    ) {
+        let is_same = |old: &&mut Problem| {
+            (&old.kind, &old.severity, &old.message) == (&new.kind, &new.severity, &new.message)
+        };
+        if let Some(old) = self.problems.iter_mut().find(is_same) {
+            old.total += total;
+            old.affected.extend(affected.take(self.names_max - old.affected.len()));
+        } else if total > 0 {
+            (new.total, new.affected) = (total, affected.take(self.names_max).collect());
+            self.problems.push(new);
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Vec<Problem> {
+        self.problems.sort_by_key(|problem| problem.severity != "error");
+        self.problems
+    }
+}
+
+impl Problem {
+    pub(super) fn warning(kind: &'static str, message: impl Into<String>) -> Self {
+        let (kind, severity, message) = (kind.into(), "warning".into(), message.into());
+        Self { kind, severity, message, ..Self::default() }
+    }
+
+    pub(super) fn error(kind: &'static str, message: impl Into<String>) -> Self {
+        Self::warning(kind, message).error_if(true)
+    }
+
+    pub(super) fn error_if(self, is_error: bool) -> Self {
+        if is_error { Self { severity: "error".into(), ..self } } else { self }
+    }
+
+    pub(super) fn reason(self, code: &'static str) -> Self {
+        Self { reason: Some(code.into()), ..self }
+    }
+
+    pub(super) fn hint(self, hint: impl Into<Option<&'static str>>) -> Self {
+        Self { hint: hint.into().map(Into::into), ..self }
+    }
+
+    pub(super) fn at(self, time_ms: impl Into<Option<u64>>) -> Self {
+        Self { time_ms: time_ms.into(), ..self }
+    }
+}
+
+impl Affected {
+    pub(super) fn new(kind: &'static str, name: &str) -> Self {
+        Self { kind: kind.into(), name: name.into(), ..Self::default() }
+    }
+}

@@ -1,0 +1,94 @@
+//! `/status/problems`: everything that needs an operator's attention (`spec/problems.md`).
+
+mod agents;
+mod endpoints;
+mod list;
+mod nodes;
+
+use super::cluster_query::overview::{Health, Overview};
+use super::cluster_query::response::NodePart;
+use super::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
+use super::node::Node;
+use super::status::Paging;
+use super::traffic;
+use super::worker::Worker;
+use crate::api::problems as api;
+use crate::varint::{narrow, wide};
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use list::List;
+use nodes::Renewal;
+use serde::{Deserialize, Serialize};
+
+/// The query for the problems of the cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Problems {
+    /// The maximum number of names in one problem.
+    limit: usize,
+}
+
+/// The data that is not replicated.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Part {
+    health: BTreeMap<String, Health>,
+    traffic: traffic::Part,
+    /// The failing automatic certificates, by name.
+    renewals: BTreeMap<String, Renewal>,
+}
+
+impl ClusterQuery for Problems {
+    const FALLBACKS: &[&str] = &["cluster", "traffic"];
+
+    type Part = Part;
+
+    fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
+        let limit = parameters.number("limit", 1..=wide(Paging::MOST))?;
+        Ok(Self { limit: limit.map_or(NAMES_DEFAULT, narrow) })
+    }
+
+    fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {
+        Part { health: Overview::ALL.gather_worker(worker, cx), ..Part::default() }
+    }
+
+    fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
+        Overview::ALL.gather_node(node, cx, &mut part.health);
+        part.traffic = traffic::Part::worst(node, cx);
+        part.renewals = node.certificates().filter_map(Renewal::of).take(RENEWALS_MAX).collect();
+    }
+
+    fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
+        Some(if query == "cluster" {
+            NodePart::read(json)?.map(|health| Part { health, ..Part::default() })
+        } else {
+            NodePart::read(json)?.map(|traffic| Part { traffic, ..Part::default() })
+        })
+    }
+
+    fn merge(&self, part: &mut Part, other: Part) {
+        Overview::ALL.merge(&mut part.health, other.health);
+        part.traffic.add(other.traffic);
+        let room = RENEWALS_MAX.saturating_sub(part.renewals.len());
+        part.renewals.extend(other.renewals.into_iter().take(room));
+    }
+
+    fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
+        let (mut list, unix) = (List::new(self.limit), cx.request.unix);
+        nodes::membership(&mut list, node, cx);
+        for (name, health) in &part.health {
+            nodes::health(&mut list, name, health, unix);
+        }
+        nodes::renewals(&mut list, &part.renewals, unix);
+        let lost_endpoints = endpoints::find(&mut list, node, cx.now, &part.traffic);
+        if let Some(history) = node.history() {
+            agents::refused(&mut list, history, cx.now);
+            agents::connected(&mut list, history, cx.now, self.limit);
+        }
+        Ok(api::Problems { lost_endpoints, problems: list.finish() })
+    }
+}
+
+/// The default number of names in one problem.
+const NAMES_DEFAULT: usize = 10;
+/// The maximum number of failing certificates that are reported.
+const RENEWALS_MAX: usize = 1_000;

@@ -1,0 +1,112 @@
+//! The problems of nodes and their certificates.
+
+use super::list::List;
+use crate::api::problems::{Affected, Problem};
+use crate::gossip::{self, State, View};
+use crate::server::certificates::Row;
+use crate::server::cluster_query::Context;
+use crate::server::cluster_query::overview::{Certificate, Health};
+use crate::server::node::Node;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use serde::{Deserialize, Serialize};
+
+/// An automatic certificate whose last order failed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Renewal {
+    error: String,
+    not_after: Option<u64>,
+}
+
+impl Renewal {
+    pub(super) fn of(row: &Row) -> Option<(String, Self)> {
+        let is_failing = row.source == "acme" && matches!(&*row.state, "failing" | "expired");
+        let error = row.last_error.as_ref().filter(|_| is_failing)?.clone();
+        Some((row.name.clone(), Self { error, not_after: row.not_after }))
+    }
+}
+
+/// Adds the problems that this node observes through gossip.
+pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
+    for View { member, since, .. } in node.gossip().into_iter().flat_map(gossip::Machine::views) {
+        let problem = match member.state {
+            State::Dead => {
+                Problem::error("node_dead", "the node stopped responding without leaving")
+                    .hint("restart the node, or check its network")
+            }
+            State::Suspect => {
+                Problem::warning("node_suspect", "the node does not respond to probes")
+                    .hint("check the node's load and its network")
+            }
+            State::Alive | State::Leaving | State::Left => continue,
+        };
+        let since = cx.request.unix.saturating_sub(cx.now.since(since).as_secs());
+        list.add(problem.at(since * 1_000), Affected::new("node", member.id.as_str()));
+    }
+    for skew in node.clocks().skews() {
+        let problem = Problem::warning("clock_skew", skew.describe())
+            .error_if(skew.seconds.unsigned_abs() > crate::auth::index::CLOCK_SKEW)
+            .hint("synchronize the clocks with NTP, because tokens depend on the time");
+        // Without a majority, either clock may be the wrong one.
+        for name in [skew.node].into_iter().chain(skew.reference) {
+            list.add(problem.clone(), Affected::new("node", name));
+        }
+    }
+}
+
+/// Adds the problems that the node `name` reports about itself.
+pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
+    let mut add =
+        |problem: Problem, hint| list.add(problem.hint(hint), Affected::new("node", name));
+    if !health.join_failures.is_empty() {
+        let message = format!(
+            "the node cannot join the cluster, so it lacks the other nodes' endpoints and recent \
+             revocations ({})",
+            health.join_failures.join("; ")
+        );
+        add(Problem::error("not_joined", message), CHECK_JOIN);
+    } else if !health.ready && !health.draining {
+        add(Problem::warning("node_not_ready", "the node is still starting"), CHECK_JOIN);
+    }
+    if health.storage_failing {
+        let problem = Problem::error("storage_failing", "the node cannot store its state");
+        add(problem, "check the free space and the permissions of state-dir");
+    }
+    if health.unusable_files > 0 {
+        let message = "a changed file is invalid, so the previous settings remain in effect";
+        add(Problem::warning("reload_failed", message), "the node's log names the file");
+    }
+    for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {
+        if renew_by.unwrap_or(*expires) <= unix {
+            let state = if *expires <= unix { "has expired" } else { "expires soon" };
+            let message = format!("a certificate of the {port} port {state}");
+            let problem = Problem::warning("certificate", message).error_if(*expires <= unix);
+            add(problem.at(expires.saturating_mul(1_000)), "renew the certificate");
+        }
+    }
+}
+
+/// Adds the automatic certificates that cannot be obtained.
+pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u64) {
+    let errors: BTreeSet<_> = all.values().map(|renewal| &renewal.error).collect();
+    for (name, Renewal { error, not_after }) in all {
+        let verb = if not_after.is_some() { "renewed" } else { "issued" };
+        let mut message = format!("the certificate cannot be {verb}");
+        if errors.len() <= ERRORS_MAX {
+            message.extend([": ", error]);
+        }
+        let problem = Problem::warning("renewal_failing", message)
+            .error_if(not_after.is_none_or(|end| end <= unix))
+            .hint("Pico keeps retrying; see pico status certificates");
+        list.add(problem, Affected::new("certificate", name));
+    }
+}
+
+const CHECK_JOIN: &str = "check cluster.join, the cluster keys, and that the other nodes' gossip \
+    ports are reachable over TCP and UDP";
+/// The number of different errors from the CA up to which each is a problem of its own.
+const ERRORS_MAX: usize = 10;
+/// The maximum number of ports that are examined in another node's part.
+const PORTS_MAX: usize = 8;

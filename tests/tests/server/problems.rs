@@ -1,0 +1,173 @@
+//! The list of problems (`spec/problems.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::{Net, get, http, response, send, settings};
+use crate::history_kit::{agent, id};
+use crate::isolation::joining;
+use crate::kit::{Agent, Rig, data};
+use crate::mesh::Mesh;
+use pico_core::host::{Address, Fault, Port};
+use pico_core::id::{ConnIds, Side, WorkerId};
+use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
+use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
+use pico_core::internal::server::{Message, ToNode};
+use pico_core::routing::Place;
+use pico_core::rpc;
+use serde_json::Value;
+use std::time::Duration;
+
+const PATH: &str = "/status/problems?limit=2";
+const SECOND: Duration = Duration::from_secs(1);
+
+fn rig() -> Rig {
+    Rig::with(1, settings(0)).with_details().with_history()
+}
+
+/// Returns each problem as its kind, reason and names.
+fn lines(body: &Value) -> Vec<String> {
+    let line = |problem: &Value| {
+        let names = problem["affected"].as_array().unwrap().iter().map(|it| &it["name"]);
+        let words = [&problem["kind"], &problem["reason"]].into_iter().chain(names);
+        words.filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
+    };
+    body["problems"].as_array().unwrap().iter().map(line).collect()
+}
+
+fn problems(rig: &mut Rig) -> Vec<String> {
+    lines(&get(rig, PATH).1)
+}
+
+fn observe(rig: &mut Rig, what: Observation) {
+    rig.write_to(Address::Node, Message::Node(ToNode::History(Input::Observed(what).into())));
+}
+
+/// Records a tunnel of `subject` that has closed for `cause`.
+fn record(rig: &mut Rig, endpoint: &str, subject: &str, cause: Cause) {
+    let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
+    for change in [TunnelChange::Opened(agent(subject, 1), None, None), TunnelChange::Closed(cause)]
+    {
+        observe(rig, Observation::Tunnel(id(endpoint), place, change));
+    }
+}
+
+fn request(rig: &mut Rig, endpoint: &str) {
+    rig.ask(0, &format!("GET / HTTP/1.1\r\nhost: x\r\nx-pico-endpoint: {endpoint}\r\n\r\n"));
+}
+
+/// Connects an agent that responds to one request with `status`.
+fn serve(rig: &mut Rig, endpoint: &str, status: u16) -> Agent {
+    let mut agent = Agent::online(rig, 0, endpoint);
+    request(rig, endpoint);
+    let (stream, _) = agent.called(rig);
+    agent.interim(rig, stream, status, &[("content-length", "1")]);
+    agent.say(rig, stream, data(b"x", true));
+    agent
+}
+
+#[test]
+fn a_lost_endpoint_is_listed_once_with_or_without_traffic_until_it_returns() {
+    let mut rig = rig();
+    for agent in [serve(&mut rig, "busy", 200), Agent::online(&mut rig, 0, "idle")] {
+        rig.lose(agent.at);
+    }
+    rig.pass(SECOND);
+    assert_eq!(problems(&mut rig), ["offline agent_killed busy idle"]);
+    Agent::online(&mut rig, 0, "busy");
+    assert_eq!(problems(&mut rig), ["offline agent_killed idle"]);
+}
+
+#[test]
+fn without_a_history_the_traffic_shows_lost_endpoints() {
+    let mut rig = Rig::with(1, settings(0)).with_details();
+    let agent = serve(&mut rig, "shop", 200);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    rig.lose(agent.at);
+    assert_eq!(problems(&mut rig), ["offline no_upstream shop"]);
+}
+
+#[test]
+fn previews_neither_hide_a_crash_nor_count_as_lost_after_a_clean_shutdown() {
+    let mut rig = rig();
+    record(&mut rig, "shop", "ann", Cause::AgentKilled);
+    rig.pass(SECOND);
+    for number in 0..1_100 {
+        let cause = if number < 50 { Cause::AgentKilled } else { Cause::Shutdown };
+        record(&mut rig, &format!("pr-{number}"), "ci", cause);
+    }
+    let (_, body) = get(&mut rig, PATH);
+    assert_eq!(lines(&body), ["offline agent_killed shop pr-0"]);
+    assert_eq!([&body["lost_endpoints"], &body["problems"][0]["total"]], [51, 51]);
+    rig.tick(rig.now + Duration::from_hours(25));
+    assert_eq!(problems(&mut rig), [""; 0]);
+}
+
+#[test]
+fn a_clean_shutdown_is_listed_only_if_requests_or_registrations_then_fail() {
+    let mut rig = rig();
+    let mut leaving = serve(&mut rig, "shop", 200);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    leaving.tell(&mut rig, rpc::Input::Drain);
+    rig.pass(SECOND);
+    assert_eq!(problems(&mut rig), [""; 0]);
+    request(&mut rig, "shop");
+    rig.pass(SECOND * 20);
+    assert_eq!(problems(&mut rig), ["stopped no_upstream shop"]);
+    assert_eq!(get(&mut rig, PATH).1["lost_endpoints"], 0);
+    let (endpoint, agent, cause) = (id("shop"), agent("ann", 1), Cause::TokenExpired);
+    observe(&mut rig, Observation::Refused { endpoint, agent, cause, is_named: true });
+    assert_eq!(problems(&mut rig), ["offline token_expired shop"]);
+}
+
+#[test]
+fn many_failing_certificates_are_one_problem() {
+    for (count, expected) in [(2, 2), (50, 1)] {
+        let row = |number| {
+            let (name, last_error) = (format!("{number}.test"), Some(format!("error {number}")));
+            Row { name, last_error, source: "acme".into(), failures: 1, ..Row::default() }
+        };
+        let rows = (0..count).map(|number| row(number).with_state_at(0)).collect();
+        let report = CertificateUpdate::Acme(AcmeReport { rows, ..AcmeReport::default() }.into());
+        let mut rig = rig();
+        rig.write_to(Address::Node, Message::Node(ToNode::Certificates(report)));
+        assert_eq!(problems(&mut rig).len(), expected);
+    }
+}
+
+#[test]
+fn wrong_clocks_and_failed_joins_are_listed() {
+    for (mut mesh, expected) in [
+        (Mesh::new(&[0, 0, -30]), "clock_skew n2"),
+        (Mesh::new(&[600, 0, 0]), "clock_skew n0"),
+        (Mesh::new(&[0, 600]), "clock_skew n1 n0"),
+        (joining(1, &[], Fault::Refused), "not_joined n0"),
+    ] {
+        assert_eq!(lines(&mesh.request(0, "GET /status/problems").1), [expected]);
+    }
+}
+
+#[test]
+fn another_node_contributes_even_if_it_lacks_the_query() {
+    for lacks in ["nothing", "/part/problems", "/part/"] {
+        let (mut net, mut other) = (Net::new(1), Rig::among(1, settings(1)).with_details());
+        let _agents = [Agent::online(&mut net.rig, 0, "shop"), serve(&mut other, "shop", 500)];
+        let operator = send(&mut net.rig, PATH);
+        while let Some(conn) = net.dials().remove(&1) {
+            net.serve(conn, |request| {
+                if String::from_utf8_lossy(request).contains(lacks) {
+                    return http(404, "{}");
+                }
+                let at = other.accept(0, Port::Gossip);
+                other.receive(at, request);
+                other.bytes(at)
+            });
+        }
+        let (_, body) = response(&mut net.rig, operator);
+        if lacks == "/part/" {
+            assert_eq!(body["missing"][0]["reason"], "unsupported");
+        } else {
+            assert_eq!(lines(&body), ["failing service_5xx shop"]);
+            assert_eq!(body["complete"], true);
+        }
+    }
+}
