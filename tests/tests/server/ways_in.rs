@@ -47,7 +47,7 @@ fn ways_of(port: Port) -> Vec<&'static str> {
         TcpWay::Connect => "connect",
         TcpWay::Websocket => "websocket",
         TcpWay::FixedPort => "fixed",
-        TcpWay::Passthrough => "passthrough",
+        TcpWay::Passthrough | TcpWay::Postgres => "passthrough",
     });
     match port {
         Port::Proxy => [&["http1", "http2", "agents"][..], &tcp].concat(),
