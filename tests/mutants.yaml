@@ -421,6 +421,11 @@
   killed-by: { tests: [project::spec_routing] }
 
 # The server
+- name: password-in-a-rejected-target-is-logged
+  file: core/src/call/record.rs
+  find: "has_authority && target.contains(&b'@')"
+  replace: "has_authority && path.contains(&b'@')"
+  killed-by: { tests: [server::http2] }
 - name: delivered-post-is-retried
   file: core/src/call/retry.rs
   find: live && harmless && left

@@ -15,7 +15,7 @@ mod retry;
 mod trail;
 
 pub(crate) use body::Body;
-pub(crate) use record::{Outcome, Record, path, text};
+pub(crate) use record::{Outcome, Record, path, text, unchecked_path};
 pub(crate) use remainder::Remainder;
 
 use crate::head::RequestHead;

@@ -118,8 +118,19 @@ impl Record {
 
 /// Returns the request path without its query string, for logging.
 pub(crate) fn path(head: &RequestHead) -> String {
-    let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-    text(path)
+    let target = head.target();
+    if !target.starts_with(b"/") {
+        return text(unchecked_path(target));
+    }
+    text(target.split(|byte| *byte == b'?').next().unwrap_or_default())
+}
+
+/// Returns the part of a possibly malformed request target that can be logged. A target that may
+/// contain user information is omitted entirely, because a password can contain any delimiter.
+pub(crate) fn unchecked_path(target: &[u8]) -> &[u8] {
+    let path = target.split(|byte| b"?#".contains(byte)).next().unwrap_or_default();
+    let has_authority = !path.starts_with(b"/") || path.starts_with(b"//") || path.contains(&b':');
+    if has_authority && target.contains(&b'@') { b"[redacted]" } else { path }
 }
 
 /// Converts header bytes to a string for logging, replacing invalid UTF-8.

@@ -2,7 +2,7 @@
 //! section 8).
 
 use super::connection::Side;
-use crate::call::text;
+use crate::call::{text, unchecked_path};
 use crate::head::{
     Fields, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
     valid_target,
@@ -152,11 +152,11 @@ impl Section {
         self.culprit.clone()
     }
 
-    /// Returns the method and the path without its query, as far as they are known, for logging.
+    /// Returns the method and the path without secrets, as far as they are known, for logging.
     pub(super) fn describe_request(&self) -> (Option<Method>, String) {
         let [method, _, _, path, ..] = self.pseudo;
         let method = self.pseudo_value(method).filter(|method| method.len() <= EXCERPT_BYTES);
-        let path = self.pseudo_value(path).and_then(|path| path.split(|b| *b == b'?').next());
+        let path = self.pseudo_value(path).map(unchecked_path);
         let method = method.and_then(|method| Method::from_bytes(method).ok());
         (method, path.map(excerpt).unwrap_or_default())
     }

@@ -137,3 +137,29 @@ fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
         |note: &&Note| matches!(note, Note::Request(it) if (it.status, &*it.path) == (400, "/p"));
     assert_eq!(rig.notes.iter().filter(logged).count(), 111);
 }
+
+#[test]
+fn password_in_the_target_of_a_rejected_request_is_not_logged() {
+    for target in [
+        "http://ann:hunter2@a.test/",
+        "ftp://ann:hunter2?/#@a.test/",
+        "https://hunter2@a.test",
+        "ann:hunter2@a.test:443",
+        "//ann:hunter2@a.test/#",
+        "/p#access_token=hunter2",
+    ] {
+        let (mut rig, _agent, client) = connect();
+        let list = [(":method", "GET"), (":scheme", "http"), (":path", target), ("te", "gzip")];
+        rig.receive(client, &headers(1, &list, true));
+        assert!(rig.notes.iter().any(|note| matches!(note, Note::Request(_))), "{target}");
+        for method in ["GET", "CONNECT"] {
+            let client = rig.accept(0, Port::Proxy);
+            rig.receive(
+                client,
+                format!("{method} {target} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes(),
+            );
+        }
+        let logged = format!("{:?}", rig.notes);
+        assert!(!logged.contains("hunter2"), "{logged}");
+    }
+}
