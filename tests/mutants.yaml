@@ -1192,6 +1192,16 @@
   killed-by: { tests: [simulator::acme] }
 
 # History
+- name: agents-are-listed-by-their-claimed-id
+  file: core/src/history/view/agents.rs
+  find: "agent.owner()"
+  replace: "0"
+  killed-by: { tests: [server::history] }
+- name: agent-takes-over-the-entry-of-another
+  file: core/src/history/machine.rs
+  find: "agent.instance = agent.substitute_instance();"
+  replace: "let _ = agent.substitute_instance();"
+  killed-by: { tests: [server::history] }
 - name: history-keeps-the-older-revision
   file: core/src/history/log.rs
   find: other.revision > entry.revision

@@ -32,6 +32,18 @@ impl Agent {
         Self { instance, address, name, version, subject }
     }
 
+    /// Returns what identifies the process. An agent can claim any instance ID, so the ID counts
+    /// only together with the verified subject.
+    pub(super) fn process(&self) -> (u64, u64) {
+        (self.instance, fnv1a(self.subject.as_bytes()))
+    }
+
+    /// Returns the instance ID that this agent gets if another agent already uses its own.
+    pub(super) fn substitute_instance(&self) -> u64 {
+        let text = format!("{} {} {}", self.instance, self.owner(), self.name);
+        (fnv1a(text.as_bytes()) & !1) | (self.instance & 1)
+    }
+
     /// Returns whether a restart of the agent changes its instance ID.
     pub(super) const fn has_own_instance(&self) -> bool {
         self.instance & 1 == 1

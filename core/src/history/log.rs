@@ -110,7 +110,7 @@ impl Log {
     pub(super) fn refuse(&mut self, by: Author, mut agent: Agent, cause: Cause) -> bool {
         let mut connected = 0;
         for entry in self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
-            if entry.agent.instance == agent.instance {
+            if entry.agent.process() == agent.process() {
                 agent.name.clone_from(&entry.agent.name);
                 agent.version.clone_from(&entry.agent.version);
             }

@@ -205,14 +205,19 @@ impl History {
         by: Author,
         log: &mut Log,
         (endpoint, place): (&EndpointId, Place),
-        change: TunnelChange,
+        mut change: TunnelChange,
     ) -> Option<()> {
         let epoch = self.epoch;
         let times = |token: Validity| TokenTimes {
             expires: epoch + millis(token.expires.since(Instant::ZERO)),
             notice: millis(token.notice),
         };
-        if let TunnelChange::Opened(Agent { instance, .. }, ..) = change {
+        if let TunnelChange::Opened(agent, ..) = &mut change {
+            // An agent must not take over another agent's entry by claiming its instance ID.
+            if log.connected(by, agent.instance).is_some_and(|it| it.source() != agent.source()) {
+                agent.instance = agent.substitute_instance();
+            }
+            let instance = agent.instance;
             let tunnels = self.tunnels.entry(endpoint.clone()).or_default();
             tunnels.reserve_exact(1);
             tunnels.push(Tunnel { place, instance, state: AgentState::Available });

@@ -413,6 +413,26 @@ fn agents_are_grouped_filtered_and_paged() {
 }
 
 #[test]
+fn agent_that_claims_the_instance_id_of_another_is_listed_separately() {
+    let identity = Identity { id: "a".into(), agent: "pico/9.9.9".into() };
+    for (node, endpoint) in [(0, "other"), (0, "web"), (1, "web")] {
+        let mut net = three();
+        net.open(0, "web", agent("a", 1));
+        net.pass(5);
+        let alone = net.agents(2, &AgentFilter::default())["items"].take();
+        let impostor = Agent::new(Some(2), [192, 0, 2, 1].into(), &identity, "mallory");
+        let tunnel = net.open(node, endpoint, impostor);
+        net.pass(5);
+        let both = net.agents(2, &AgentFilter::default())["items"].take();
+        assert_eq!(json!([both[0], both[1]["subject"]]), json!([alone[0], "mallory"]));
+        assert_ne!(both[0]["id"], both[1]["id"]);
+        net.close(&tunnel, Cause::Shutdown);
+        net.pass(5);
+        assert_eq!(net.agents(2, &AgentFilter::default())["items"], alone);
+    }
+}
+
+#[test]
 fn pages_of_events_with_equal_times_neither_overlap_nor_skip() {
     let mut net = three();
     for instance in 1..=7 {

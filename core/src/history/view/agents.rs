@@ -68,11 +68,14 @@ impl AgentFilter {
     }
 }
 
-/// An open entry, with its agent's instance ID and its endpoint.
-type Link<'a> = (u64, &'a EndpointId, &'a OpenEntry);
+/// An open entry, with its agent's instance ID, owner and name, and its endpoint. The ID alone would
+/// let an agent hide in the row of another customer's agent.
+type Link<'a> = ((u64, u64, &'a str), &'a EndpointId, &'a OpenEntry);
 
 /// The open entries of one agent.
 struct Process<'a> {
+    /// The instance ID, or its substitute if another agent has used the ID for longer.
+    id: u64,
     agent: &'a Agent,
     /// The token that expires last. A tunnel with an older one is about to be replaced.
     token: Option<TokenTimes>,
@@ -90,7 +93,24 @@ impl<'a> Process<'a> {
             (false, true) => AgentState::Paused,
             (false, false) => AgentState::Available,
         };
-        Some(Self { agent: &newest.agent, token: newest.token, state, links })
+        let agent = &newest.agent;
+        Some(Self { id: agent.instance, agent, token: newest.token, state, links })
+    }
+
+    /// Groups sorted entries by agent, and gives the agents distinct IDs.
+    fn all(links: &'a [Link<'a>]) -> Vec<Self> {
+        let mut all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Self::of).collect();
+        for claimants in all.chunk_by_mut(|a, b| a.id == b.id) {
+            claimants.sort_by_key(Self::connected);
+            for later in claimants.iter_mut().skip(1) {
+                later.id = later.agent.substitute_instance();
+            }
+        }
+        all
+    }
+
+    fn connected(&self) -> Option<Millis> {
+        self.links.iter().map(|(.., entry)| entry.last).min()
     }
 
     fn endpoints(&self) -> impl Iterator<Item = &'a EndpointId> + use<'a> {
@@ -102,7 +122,7 @@ impl<'a> Process<'a> {
     }
 
     fn key(&self) -> (&'a str, u64) {
-        (&self.agent.name, self.agent.instance)
+        (&self.agent.name, self.id)
     }
 }
 
@@ -110,7 +130,7 @@ impl History {
     /// Returns up to `limit` connected agents, sorted by name.
     pub fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
         let (now_ms, links) = (self.at(now).unix, self.links(filter.endpoint.as_ref()));
-        let all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Process::of).collect();
+        let all = Process::all(&links);
         let count =
             |counts: &dyn Fn(&Process<'_>) -> bool| all.iter().filter(|it| counts(it)).count();
         let mut found: Vec<_> = all.iter().filter(|it| filter.matches(it, now_ms)).collect();
@@ -124,9 +144,10 @@ impl History {
             found.truncate(limit);
         }
         found.sort_unstable_by_key(|process| process.key());
-        let next = found.last().filter(|_| has_more).map(|last| {
-            format!("{}-{:x}", HEXLOWER.encode(last.agent.name.as_bytes()), last.agent.instance)
-        });
+        let next = found
+            .last()
+            .filter(|_| has_more)
+            .map(|last| format!("{}-{:x}", HEXLOWER.encode(last.agent.name.as_bytes()), last.id));
         let items = found.iter().map(|it| self.agent_row(it, now_ms)).collect();
         api::Agents {
             outdated: count(&|process| is_outdated(&process.agent.version)),
@@ -137,25 +158,28 @@ impl History {
         }
     }
 
-    /// Returns the open entries of one online endpoint or of all, sorted by the agent's instance ID.
+    /// Returns the open entries of one online endpoint or of all, sorted by agent.
     fn links(&self, only: Option<&EndpointId>) -> Vec<Link<'_>> {
         let one = only.and_then(|id| self.store.summary(id));
         let one = one.map(|(id, summary)| (id, summary, self.online.contains(id)));
         let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
         let mut links = Vec::new();
         for (id, summary, _) in all.chain(one).filter(|(.., is_online)| *is_online) {
-            links.extend(summary.open(&self.nodes).map(|entry| (entry.agent.instance, id, entry)));
+            links.extend(summary.open(&self.nodes).map(|entry| {
+                let agent = &entry.agent;
+                ((agent.instance, agent.owner(), agent.name.as_str()), id, entry)
+            }));
         }
-        links.sort_by_key(|(instance, ..)| *instance);
+        links.sort_by_key(|(agent, ..)| *agent);
         links
     }
 
     fn agent_row(&self, process: &Process<'_>, now: Millis) -> api::Agent {
-        let Agent { instance, address, name, version, subject } = process.agent;
-        let entries = || process.links.iter().map(|(.., entry)| entry);
-        let nodes: BTreeSet<_> = entries().filter_map(|it| self.nodes.name(it.node)).collect();
+        let Agent { address, name, version, subject, .. } = process.agent;
+        let entries = process.links.iter().map(|(.., entry)| entry);
+        let nodes: BTreeSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
         api::Agent {
-            id: format!("{instance:016x}"),
+            id: format!("{:016x}", process.id),
             name: name.clone(),
             address: Some(*address),
             version: version.clone(),
@@ -164,7 +188,7 @@ impl History {
             token_expires_ms: process.token.map(|token| token.expires),
             token_expiring: process.is_expiring(now),
             state: process.state.name().into(),
-            connected_ms: entries().map(|entry| entry.last).min().unwrap_or(now),
+            connected_ms: process.connected().unwrap_or(now),
             nodes: nodes.into_iter().map(String::from).collect(),
             endpoints: process
                 .endpoints()

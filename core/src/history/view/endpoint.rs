@@ -92,7 +92,7 @@ fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
     let item = |entry: &Entry| {
         let (at, who) = (entry.first, Who::of(entry, nodes));
         let is_steady = |period: &Period<'_>| {
-            period.first.entry.agent.instance == entry.agent.instance
+            period.first.entry.agent.process() == entry.agent.process()
                 && period.first.start() <= entry.first
                 && period.last.until() >= entry.last
         };

@@ -51,7 +51,7 @@ impl<'a> Lifetime<'a> {
             Span { entry, end }
         };
         let mut spans: Vec<Span<'a>> = lasting.map(span).collect();
-        let group = |span: &Span<'_>| (span.entry.kind, span.entry.agent.instance);
+        let group = |span: &Span<'_>| (span.entry.kind, span.entry.agent.process());
         spans.sort_by_key(|span| (group(span), span.start(), span.until()));
         if spans.iter().any(|span| matches!(span.end, Some((_, Cause::AgentKilled)))) {
             acquit_survivors(&mut spans);
@@ -75,7 +75,7 @@ impl<'a> Lifetime<'a> {
         periods.retain(|Period { first, last, .. }| {
             let is_short = last.until() < first.start() + FIRST_CHECK;
             let is_start = |tunnel: &Span<'_>| {
-                tunnel.entry.agent.instance == first.entry.agent.instance
+                tunnel.entry.agent.process() == first.entry.agent.process()
                     && tunnel.start().abs_diff(first.start()) < FIRST_CHECK
             };
             !(first.entry.kind == Kind::Unhealthy && is_short && starts.iter().any(is_start))
@@ -115,14 +115,14 @@ fn of_kind<'a, 'b>(periods: &'b [Period<'a>], kind: Kind) -> impl Iterator<Item 
 /// Corrects the cause of each connection that closed abruptly although its agent kept running. The
 /// node that saw it close could not tell that from the death of the agent.
 fn acquit_survivors(spans: &mut [Span<'_>]) {
-    let mut latest: BTreeMap<u64, (Millis, Millis)> = BTreeMap::new();
+    let mut latest: BTreeMap<_, (Millis, Millis)> = BTreeMap::new();
     for span in spans.iter().filter(|span| span.entry.kind == Kind::Tunnel) {
-        let (start, until) = latest.entry(span.entry.agent.instance).or_default();
+        let (start, until) = latest.entry(span.entry.agent.process()).or_default();
         (*start, *until) = (span.start().max(*start), span.until().max(*until));
     }
     for Span { entry, end } in spans {
         if let Some((at, cause @ Cause::AgentKilled)) = end
-            && let Some((start, until)) = latest.get(&entry.agent.instance)
+            && let Some((start, until)) = latest.get(&entry.agent.process())
         {
             // Without an instance ID, a later tunnel may belong to a restarted agent.
             let survived = if entry.agent.has_own_instance() {
