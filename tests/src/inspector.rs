@@ -117,6 +117,7 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         endpoint: "a".parse().expect("a valid name"),
         service: "localhost:3000".into(),
         origin: Some("http://localhost:3000".into()),
+        public_url: None,
         client: None,
         http2: false,
         head: RequestHead::new(http::Method::POST, target, fields),

@@ -93,6 +93,8 @@ pub(super) struct Listener {
     pub(super) host: Option<String>,
     /// The service's host and port, used for requests without a `Host` header.
     pub(super) authority: String,
+    /// The endpoint's first public URL, if the service runs in this process.
+    pub(super) public_url: Option<String>,
     /// The service's display name.
     pub(super) name: String,
     /// The access rule that the agent enforces for the service, if any.
@@ -204,6 +206,16 @@ impl Listeners {
         }
     }
 
+    /// Records the public URLs that a node has sent for a listener.
+    pub(super) fn set_public_urls(&mut self, key: ListenerKey, urls: &[String]) {
+        let listener = self.all.at_mut(key);
+        if listener.in_process.is_some() {
+            let is_http = |url: &&String| url.starts_with("https://") || url.starts_with("http://");
+            listener.public_url =
+                urls.iter().filter(is_http).find(|url| !url.contains('*')).cloned();
+        }
+    }
+
     /// Records that a connection to a listener's service was established.
     pub(super) fn set_reachable(&mut self, key: ListenerKey) {
         self.all.at_mut(key).unreachable = false;
@@ -239,6 +251,7 @@ impl Listener {
             protocol: protocol.unwrap_or(usual),
             host,
             authority,
+            public_url: None,
             name,
             tcp,
             withdrawn: false,

@@ -356,8 +356,11 @@ impl Agent {
 
     /// Passes a change of a connection to the server to the part that dialed the connection.
     fn dispatch(&mut self, conn: ConnId, at: Slot, event: UplinkEvent) {
-        let Self { io, tunnels, shortcuts, .. } = self;
+        let Self { io, tunnels, shortcuts, listeners, .. } = self;
         if !shortcuts.handle(io, tunnels, conn, &event) {
+            if let UplinkEvent::Rpc(rpc::Action::Urls(urls)) = &event {
+                listeners.set_public_urls(at.listener, urls);
+            }
             tunnels.handle(io, conn, at, event);
         }
     }

@@ -9,9 +9,9 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Address, Input};
 use pico_core::http2::server as http2;
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::agent::{ListenerId, Message, Options, TcpOptions};
+use pico_core::internal::agent::{InProcess, ListenerId, Message, Options, TcpOptions};
 use pico_core::internal::capture::CaptureOptions;
-use pico_core::rpc::Word;
+use pico_core::rpc::{self, Word};
 use pico_core::{Machine as _, Seed};
 use pico_sim::inspector::Inspector;
 use serde_json::{Value, json};
@@ -370,5 +370,20 @@ fn no_listener_can_reach_the_inspector() {
             assert_eq!(node.heard(call), ["ServiceUnreachable false"], "{host} {tcp:?}");
             assert!(rig.dials.is_empty());
         }
+    }
+}
+
+#[test]
+fn curl_command_for_a_folder_never_connects_to_the_host_that_the_client_named() {
+    let (mut rig, mut node, mut inspector) = start(|options| {
+        options.listeners[0].in_process = Some(InProcess { index: 0, name: "./public".into() });
+    });
+    for (id, expected) in [(1, "curl \"${PICO_URL:?"), (2, "curl 'https://a.example/")] {
+        node.call(&mut rig, "GET", &[("X-Forwarded-Host", "other.test")], true);
+        let shown = show(&mut rig, &mut inspector, id);
+        let command = shown["curl"].as_str().unwrap();
+        assert!(command.starts_with(expected), "{command}");
+        assert!(!command.to_lowercase().contains("'host:"), "{command}");
+        node.rpc(&mut rig, rpc::Input::Urls(vec!["https://a.example".into()]));
     }
 }

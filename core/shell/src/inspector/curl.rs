@@ -4,7 +4,6 @@ use super::body::Content;
 use super::mask::Mask;
 use super::store::Entry;
 use data_encoding::BASE64;
-use pico_core::head::Fields;
 use std::fmt::Write as _;
 
 /// Returns a command that sends the request to its service, or `None` if it cannot be repeated.
@@ -16,13 +15,18 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
     let content = Content::of_request(entry);
     let masked = Some(content.masked(mask)).filter(|masked| *masked != *content.bytes);
     let body = masked.as_ref().unwrap_or(&entry.progress.request.bytes);
-    let origin =
-        start.origin.as_ref().map_or_else(|| public_origin(fields), |it| it.clone().into());
-    let mut lines = vec![first_line(entry, &origin, &mask.url(start.head.target()), body)];
+    let mut lines = vec![first_line(entry, &mask.url(start.head.target()), body)];
+    if start.origin.is_none() && start.public_url.is_none() {
+        lines.push(format!("-H 'x-pico-endpoint: {}'", start.endpoint));
+    }
     for (name, value) in fields.iter() {
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
         // A body is decompressed to be masked.
         if is("content-length") && !body.is_empty() || is("content-encoding") && masked.is_some() {
+            continue;
+        }
+        // At the server, the client's values could select another endpoint.
+        if start.origin.is_none() && (is("host") || is("x-pico-endpoint")) {
             continue;
         }
         let separator: &[u8] = if value.is_empty() { b";" } else { b": " };
@@ -43,7 +47,7 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
     Some(input + &lines.join(" \\\n  "))
 }
 
-fn first_line(entry: &Entry, origin: &[u8], target: &[u8], body: &[u8]) -> String {
+fn first_line(entry: &Entry, target: &[u8], body: &[u8]) -> String {
     let head = &entry.start.head;
     let mut words = vec!["curl".to_owned()];
     match (head.method.as_str(), body.is_empty()) {
@@ -55,7 +59,9 @@ fn first_line(entry: &Entry, origin: &[u8], target: &[u8], body: &[u8]) -> Strin
     if path != target {
         words.push(format!("--request-target {}", quote(target)));
     }
-    let url = [origin, path].concat();
+    // The client chooses `Host`, so that header must not determine where the command connects.
+    let origin = entry.start.origin.as_ref().or(entry.start.public_url.as_ref());
+    let url = [origin.map_or("", |it| it.trim_end_matches('/')).as_bytes(), path].concat();
     let flags = [
         ("--globoff", url.iter().any(|byte| b"[]{}".contains(byte))),
         ("--path-as-is", path.windows(2).any(|pair| pair == b"/.")),
@@ -63,15 +69,8 @@ fn first_line(entry: &Entry, origin: &[u8], target: &[u8], body: &[u8]) -> Strin
         ("--compressed", head.fields.get("accept-encoding").is_some()),
     ];
     words.extend(flags.iter().filter(|(_, is_needed)| *is_needed).map(|(flag, _)| (*flag).into()));
-    words.push(quote(&url));
+    words.push(origin.map_or(UNKNOWN_ORIGIN, |_| "").to_owned() + &quote(&url));
     words.join(" ")
-}
-
-/// Returns the origin that the client requested, for a service that has no address of its own.
-fn public_origin(fields: &Fields) -> Vec<u8> {
-    let is_tls = fields.get("x-forwarded-proto") == Some(b"https");
-    let host = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
-    [if is_tls { &b"https://"[..] } else { b"http://" }, host.unwrap_or_default()].concat()
 }
 
 /// Quotes one word. Control characters are written as escapes, because a terminal would interpret
@@ -95,5 +94,7 @@ fn is_printable(bytes: &[u8]) -> bool {
     str::from_utf8(bytes).is_ok_and(|text| text.chars().all(|c| c == '\n' || !c.is_control()))
 }
 
+/// Makes the shell take the origin from a variable, and fail if the variable is not set.
+const UNKNOWN_ORIGIN: &str = r#""${PICO_URL:?set it to the URL of the proxy port}""#;
 /// The largest body that is passed as an argument. Linux limits an argument to 128 KiB.
 const ARGUMENT_MAX: usize = 64 * 1024;

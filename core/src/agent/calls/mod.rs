@@ -280,6 +280,7 @@ fn capture_start(
         endpoint: listener.endpoint.clone(),
         service: listener.name.clone(),
         origin: listener.origin(),
+        public_url: listener.public_url.clone(),
         client,
         http2,
         head: copy_request(head),

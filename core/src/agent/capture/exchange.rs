@@ -19,6 +19,8 @@ pub struct Start {
     pub service: String,
     /// The scheme and authority at which another program can reach the service, if it can.
     pub origin: Option<String>,
+    /// For a service without an `origin`, the endpoint's URL, if the server has sent one.
+    pub public_url: Option<String>,
     /// The client's address, as the entry node reports it.
     pub client: Option<IpAddr>,
     /// Whether the request to the service uses HTTP/2.
@@ -98,7 +100,8 @@ impl Start {
     /// Returns the memory that this value uses, in bytes.
     pub fn memory(&self) -> usize {
         let names = [self.endpoint.as_str(), &self.service, self.head.method.as_str()];
-        let names = names.into_iter().chain(self.origin.as_deref()).map(str::len).sum::<usize>();
+        let url = self.origin.as_deref().or(self.public_url.as_deref());
+        let names = names.into_iter().chain(url).map(str::len).sum::<usize>();
         size_of::<Self>() + names + self.head.target().len() + memory_of(&self.head.fields)
     }
 }
