@@ -226,3 +226,36 @@ fn bodies_are_decompressed_up_to_a_size_limit() {
         assert!(body["decompressed"].is_null() && body["warning"].is_string(), "{encoding}");
     }
 }
+
+#[test]
+fn credentials_beyond_the_limit_share_one_placeholder_that_a_replay_restores() {
+    for (kind, start, item, end) in [
+        ("application/json", r#"{"password":["#, "1,", r#""S3CR3T"]}"#),
+        ("application/x-www-form-urlencoded", "", "pw=1&", "pw=S3CR3T"),
+    ] {
+        let sent = [start, &item.repeat(21_000), end].concat();
+        let mut inspector = with_request("/", &[("Content-Type", kind)], sent.as_bytes());
+        let body = inspector.get("/1")["request"]["body"].take();
+        let text = body["text"].as_str().unwrap();
+        assert_eq!(text.matches("[masked-").count(), 20_001, "{kind}");
+        assert!(!text.contains("S3CR3T") && body["warning"].is_string(), "{kind}");
+        inspector.begin("POST", "/1/replay", &json!({ "body": text }).to_string());
+        let Some((_, Message::Replay(replay))) = inspector.sent.pop() else { panic!("{kind}") };
+        assert!(replay.body == sent.as_bytes(), "{kind}");
+    }
+}
+
+#[test]
+fn text_that_grows_as_json_is_shown_only_in_part() {
+    // Each zstd block repeats the escape character 128 Ki times.
+    let blocks = b"\x02\0\x10\x1b".repeat(12);
+    let bytes = [b"\x28\xb5\x2f\xfd\0\x38", &blocks[..], b"\x03\0\x10\x1b"].concat();
+    let mut message = captured(1, b"/", &[("Content-Encoding", b"zstd")], &bytes);
+    let Message::Captured(_, batch) = &mut message else { panic!() };
+    batch.updates.values_mut().for_each(|update| update.progress.head = None);
+    let mut inspector = Inspector::new(1 << 20, 1 << 22);
+    inspector.deliver(message);
+    let body = inspector.get("/1?reveal=true")["request"]["body"].take();
+    assert!(body["text"].as_str().unwrap().len() * 6 <= 9 << 20);
+    assert!(body["editable"] == false && body["warning"].is_string());
+}

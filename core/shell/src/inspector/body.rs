@@ -2,8 +2,9 @@
 
 use super::decompress::{self, DECOMPRESSED_MAX, decompress};
 use super::json::text;
-use super::mask::{Mask, pairs};
+use super::mask::{Mask, PLACEHOLDERS_MAX, pairs};
 use super::parts::{self, Message, Section};
+use super::reply::serialized_len;
 use super::route::form_decode;
 use super::store::Entry;
 use data_encoding::BASE64;
@@ -68,15 +69,30 @@ impl<'a> Content<'a> {
             "format": self.format.name(),
             "editable": is_text && is_exact,
         });
+        let mut room = SHOWN_MAX.max(self.body.bytes.len().saturating_mul(6));
         if is_text {
-            value["text"] = text(&self.masked(mask)).into();
+            let (mut shown, is_exhausted) = mask.limited(|mask| text(&self.masked(mask)));
+            if is_exhausted {
+                value["warning"] = too_many_credentials();
+            }
+            let mut len = serialized_len(&shown);
+            while len > room {
+                shown.truncate(shown.floor_char_boundary(shown.len() / 2));
+                len = serialized_len(&shown);
+                value["warning"] = "only the beginning of the text is shown".into();
+                value["editable"] = false.into();
+            }
+            room -= len;
+            value["text"] = shown.into();
         } else if matches!(self.format, Format::Binary) {
             value["base64"] = BASE64.encode(&self.bytes).into();
         }
-        if let Some(mut parts) = self.parts(mask) {
-            if parts.len() > PARTS_MAX {
-                parts.truncate(PARTS_MAX);
-                value["warning"] = format!("only the first {PARTS_MAX} parts are shown").into();
+        if let (Some((parts, has_more)), is_exhausted) = mask.limited(|mask| self.parts(mask, room))
+        {
+            if has_more {
+                value["warning"] = format!("only the first {} parts are shown", parts.len()).into();
+            } else if is_exhausted {
+                value["warning"] = too_many_credentials();
             }
             value["parts"] = parts.into();
         }
@@ -95,6 +111,10 @@ impl<'a> Content<'a> {
                 let (mut masked, mut copied) = (Vec::new(), 0);
                 for section in parts::sections(&self.bytes, boundary) {
                     masked.extend_from_slice(&self.bytes[copied..section.content.start]);
+                    if mask.is_exhausted() {
+                        masked.extend(mask.hide(&self.bytes[section.content.start..]));
+                        return masked;
+                    }
                     masked.extend(self.masked_section(&section, mask));
                     copied = section.content.end;
                 }
@@ -111,8 +131,9 @@ impl<'a> Content<'a> {
         if is_text(content) { mask.field(name, content) } else { content.to_vec() }
     }
 
-    /// Describes up to one more than [`PARTS_MAX`] parts, if the format has parts.
-    fn parts(&self, mask: &mut Mask) -> Option<Vec<Value>> {
+    /// Describes up to [`PARTS_MAX`] parts in `room` bytes of JSON, if the format has parts. The
+    /// flag is true if the body has more parts.
+    fn parts(&self, mask: &mut Mask, mut room: usize) -> Option<(Vec<Value>, bool)> {
         let bytes = &*self.bytes;
         let parts: Box<dyn Iterator<Item = Value>> = match self.format {
             Format::Json | Format::Text | Format::Binary => return None,
@@ -136,7 +157,16 @@ impl<'a> Content<'a> {
                 Box::new(parts::websocket_messages(bytes).map(|it| message(&it, mask)))
             }
         };
-        Some(parts.take(PARTS_MAX + 1).collect())
+        let mut shown = Vec::new();
+        for part in parts {
+            let len = serialized_len(&part);
+            if len > room || shown.len() == PARTS_MAX {
+                return Some((shown, true));
+            }
+            room -= len;
+            shown.push(part);
+        }
+        Some((shown, false))
     }
 }
 
@@ -201,6 +231,10 @@ fn decode<'a>(bytes: &'a [u8], fields: &Fields) -> (Cow<'a, [u8]>, Option<decomp
     (bytes, first_error)
 }
 
+fn too_many_credentials() -> Value {
+    format!("after {PLACEHOLDERS_MAX} credentials, the rest is masked as a whole").into()
+}
+
 fn message(Message { kind, bytes }: &Message, mask: &mut Mask) -> Value {
     let content = if is_text(bytes) { Cow::Owned(mask.text(bytes)) } else { Cow::from(bytes) };
     part(kind.as_bytes(), bytes.len(), &content)
@@ -232,6 +266,9 @@ fn is_json(bytes: &[u8]) -> bool {
         && values.find_map(Result::err).is_none_or(|error| error.is_eof())
 }
 
+/// The maximum size of the text and the parts of a small body, in bytes of JSON. A form appears as
+/// both, and JSON needs up to six bytes for one.
+const SHOWN_MAX: usize = DECOMPRESSED_MAX * 9 / 4;
 /// The maximum number of parts that are shown of one body.
 const PARTS_MAX: usize = 1000;
 /// The maximum number of content encodings of one body that are removed.

@@ -13,7 +13,8 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
     }
     let (start, fields) = (&entry.start, &entry.start.head.fields);
     let content = Content::of_request(entry);
-    let masked = Some(content.masked(mask)).filter(|masked| *masked != *content.bytes);
+    let masked = Some(mask.limited(|mask| content.masked(mask)).0)
+        .filter(|masked| *masked != *content.bytes);
     let body = masked.as_ref().unwrap_or(&entry.progress.request.bytes);
     let mut lines = vec![first_line(entry, &mask.url(start.head.target()), body)];
     if start.origin.is_none() && start.public_url.is_none() {

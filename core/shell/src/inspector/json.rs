@@ -4,6 +4,7 @@ use super::body::Content;
 use super::curl;
 use super::filter::Filter;
 use super::mask::Mask;
+use super::reply::serialized_len;
 use super::store::{Entry, Store};
 use pico_core::Instant;
 use pico_core::head::Fields;
@@ -12,8 +13,15 @@ use serde_json::{Value, json};
 /// Lists the newest requests that match `filter`.
 pub(super) fn list(store: &Store, filter: &Filter, started_ms: u64) -> Value {
     let mut matching = store.newest().filter(|entry| filter.matches(entry));
-    let requests = matching.by_ref().take(filter.limit);
-    let requests: Vec<_> = requests.map(|it| summary(it, &mut Mask::new(filter.reveal))).collect();
+    let (mut requests, mut len) = (Vec::new(), 0);
+    while requests.len() < filter.limit
+        && len < LIST_MAX
+        && let Some(entry) = matching.next()
+    {
+        let request = summary(entry, &mut Mask::new(filter.reveal));
+        len += serialized_len(&request);
+        requests.push(request);
+    }
     json!({
         "requests": requests,
         "more": matching.next().is_some(),
@@ -98,3 +106,6 @@ fn fields(fields: Option<&Fields>, mask: &mut Mask) -> Value {
 pub(super) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
+
+/// The size in bytes at which a list ends, even if it has fewer requests than its limit.
+const LIST_MAX: usize = 4 * 1024 * 1024;

@@ -1,9 +1,11 @@
 //! The inspector's HTTP responses.
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
 use http::StatusCode;
 use pico_core::head::{Fields, ResponseHead};
+use serde::Serialize;
 use serde_json::{Value, json};
+use std::io;
 
 /// A complete response.
 pub(super) struct Reply {
@@ -23,6 +25,10 @@ pub(super) struct Error {
 
 impl Reply {
     pub(super) fn new(status: StatusCode, content_type: &str, body: &[u8]) -> Self {
+        Self::with_body(status, content_type, body.into())
+    }
+
+    fn with_body(status: StatusCode, content_type: &str, body: BytesMut) -> Self {
         let mut fields = Fields::new();
         if status != StatusCode::NO_CONTENT {
             fields.push(b"Content-Type", content_type.as_bytes());
@@ -32,11 +38,15 @@ impl Reply {
             fields.push(name.as_bytes(), value.as_bytes());
         }
         let phrase = status.canonical_reason().unwrap_or_default().as_bytes();
-        Self { head: ResponseHead::new(status, phrase, fields), body: body.into() }
+        Self { head: ResponseHead::new(status, phrase, fields), body }
     }
 
     pub(super) fn json(status: StatusCode, value: &Value) -> Self {
-        Self::new(status, "application/json", (value.to_string() + "\n").as_bytes())
+        // A buffer that grows, or that is copied, would multiply the memory of a large response.
+        let mut body = BytesMut::with_capacity(serialized_len(value) + 1);
+        serde_json::to_writer((&mut body).writer(), value).expect("writing to memory cannot fail");
+        body.put_u8(b'\n');
+        Self::with_body(status, "application/json", body)
     }
 }
 
@@ -76,6 +86,24 @@ impl From<Error> for Reply {
         }
         reply
     }
+}
+
+/// Returns the size of `value` as JSON, without allocating it.
+pub(super) fn serialized_len(value: &impl Serialize) -> usize {
+    struct Counter(usize);
+    impl io::Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut counter = Counter(0);
+    serde_json::to_writer(&mut counter, value).expect("counting cannot fail");
+    counter.0
 }
 
 /// The headers of every response. Trusted Types make the browser reject any attempt of the script

@@ -13,6 +13,8 @@ pub(super) struct Mask {
     reveal: bool,
     /// The number of each credential. Equal credentials have the same number.
     numbers: BTreeMap<Secret, usize>,
+    /// How many more credentials get a placeholder of their own.
+    remaining: usize,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +27,17 @@ struct Secret {
 impl Mask {
     /// Creates a mask. With `reveal`, it changes nothing.
     pub(super) const fn new(reveal: bool) -> Self {
-        Self { reveal, numbers: BTreeMap::new() }
+        Self { reveal, numbers: BTreeMap::new(), remaining: usize::MAX }
+    }
+
+    /// Runs `mask_body` with a limit of [`PLACEHOLDERS_MAX`], and returns whether it reached the
+    /// limit. A placeholder can be much larger than its credential, so beyond the limit a single
+    /// placeholder stands for the rest of a text.
+    pub(super) fn limited<T>(&mut self, mask_body: impl FnOnce(&mut Self) -> T) -> (T, bool) {
+        self.remaining = PLACEHOLDERS_MAX;
+        let result = (mask_body(self), self.is_exhausted());
+        self.remaining = usize::MAX;
+        result
     }
 
     /// Masks the value of a header or trailer. Cookie names and the authentication scheme remain.
@@ -64,18 +76,17 @@ impl Mask {
 
     /// Masks a query string or a URL-encoded form, without decoding it.
     pub(super) fn form(&mut self, form: &[u8]) -> Vec<u8> {
-        let masked = form.split(|byte| *byte == b'&').map(|pair| {
-            let (name, Some(value)) = split_pair(pair) else { return self.text(pair) };
-            let decoded = form_decode(value);
-            if is_secret_parameter(&form_decode(name))
-                || scan::find_secrets(&decoded).next().is_some()
-            {
-                [&self.text(name), &b"="[..], &self.hide(value)].concat()
-            } else {
-                self.text(pair)
+        let (mut masked, mut start) = (Vec::with_capacity(form.len()), 0);
+        for pair in form.split(|byte| *byte == b'&') {
+            masked.extend((start > 0).then_some(b'&'));
+            if self.is_exhausted() {
+                masked.extend(self.hide(&form[start..]));
+                break;
             }
-        });
-        masked.collect::<Vec<_>>().join(&b'&')
+            masked.extend(self.pair(pair));
+            start += pair.len() + 1;
+        }
+        masked
     }
 
     /// Masks the decoded value of a form field.
@@ -91,6 +102,10 @@ impl Mask {
         let (mut masked, mut copied) = (Vec::with_capacity(text.len()), 0);
         for found in scan::find_secrets(text) {
             masked.extend_from_slice(&text[copied..found.range.start]);
+            if self.is_exhausted() {
+                masked.extend(self.hide(&text[found.range.start..]));
+                return masked;
+            }
             copied = found.range.end;
             let secret = Secret { bytes: text[found.range].to_vec(), is_number: found.is_number };
             masked.extend(self.placeholder(secret));
@@ -127,6 +142,10 @@ impl Mask {
         (restored.len() <= limit).then_some(restored)
     }
 
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.remaining == 0
+    }
+
     pub(super) const fn reveals(&self) -> bool {
         self.reveal
     }
@@ -136,12 +155,24 @@ impl Mask {
         self.numbers.len()
     }
 
+    fn pair(&mut self, pair: &[u8]) -> Vec<u8> {
+        let (name, Some(value)) = split_pair(pair) else { return self.text(pair) };
+        let decoded = form_decode(value);
+        if is_secret_parameter(&form_decode(name)) || scan::find_secrets(&decoded).next().is_some()
+        {
+            [&self.text(name), &b"="[..], &self.hide(value)].concat()
+        } else {
+            self.text(pair)
+        }
+    }
+
     fn cookie(&mut self, cookie: &[u8]) -> Vec<u8> {
         let (name, value) = cookie.split_at(find(cookie, b"=").map_or(0, |at| at + 1));
         [name, &self.hide(value)].concat()
     }
 
-    fn hide(&mut self, value: &[u8]) -> Vec<u8> {
+    /// Replaces all of `value` with one placeholder.
+    pub(super) fn hide(&mut self, value: &[u8]) -> Vec<u8> {
         if self.reveal || value.is_empty() {
             return value.to_vec();
         }
@@ -149,6 +180,7 @@ impl Mask {
     }
 
     fn placeholder(&mut self, secret: Secret) -> Vec<u8> {
+        self.remaining = self.remaining.saturating_sub(1);
         let (quote, next) = (if secret.is_number { "\"" } else { "" }, self.numbers.len() + 1);
         let number = self.numbers.entry(secret).or_insert(next);
         format!("{quote}{PREFIX}{number}]{quote}").into_bytes()
@@ -164,5 +196,7 @@ fn split_pair(pair: &[u8]) -> (&[u8], Option<&[u8]>) {
     find(pair, b"=").map_or((pair, None), |at| (&pair[..at], Some(&pair[at + 1..])))
 }
 
+/// The maximum number of credentials in one body that are masked individually.
+pub(super) const PLACEHOLDERS_MAX: usize = 20_000;
 /// The start of a placeholder such as `[masked-1]`, which is also valid in a request target.
 const PREFIX: &str = "[masked-";

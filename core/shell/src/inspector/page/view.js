@@ -6,6 +6,8 @@ import { bytes as size, duration, millis, sentence, timeOfDay } from "/format.js
 const PREVIEW_CHARS = 50_000;
 const PREVIEW_BYTES = 2048;
 const PREVIEW_PARTS = 100;
+// How many placeholders and control characters in one text are highlighted, each by an element.
+const HIGHLIGHTS_MAX = 1000;
 
 export function el(tag, properties, ...children) {
   const node = Object.assign(document.createElement(tag), properties);
@@ -22,10 +24,13 @@ const micros = (us) => (us < 6e7 ? millis(us / 1000) : duration(us / 1e6));
 // Marks placeholders, and makes visible the control characters that could hide or reorder text.
 function text(content) {
   const special = /(\[masked-\d+\]|[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069])/;
-  return content.split(special).map((piece, index) => {
+  const visible = (piece) => (piece.length > 1 ? piece : `\\u${piece.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const pieces = content.split(special, 2 * HIGHLIGHTS_MAX);
+  if (pieces.length === 2 * HIGHLIGHTS_MAX) return [content.replace(new RegExp(special, "g"), visible)];
+  return pieces.map((piece, index) => {
     if (index % 2 === 0) return piece;
     if (piece.length > 1) return el("span", { className: "masked", title: "Masked credential" }, piece);
-    return span("control", `\\u${piece.charCodeAt(0).toString(16).padStart(4, "0")}`);
+    return span("control", visible(piece));
   });
 }
 
@@ -188,7 +193,13 @@ function json(source, render = text) {
   const tokens = /"[^"\\]*(?:\\.?[^"\\]*)*"?(\s*:)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s"{}[\],]+/gs;
   let depth = 0;
   let plain = "";
-  const newline = () => `\n${"  ".repeat(Math.min(Math.max(depth, 0), 40))}`;
+  // Without a limit, deep nesting would make the text 80 times as long.
+  let room = 4 * source.length + PREVIEW_CHARS;
+  const newline = () => {
+    const line = room > 0 ? `\n${"  ".repeat(Math.min(Math.max(depth, 0), 40))}` : "";
+    room -= line.length;
+    return line;
+  };
   for (const [token, colon] of source.matchAll(tokens)) {
     if (token === "{" || token === "[") {
       depth++;
