@@ -15,6 +15,7 @@ pico_sim::once!(
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     secret_given_as_a_file_name_is_not_printed,
+    aliases_cannot_expand_a_small_file_but_can_share_a_list,
 );
 
 const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
@@ -173,4 +174,26 @@ fn secret_given_as_a_file_name_is_not_printed(on: &'static Runtime) {
             assert!(!errors.contains("c2VjcmV0"), "{errors}");
         }
     }
+}
+
+fn aliases_cannot_expand_a_small_file_but_can_share_a_list(on: &'static Runtime) {
+    let folder = Folder::new(on, "aliases");
+    let level = |n: u32| format!("- &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9));
+    let repeated = |value: String| format!("- &a {value}\n- [{}]", "*a,".repeat(500));
+    for bomb in [
+        "- &a0 x\n".to_owned() + &(1..7).map(level).collect::<String>(),
+        repeated(format!("[{}]", "x,".repeat(500))),
+        repeated("x".repeat(20_000)),
+    ] {
+        let own = format!("listeners:\n{bomb}");
+        for config in ["proxy.endpoints-file: rules", "admin.auth.rules-file: rules", &own] {
+            let (code, errors) = folder.check(config, &bomb);
+            assert!(code == 2 && errors.contains("aliases"), "{errors}");
+        }
+    }
+    let networks: Vec<_> = (0..250).map(|n| format!("10.0.0.{n}")).collect();
+    let mut rules = vec![format!("- {{endpoint: a, networks: &n [{}]}}", networks.join(","))];
+    rules.extend((0..210).map(|n| format!("- {{endpoint: a{n}, networks: *n}}")));
+    let (code, errors) = folder.check("proxy.endpoints-file: rules", &rules.join("\n"));
+    assert_eq!(code, 0, "{errors}");
 }

@@ -249,6 +249,9 @@ impl<S> Keys<S> {
         let mut wrong = document.wrong;
         let location = |at| format!("{path}:{at}");
         for entry in &document.entries {
+            if wrong.len() >= yaml::ERRORS_MAX {
+                break;
+            }
             let name = entry.name.as_str();
             let Some(key) = self.find(name) else {
                 wrong.push((entry.key, self.unknown_key(name)));

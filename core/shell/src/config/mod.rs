@@ -54,6 +54,7 @@ pub(crate) use cluster::KEYS as CLUSTER_KEYS;
 pub(crate) use server::KEYS as SERVER_KEYS;
 pub(crate) use tls::CLIENT_TLS_KEYS;
 
+use crate::parse::yaml;
 use std::collections::BTreeSet;
 
 /// A usage or configuration error. The message has one line per problem.
@@ -69,7 +70,9 @@ struct ConfigErrors(Vec<String>);
 impl ConfigErrors {
     /// Records an error.
     fn add(&mut self, error: String) {
-        self.0.push(error);
+        if self.0.len() < yaml::ERRORS_MAX {
+            self.0.push(error);
+        }
     }
 
     /// Returns the value of `result`, or records its error and returns `None`.

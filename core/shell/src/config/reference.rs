@@ -145,7 +145,9 @@ A file or pipe is read whole. It is invalid if it exceeds 64 MiB, or 64 KiB for 
 
 YAML files can use any number of anchors and aliases. After their expansion, a configuration file \
 can have 1,000,000 values. A file of rules can have one more for each of its bytes, up to \
-5,000,000.
+5,000,000. Aliases can add 50,000 values, plus 32 for each byte of the keys and values that precede \
+them. Only the first 16 bytes of a key or value raise this limit, and each 48 bytes of text count as \
+another value.
 
 ## Secrets
 

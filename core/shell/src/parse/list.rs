@@ -1,11 +1,10 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
 use super::suggest::unknown;
-use super::yaml::Node;
-use super::{yaml, yaml_errors};
+use super::{yaml, yaml_aliases, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
-use serde_saphyr::{DuplicateKeyPolicy, Error, Location, Spanned};
+use serde_saphyr::{DuplicateKeyPolicy, Error, Spanned};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -27,6 +26,10 @@ pub(crate) fn list<T: DeserializeOwned>(
     for (line, _, why) in yaml_errors::invisible(text) {
         flaws.warn(line, why);
     }
+    if let Some(line) = yaml_aliases::find_excess(text, values_max(text)) {
+        flaws.add(line, yaml_errors::EXPANDS.into());
+        return Vec::new();
+    }
     let mut text = text.to_owned();
     loop {
         let error = match read(&text, DuplicateKeyPolicy::Error) {
@@ -34,7 +37,7 @@ pub(crate) fn list<T: DeserializeOwned>(
             Err(error) => error,
         };
         let line = error.location().map_or(1, |at| at.line());
-        if read::<BTreeMap<String, Spanned<Node>>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
+        if read::<BTreeMap<String, IgnoredAny>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
             let why =
                 format!("expected a list of rules, each starting with a dash, such as: - {first}");
             flaws.add(line, why);
@@ -57,9 +60,12 @@ pub(crate) fn list<T: DeserializeOwned>(
 }
 
 fn read<T: DeserializeOwned>(text: &str, duplicates: DuplicateKeyPolicy) -> Result<T, Error> {
+    serde_saphyr::from_str_with_options(text, yaml::options(text, duplicates, values_max(text)))
+}
+
+fn values_max(text: &str) -> usize {
     // A long list needs more values, but a short file must not expand to that many.
-    let values = yaml::VALUES_MAX + text.len().min(4 * yaml::VALUES_MAX);
-    serde_saphyr::from_str_with_options(text, yaml::options(duplicates, values))
+    yaml::VALUES_MAX + text.len().min(4 * yaml::VALUES_MAX)
 }
 
 /// Returns `text` with the key that starts on `line` and its nested values blanked out. Returns
@@ -140,7 +146,9 @@ pub(crate) struct FileErrors {
 impl FileErrors {
     /// Records an error on `line`.
     pub(crate) fn add(&mut self, line: u64, why: String) {
-        self.errors.push((line, why));
+        if self.errors.len() < yaml::ERRORS_MAX {
+            self.errors.push((line, why));
+        }
     }
 
     /// Records a warning on `line`.
@@ -188,9 +196,9 @@ pub(crate) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     T::deserialize(from).map(Some)
 }
 
-/// A YAML value that is either a single string or a list of strings.
+/// A YAML value that is either a single string or a list of strings, each with its line or 0.
 #[derive(Default)]
-pub(crate) struct Items(Vec<Spanned<String>>);
+pub(crate) struct Items(Vec<(u64, String)>);
 
 impl Items {
     /// Returns whether the list has no values.
@@ -215,7 +223,7 @@ pub(crate) fn parse_each<T>(
 /// Iterates over the values with their line numbers.
 fn items(all: Spanned<Items>) -> impl Iterator<Item = (u64, String)> {
     let alone = all.referenced.line();
-    all.value.0.into_iter().map(move |item| (item.referenced.line().max(alone), item.value))
+    all.value.0.into_iter().map(move |(line, text)| (line.max(alone), text))
 }
 
 impl<'de> Deserialize<'de> for Items {
@@ -229,14 +237,13 @@ impl<'de> Deserialize<'de> for Items {
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Items, E> {
-                let nowhere = Location::UNKNOWN;
-                Ok(Items(vec![Spanned::new(text.to_owned(), nowhere, nowhere)]))
+                Ok(Items(vec![(0, text.to_owned())]))
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Items, A::Error> {
                 let mut all = Vec::new();
-                while let Some(item) = items.next_element()? {
-                    all.push(item);
+                while let Some(item) = items.next_element::<Spanned<String>>()? {
+                    all.push((item.referenced.line(), item.value));
                 }
                 Ok(Items(all))
             }

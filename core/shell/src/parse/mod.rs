@@ -8,4 +8,5 @@ pub(crate) mod secret;
 pub(crate) mod suggest;
 pub(crate) mod text;
 pub(crate) mod yaml;
+mod yaml_aliases;
 mod yaml_errors;

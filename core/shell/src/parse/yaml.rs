@@ -1,6 +1,6 @@
 //! Parses a YAML configuration file into dotted keys with their line and column.
 
-use super::{file_name, text, yaml_errors};
+use super::{file_name, text, yaml_aliases, yaml_errors};
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::budget::Budget;
 use serde_saphyr::{DuplicateKeyPolicy, Location, Options, Spanned};
@@ -87,8 +87,11 @@ pub(crate) fn read(path: &Path) -> Result<Document, String> {
 type LocatedError = (Position, String);
 
 fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, LocatedError> {
+    if let Some(line) = yaml_aliases::find_excess(source, VALUES_MAX) {
+        return Err((Position(line, 1), yaml_errors::EXPANDS.into()));
+    }
     // Let duplicate keys through the parser, so that they are reported along with all other errors.
-    let options = options(DuplicateKeyPolicy::PassThrough, VALUES_MAX);
+    let options = options(source, DuplicateKeyPolicy::PassThrough, VALUES_MAX);
     let root: Spanned<Node> =
         serde_saphyr::from_str_with_options(source, options).map_err(|error| {
             let at = error.location().map_or(Position(1, 1), Position::from);
@@ -117,12 +120,14 @@ fn parse(source: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Document,
 
 /// Returns the YAML parser options, with the given policy for duplicate keys.
 ///
-/// `values` limits the size of the document after its aliases are expanded. That alone bounds time
-/// and memory, so the parser's limits on the number of aliases are lifted.
-pub(crate) fn options(duplicate_keys: DuplicateKeyPolicy, values: usize) -> Options {
+/// `values` limits the size of the document after its aliases are expanded. The caller checks the
+/// aliases with [`yaml_aliases::find_excess`], so the parser's limits on their number are lifted.
+pub(crate) fn options(source: &str, duplicate_keys: DuplicateKeyPolicy, values: usize) -> Options {
     let mut budget = Budget::default();
     (budget.max_events, budget.max_nodes) = (3 * values, values);
     (budget.max_aliases, budget.max_anchors, budget.max_merge_keys) = (values, values, values);
+    // The parser copies a value once for each anchor that encloses it.
+    budget.max_recorded_anchor_events = VALUES_MAX.min(100_000 + source.len());
     budget.enforce_alias_anchor_ratio = false;
     // When the parser reports comments, it rejects more than 32 consecutive ones in some places.
     let mut options = serde_saphyr::options! {
@@ -134,6 +139,10 @@ pub(crate) fn options(duplicate_keys: DuplicateKeyPolicy, values: usize) -> Opti
 
 /// Maximum number of YAML values in a configuration file, which is enough for 200,000 listeners.
 pub(crate) const VALUES_MAX: usize = 1_000_000;
+/// Maximum number of errors that are collected for one file. An alias repeats its anchor's errors.
+pub(crate) const ERRORS_MAX: usize = 1000;
+/// Maximum length of a dotted key in bytes, which is about twice that of the longest known key.
+const NAME_MAX: usize = 80;
 
 struct Reader<'a> {
     source: &'a str,
@@ -156,6 +165,11 @@ impl Reader<'_> {
                 "" => key.value.clone(),
                 _ => format!("{prefix}.{}", key.value),
             };
+            // Every value below a key gets a copy of its name.
+            if name.len() > NAME_MAX {
+                self.document.wrong.push((key.referenced.into(), "this key is too long".into()));
+                continue;
+            }
             if !before.insert(key.value.as_str()) {
                 let wrong =
                     (key.referenced.into(), format!("duplicate key {name}; remove one of the two"));
@@ -356,7 +370,7 @@ pub(crate) const LISTENERS: &str = "listeners";
 const FIXED_PORTS: &str = "proxy.tcp";
 
 /// A YAML value.
-pub(super) enum Node {
+enum Node {
     Null,
     /// A number or boolean. The source text is used, not the value that YAML would convert it to.
     Plain,
@@ -517,7 +531,7 @@ mod tests {
         assert_eq!(entries(&many).len(), 2001);
         let level = |n: u32| format!("a{n}: &a{n} [{}]\n", format!("*a{}, ", n - 1).repeat(9));
         let bomb = "a0: &a0 x\n".to_owned() + &(1..20).map(level).collect::<String>();
-        let options = options(DuplicateKeyPolicy::Error, 1000);
+        let options = options(&bomb, DuplicateKeyPolicy::Error, 1000);
         let error = serde_saphyr::from_str_with_options::<Node>(&bomb, options).err().unwrap();
         assert!(yaml_errors::describe(&error).contains("too large"), "{error}");
     }

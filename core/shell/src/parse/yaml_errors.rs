@@ -85,7 +85,7 @@ fn translate(found: &str) -> String {
     }
 }
 
-const EXPANDS: &str = "the file is too large after its YAML aliases are expanded";
+pub(super) const EXPANDS: &str = "the file is too large after its YAML aliases are expanded";
 
 /// Pairs of a fragment of a YAML parser message and the message to show instead.
 const TRANSLATIONS: [(&str, &str); 12] = [
