@@ -11,6 +11,7 @@ use std::process::Stdio;
 pico_sim::once!(
     an_empty_flag_for_a_security_setting_is_an_error,
     blank_security_setting_in_a_file_or_variable_causes_a_warning,
+    empty_value_that_opens_more_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
@@ -44,7 +45,7 @@ impl Folder {
     fn check(&self, config: &str, rules: &str) -> (i32, String) {
         fs::write(self.1.join("pico.yaml"), config).unwrap();
         fs::write(self.1.join("rules"), rules).unwrap();
-        self.run(&["config", "check", "pico.yaml"], &[])
+        self.run(&["config", "check", "pico.yaml"], &[("EMPTY", "")])
     }
 }
 
@@ -90,6 +91,28 @@ fn blank_security_setting_in_a_file_or_variable_causes_a_warning(on: &'static Ru
     folder.check("admin.auth.keys-file: keys\nproxy:\n", "");
     let set_elsewhere = folder.run(&[&show[..], &["--config", "pico.yaml"]].concat(), &blank);
     assert_eq!(set_elsewhere, (0, String::new()));
+}
+
+fn empty_value_that_opens_more_is_reported(on: &'static Runtime) {
+    let folder = Folder::new(on, "empty");
+    for (config, expected) in [
+        ("proxy.bind-addr:", 0),
+        ("proxy.bind-addr: ${EMPTY}", 0),
+        ("admin.bind-addr: ${EMPTY}:8003", 0),
+        ("proxy.tcp: [{bind-addr: '${EMPTY}:2222', endpoint: a}]", 0),
+        ("proxy.quota.address.requests: ${EMPTY}", 0),
+        ("proxy.public-url: ${EMPTY}", 0),
+        ("listeners: [{endpoint: a, addr: 1, access.paths: '/${EMPTY}*'}]", 0),
+        ("listeners: [{endpoint: a, addr: './${EMPTY}'}]", 2),
+    ] {
+        let (code, output) = folder.check(config, "");
+        assert!(code == expected && output.contains("is empty"), "{config}: {output}");
+    }
+    assert!(!folder.check("admin.bind-addr: ${EMPTY:}:8003", "").1.contains("is empty"));
+    for variable in ["PICO_CONFIG", "PICO_PROXY_BIND_ADDR"] {
+        let (code, output) = folder.run(&["config", "show", "server"], &[(variable, "")]);
+        assert!(code == 0 && output.contains(variable), "{output}");
+    }
 }
 
 fn tokens_in_plain_text_on_a_public_address_cause_a_warning(on: &'static Runtime) {

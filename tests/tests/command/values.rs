@@ -51,8 +51,7 @@ fn empty_environment_variable_counts_as_unset(on: &'static Runtime) {
         command.args(["config", "show", "agent"]).envs(names.iter().map(|name| (name, "")));
         command.stdin(Stdio::null()).output().unwrap()
     };
-    let empty =
-        show(&["PICO_CONFIG", "PICO_WORKERS", "PICO_CONNECT_URL", "PICO_CONNECT_TOKEN_FILE"]);
+    let empty = show(&["PICO_WORKERS", "PICO_CONNECT_URL", "PICO_CONNECT_TOKEN_FILE"]);
     assert!(empty.status.success(), "{empty:?}");
     assert_eq!(empty, show(&[]));
 }

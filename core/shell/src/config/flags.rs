@@ -1,8 +1,9 @@
 //! The command-line flags, environment variables and help that are derived from configuration keys.
 
+use super::empty::{CONFIG, Empty};
 use super::key::{Key, Keys, variable};
 use super::layers::{Assignment, Sources};
-use super::{ConfigErrors, Refusal, Selection, Warning};
+use super::{ConfigErrors, Profiles, Refusal, Selection, Warning};
 use crate::parse::suggest::has_prefix;
 use crate::parse::text::trim_value;
 use clap::parser::ValueSource;
@@ -124,6 +125,9 @@ impl<S> Keys<S> {
         let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
         sources.file = named.filter(|path| !(variable_only && path.is_empty())).map(str::to_owned);
+        if named.is_some() && sources.file.is_none() {
+            sources.blank_variables.push(Empty { name: CONFIG.into(), from: variable(CONFIG) });
+        }
         sources.profile = self.profile_prefix().map(|_| Selection::of(matches));
         for unsupported in self.unsupported {
             if matches.value_source(unsupported).is_some() {
@@ -161,7 +165,7 @@ impl<S> Keys<S> {
             let from = match matches.value_source(key.name) {
                 // An empty environment variable counts as unset.
                 Some(ValueSource::EnvVariable) if texts.iter().all(String::is_empty) => {
-                    blank_variables.push(key.name);
+                    blank_variables.push(Empty { name: key.name.into(), from: key.variable() });
                     return None;
                 }
                 Some(ValueSource::EnvVariable) => key.variable(),
@@ -191,10 +195,9 @@ impl Selection {
 
     /// Returns the profile that the environment selects.
     pub(crate) fn of_environment() -> Self {
-        let name = std::env::var("PICO_PROFILE").ok().filter(|name| !name.is_empty());
+        // An empty name is invalid, so that it cannot select the current profile by mistake.
+        let is_logged_in = || Profiles::of_user().is_ok_and(|all| all.current().is_some());
+        let name = std::env::var("PICO_PROFILE").ok().filter(|it| !it.is_empty() || is_logged_in());
         name.map_or(Self::Current, Self::Variable)
     }
 }
-
-/// The flag that names the configuration file.
-const CONFIG: &str = "config";

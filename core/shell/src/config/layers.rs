@@ -1,6 +1,7 @@
 //! Merges the configuration file, environment variables and flags, and tracks the source of each
 //! value.
 
+use super::empty::Empty;
 use super::key::{Key, Keys};
 use super::listener_item::ListenerItem;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
@@ -29,8 +30,8 @@ pub(crate) struct Sources {
     pub(super) overrides: BTreeMap<&'static str, Assignment>,
     /// The flags and variables that are set although this version does not support them.
     pub(super) unsupported: Vec<String>,
-    /// The keys whose environment variable is set but empty.
-    pub(super) blank_variables: Vec<&'static str>,
+    /// The environment variables that are set but empty.
+    pub(super) blank_variables: Vec<Empty>,
     /// The profile that supplies the server if no other source does.
     pub(super) profile: Option<Selection>,
 }
@@ -43,7 +44,9 @@ impl Sources {
 
     /// Selects the profile `name` instead of the current one.
     pub(crate) fn pin_profile(&mut self, name: &str) {
-        self.profile = Some(Selection::Variable(name.into()));
+        if !matches!(self.profile, Some(Selection::Flag(_))) {
+            self.profile = Some(Selection::Variable(name.into()));
+        }
     }
 
     /// Returns sources that consist of only these values, by key.
@@ -76,6 +79,10 @@ pub(super) struct Layers {
     /// The security settings that were left blank and that no other source sets: the name of the
     /// key or section, and where it is blank.
     blank: Vec<(String, String)>,
+    /// The settings that are empty in the file or the environment.
+    pub(super) empty: Vec<Empty>,
+    /// Warnings about empty values other than those in `blank`.
+    pub(super) doubtful: Vec<String>,
     /// Messages about invisible characters in the file.
     invisible: Vec<String>,
 }
@@ -100,7 +107,7 @@ impl Layers {
         let blank = self.blank.iter().map(|(name, from)| {
             format!("{from}: {name} is empty, so THIS SECURITY SETTING IS OFF; set a value, or remove it")
         });
-        blank.chain(self.invisible.iter().cloned()).collect()
+        blank.chain(self.doubtful.iter().chain(&self.invisible).cloned()).collect()
     }
 
     /// Adds the file location (`file:line:column`) to each error that starts with the name of a
@@ -185,10 +192,12 @@ impl<S> Keys<S> {
             }
             layers.given.insert(key.name, given);
         }
+        self.find_blank_guards(&sources.blank_variables, &mut layers);
+        layers.empty.extend(sources.blank_variables);
         if let Some(selection) = &sources.profile {
             self.apply_profile(settings, selection, &mut layers, errors);
         }
-        self.find_blank_guards(&sources.blank_variables, &mut layers);
+        self.warn_about_open_defaults(&mut layers);
         layers
     }
 
@@ -213,7 +222,7 @@ impl<S> Keys<S> {
     }
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.
-    fn find_blank_guards(&self, blank_variables: &[&str], layers: &mut Layers) {
+    fn find_blank_guards(&self, blank_variables: &[Empty], layers: &mut Layers) {
         let Layers { given, blank, .. } = layers;
         blank.retain(|(name, _)| !given.keys().any(|key| has_prefix(key, name, '.')));
         for key in self.rows().filter(|key| key.is_guard()) {
@@ -223,7 +232,9 @@ impl<S> Keys<S> {
                     given.locations.last().cloned()
                 }
                 Some(_) => None,
-                None => blank_variables.contains(&key.name).then(|| key.variable()),
+                None => {
+                    blank_variables.iter().any(|it| it.name == key.name).then(|| key.variable())
+                }
             };
             blank.extend(from.map(|from| (key.name.to_owned(), from)));
         }
@@ -266,7 +277,10 @@ impl<S> Keys<S> {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
-                Err(_) if entry.unset && !key.default.is_empty() => continue,
+                Err(_) if entry.unset && !key.default.is_empty() => {
+                    layers.empty.push(Empty { name: name.into(), from: location(entry.at) });
+                    continue;
+                }
                 Err(why) => wrong.push((entry.at, format!("{name}: {why}"))),
             }
             let given = layers.given.entry(key.name).or_default();
@@ -287,8 +301,12 @@ impl<S> Keys<S> {
         for Blank { name, at, in_listener } in document.blank {
             if self.has_guard(&if in_listener { format!("service.{name}") } else { name.clone() }) {
                 layers.blank.push((name, location(at)));
+            } else if !in_listener {
+                layers.empty.push(Empty { name, from: location(at) });
             }
         }
+        let incomplete = document.incomplete.into_iter();
+        layers.doubtful.extend(incomplete.map(|(at, why)| format!("{}: {why}", location(at))));
         sort_by_position(&mut wrong);
         for (at, why) in wrong {
             errors.add(format!("{}: {why}", location(at)));

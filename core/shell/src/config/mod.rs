@@ -8,6 +8,7 @@ mod agent;
 mod auth;
 #[cfg(all(unix, feature = "cli"))]
 mod cluster;
+mod empty;
 pub(crate) mod endpoints;
 #[cfg(feature = "cli")]
 mod flags;

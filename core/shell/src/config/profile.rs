@@ -1,6 +1,7 @@
 //! Profiles: the servers that the user has logged in to (`spec/profiles.md`).
 
 use super::ConfigErrors;
+use super::empty::CONFIG;
 use super::key::Keys;
 use super::layers::{Assignment, Layers};
 use crate::parse::secret;
@@ -179,6 +180,11 @@ impl Selection {
             Self::Variable(name) | Self::Flag(name) => Some(name.clone()),
         };
         let Some(name) = name else { return Ok(None) };
+        if matches!(self, Self::Current)
+            && env::var("PICO_CONFIG_DIR").is_ok_and(|it| it.is_empty())
+        {
+            return Err(format!("PICO_CONFIG_DIR {}", empty_instead_of(&name)));
+        }
         let profile = Profiles::of_user()?.load(&name)?;
         Ok(Some((name, profile)))
     }
@@ -208,6 +214,9 @@ impl<S> Keys<S> {
             return;
         }
         let Some((name, profile)) = errors.take(selection.load()).flatten() else { return };
+        if !matches!(selection, Selection::Flag(_)) {
+            errors.take(check_fallback(prefix, &name, layers));
+        }
         let proxy_url = profile.proxy_url().to_owned();
         let url = if prefix == AGENT_PREFIX { profile.url } else { proxy_url.clone() };
         let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
@@ -227,9 +236,29 @@ impl<S> Keys<S> {
     }
 }
 
+/// Checks that the profile `name` does not replace a server or token that is empty by mistake.
+fn check_fallback(prefix: &str, name: &str, layers: &Layers) -> Result<(), String> {
+    let tokens = ["token", "token-file"].map(|key| format!("{prefix}{key}"));
+    let has_token = tokens.iter().any(|key| layers.is_given(key));
+    let tokens = tokens.into_iter().filter(|_| !has_token);
+    for key in [format!("{prefix}url"), CONFIG.into()].into_iter().chain(tokens) {
+        if let Some(from) = layers.empty_source(&key) {
+            return Err(format!("{from}: {key} {}", empty_instead_of(name)));
+        }
+    }
+    Ok(())
+}
+
+fn empty_instead_of(profile: &str) -> String {
+    format!("is empty; set a value, or remove it to use the profile {profile}")
+}
+
 /// Checks that a profile's name is a safe file name. The error omits the name, which may be an
 /// invite that was given by mistake.
 fn check_name(name: &str) -> Result<(), String> {
+    if name.is_empty() {
+        return Err("the profile name is empty; check the arguments and PICO_PROFILE".into());
+    }
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= NAME_MAX
         && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_@".contains(c));

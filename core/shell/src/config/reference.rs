@@ -102,6 +102,11 @@ A key marked as security turns on a protection, so an empty value is probably a 
 - An empty variable, or an empty key in the file, counts as unset and causes a warning.
 - A value that consists of whitespace is an error in all three places.
 
+An empty variable or key also causes a warning if it leaves a port on all interfaces or a quota \
+off, and so does an empty `PICO_CONFIG`, `proxy.endpoint-header`, `proxy.public-url`, \
+`acme.directory` or `proxy-url`. An empty value [never selects a \
+profile](profiles.md#selecting-the-server).
+
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \
 private.
 
@@ -120,6 +125,9 @@ exceptions, so that a forgotten variable cannot turn off a protection:
 - In `auth`, `tls` and `endpoints-file` keys, an empty variable is an error unless it is written \
 as `${VAR:}`.
 - An `access` key must not be empty.
+
+An empty variable in a part of a value, as in `${HOST}:8002`, causes a warning unless it is written \
+as `${VAR:}`. It is an error if the path of a listener's folder then ends with a slash.
 
 ## Value formats
 

@@ -19,6 +19,8 @@ pub(crate) struct Document {
     pub(crate) listeners: Vec<(Position, Vec<Entry>)>,
     /// The errors found in the file, with their positions.
     pub(crate) wrong: Vec<LocatedError>,
+    /// Warnings about values of which a part is an empty environment variable.
+    pub(crate) incomplete: Vec<LocatedError>,
     /// The keys that are present without any value.
     pub(crate) blank: Vec<Blank>,
     /// Messages about invisible characters in the file, each with its location.
@@ -218,12 +220,26 @@ impl Reader<'_> {
         entries: &mut Vec<Entry>,
     ) {
         let (key, at) = (key.referenced.into(), node.referenced.into());
-        let text = match &node.value {
-            Node::Map(pairs) if name == FIXED_PORTS => self.flatten(pairs),
+        let expanded = |needed| match &node.value {
+            Node::Map(pairs) if name == FIXED_PORTS => self.flatten(pairs, needed),
             Node::Map(_) | Node::List(_) | Node::Null | Node::Text(_) | Node::Plain => {
-                self.text(node, protects(name))
+                self.text(node, needed)
             }
         };
+        let mut text = expanded(true);
+        if let Err(why) = &text
+            && !protects(name)
+        {
+            match expanded(false) {
+                // `./${SITE}` must not serve the parent of the intended folder.
+                Ok(path) if name == "addr" && path.ends_with('/') && !path.contains("://") => {}
+                Ok(rest) if !rest.is_empty() || name.ends_with("-url") => {
+                    self.document.incomplete.push((at, format!("{name}: {why}")));
+                    text = Ok(rest);
+                }
+                other => text = other,
+            }
+        }
         match text {
             Ok(text) if text.is_empty() && restricts(name) => {
                 self.document.wrong.push((at, format!("{name}: {EMPTY_RESTRICTION}")));
@@ -238,10 +254,14 @@ impl Reader<'_> {
     }
 
     /// Writes a mapping as `key=value,key=value`, which is the form that a flag takes.
-    fn flatten(&self, pairs: &[(Spanned<String>, Spanned<Node>)]) -> Result<String, String> {
+    fn flatten(
+        &self,
+        pairs: &[(Spanned<String>, Spanned<Node>)],
+        needed: bool,
+    ) -> Result<String, String> {
         let mut all = Vec::new();
         for (Spanned { value: key, .. }, node) in pairs {
-            let text = self.text(node, false).map_err(|why| format!("{key}: {why}"))?;
+            let text = self.text(node, needed).map_err(|why| format!("{key}: {why}"))?;
             if text.contains([',', ';']) {
                 return Err(format!("{key}: expected one value, not {text:?}"));
             }

@@ -10,6 +10,7 @@ pico_sim::once!(
     a_bad_invite_is_refused_without_being_shown,
     profiles_are_listed_switched_and_deleted,
     flags_variables_and_files_override_the_profile,
+    empty_value_never_selects_the_current_profile,
     profile_token_is_sent_only_to_the_profile_url,
     corrupt_or_newer_profile_is_an_error_only_when_used,
 );
@@ -106,7 +107,7 @@ fn flags_variables_and_files_override_the_profile(on: &'static Runtime) {
     fs::write(machine.path("token"), "mine").unwrap();
     let (own, unset) = (&*format!("profile {SAMPLE}"), "default");
     for (arguments, variable, expected) in [
-        ("", ("PICO_CONNECT_URL", ""), [own, own, own]),
+        ("--profile work", ("PICO_CONNECT_URL", ""), ["profile work", unset, unset]),
         ("--config no-url.yaml", ("A", ""), [own, own, own]),
         ("--config url.yaml", ("A", ""), ["url.yaml:1:14", unset, unset]),
         ("--connect.url http://a:1", ("PICO_PROFILE", SAMPLE), ["--connect.url", unset, unset]),
@@ -126,6 +127,26 @@ fn flags_variables_and_files_override_the_profile(on: &'static Runtime) {
     assert_eq!(setting(&forward, "url"), ["https://example.com", own]);
     machine.run("http 1 --profile work --connect.url http://127.0.0.1:1").refused("--profile");
     machine.run("http 1 --profile nothing").refused("nothing");
+}
+
+fn empty_value_never_selects_the_current_profile(on: &'static Runtime) {
+    let machine = with_sample(on, "empty");
+    for (arguments, variable) in [
+        ("config show agent", "PICO_CONNECT_URL"),
+        ("config show agent", "PICO_CONNECT_TOKEN"),
+        ("config show agent", "PICO_CONFIG"),
+        ("config show agent", "PICO_PROFILE"),
+        ("config show forward", "PICO_URL"),
+        ("config show forward", "PICO_TOKEN_FILE"),
+        ("logout", "PICO_PROFILE"),
+    ] {
+        Run::of(machine.command(arguments).env(variable, ""), "").refused(variable);
+    }
+    for value in ["", "''", "[]", "${EMPTY}", "${UNSET:-}"] {
+        fs::write(machine.path("agent.yaml"), format!("connect.url: {value}")).unwrap();
+        let mut command = machine.command("config show agent --config agent.yaml");
+        Run::of(command.env("EMPTY", ""), "").refused("connect.url");
+    }
 }
 
 fn profile_token_is_sent_only_to_the_profile_url(on: &'static Runtime) {
