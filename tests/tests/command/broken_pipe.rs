@@ -55,7 +55,7 @@ fn server_keeps_serving_when_its_log_is_not_read(on: &'static Runtime) {
 fn one_shot_commands_ignore_a_broken_pipe(on: &'static Runtime) {
     for arguments in [
         &["config", "reference"][..],
-        &["config", "show", "server"],
+        &["config", "show", "agent"],
         &["completions", "bash"],
         &["keygen"],
         &["--help"],

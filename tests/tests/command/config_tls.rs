@@ -24,7 +24,9 @@ fn folder(on: &Runtime, name: &str) -> PathBuf {
 /// Runs `pico config check` on `text` and returns one line per error, without the file name.
 fn wrong(on: &Runtime, dir: &Path, text: &str) -> Vec<String> {
     fs::write(dir.join("x.yaml"), text).unwrap();
-    let output = on.command().args(["config", "check", "x.yaml"]).current_dir(dir).output();
+    let mut command = on.command();
+    command.env("PICO_UPSTREAM_BIND_ADDR", "127.0.0.1:8002");
+    let output = command.args(["config", "check", "x.yaml"]).current_dir(dir).output();
     let said = String::from_utf8(output.unwrap().stderr).unwrap();
     said.lines().map(|line| line.replace("pico: x.yaml:", "")).collect()
 }

@@ -14,6 +14,7 @@ pico_sim::once!(
     empty_value_that_opens_more_is_reported,
     tokens_in_plain_text_on_a_public_address_cause_a_warning,
     trust_in_the_headers_of_a_layer4_proxy_causes_a_warning,
+    unauthenticated_agents_beyond_loopback_cause_a_warning,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     secret_given_as_a_file_name_is_not_printed,
     aliases_cannot_expand_a_small_file_but_can_share_a_list,
@@ -28,6 +29,7 @@ struct Folder(&'static Runtime, PathBuf);
 impl Folder {
     fn new(on: &'static Runtime, name: &str) -> Self {
         let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("guards-{name}"));
+        let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).unwrap();
         fs::write(path.join("keys"), KEY).unwrap();
         Self(on, path)
@@ -88,7 +90,7 @@ fn blank_security_setting_in_a_file_or_variable_causes_a_warning(on: &'static Ru
     let (show, blank) = (["config", "show", "server"], [("PICO_ADMIN_AUTH_KEYS_FILE", "")]);
     let (code, output) = folder.run(&show, &blank);
     assert!(code == 0 && output.contains("warning: PICO_ADMIN_AUTH_KEYS_FILE"), "{output}");
-    folder.check("admin.auth.keys-file: keys\nproxy:\n", "");
+    folder.check("admin.auth.keys-file: keys\nproxy:\nupstream.bind-addr: 127.0.0.1:1", "");
     let set_elsewhere = folder.run(&[&show[..], &["--config", "pico.yaml"]].concat(), &blank);
     assert_eq!(set_elsewhere, (0, String::new()));
 }
@@ -148,6 +150,30 @@ fn trust_in_the_headers_of_a_layer4_proxy_causes_a_warning(on: &'static Runtime)
         );
         let (code, output) = folder.check(&config, "");
         assert_eq!((code, output.contains("X-Forwarded-For")), (0, warns), "{config}: {output}");
+    }
+}
+
+fn unauthenticated_agents_beyond_loopback_cause_a_warning(on: &'static Runtime) {
+    let folder = Folder::new(on, "agents");
+    folder.run(&["cert", "server", "a"], &[]);
+    let mtls = "--upstream.tls.cert a.pem --upstream.tls.key a.key --upstream.tls.client-ca ca.pem";
+    for (arguments, port) in [
+        ("server", Some("upstream")),
+        ("server --upstream.bind-addr 10.0.0.1:1 --proxy.auth.keys-file keys", Some("upstream")),
+        ("server --upstream.bind-addr [::1]:1", None),
+        ("server --upstream.bind-addr [::1]:1 --proxy.agents true", Some("proxy")),
+        ("server --upstream.auth.keys-file keys --proxy.agents true", None),
+        (&format!("server {mtls}"), None),
+        (&format!("server {mtls} --upstream.tls.client-auth optional"), Some("upstream")),
+        ("cluster", None),
+        ("cluster --upstream.bind-addr :1", Some("upstream")),
+    ] {
+        let arguments: Vec<_> =
+            ["config", "show"].into_iter().chain(arguments.split(' ')).collect();
+        let (code, output) = folder.run(&arguments, &[]);
+        let warned = output.split_once(" port accepts agents without");
+        let warned = warned.and_then(|(start, _)| start.rsplit(' ').next());
+        assert_eq!((code, warned), (0, port), "{arguments:?}: {output}");
     }
 }
 

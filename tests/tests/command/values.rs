@@ -16,6 +16,7 @@ pico_sim::once!(
 fn check(on: &Runtime, text: &str) -> String {
     let mut command = on.command();
     command.args(["config", "check", "/dev/stdin"]).stdin(Stdio::piped());
+    command.env("PICO_UPSTREAM_BIND_ADDR", "127.0.0.1:8002");
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();

@@ -88,9 +88,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             if let Some(parent) = matches.get_one::<u32>("parent") {
                 cluster::exit_with_parent(*parent)?;
             }
-            server::run::<P>(
-                settings::Server::load(settings::SERVER_KEYS.sources(matches), false)?.0,
-            )
+            server::run::<P>(matches)
         }
         #[cfg(unix)]
         Some(("cluster", matches)) => cluster::run::<P>(&settings::Cluster::load(matches)?.0),
@@ -304,7 +302,8 @@ Exit status: 0 on success, 1 on a runtime error, 2 on a usage or configuration e
 const SERVER_NOTES: &str = "\
 Every key can be set in a YAML file (nested at the dots), as an environment variable
 (proxy.bind-addr is PICO_PROXY_BIND_ADDR) or as a flag. Flags override variables, and variables
-override the file. In the file, ${VAR} and ${VAR:default} expand to environment variables.";
+override the file. In the file, ${VAR} and ${VAR:default} expand to environment variables.
+Without --config, the server reads pico.yaml in the working directory, if that file exists.";
 
 const SERVER_EXAMPLES: &str = "\
 Examples:

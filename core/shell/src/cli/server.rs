@@ -1,17 +1,25 @@
 //! `pico server`: runs a node.
 
-use crate::config::Server;
+use crate::config::{Server, server_sources};
 use crate::driver::connection::fault;
 use crate::driver::process;
 use crate::log;
 use crate::run::Failure;
 use crate::run::server::{Plan, watch_for_exit};
 use crate::sys::platform::Platform;
+use clap::ArgMatches;
 use pico_core::host::Fault;
 use std::io;
 
-pub(super) fn run<P: Platform>(mut server: Server) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let sources = server_sources(matches)?;
+    let is_named = matches.get_one::<String>("config").is_some_and(|path| !path.is_empty());
+    let found = sources.path().filter(|_| !is_named).map(str::to_owned);
+    let (mut server, _) = Server::load(sources, false)?;
     log::start(server.logs);
+    if let Some(file) = found {
+        log::using_config(&file);
+    }
     if let Some(descriptors) = process::raise_descriptors() {
         server.fit(descriptors);
     }

@@ -3,10 +3,10 @@
 use super::key::{Key, Keys};
 use super::tls::file;
 use super::value::{address, count, duration};
-use super::{ConfigErrors, Refusal, Setting, Warning};
-use clap::ArgMatches;
+use super::{ConfigErrors, Refusal, SERVER_KEYS, Server, Setting, Warning};
+use clap::{ArgMatches, Command};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The configuration of a local test cluster.
@@ -34,7 +34,26 @@ impl Cluster {
         layers.locate(&mut errors);
         errors.finish()?;
         layers.warnings().into_iter().for_each(|what| Warning::Setting(what).print());
+        for what in cluster.unauthenticated_agents().unwrap_or_default() {
+            Warning::Setting(what).print();
+        }
         Ok((cluster, KEYS.settings(&layers)))
+    }
+
+    /// Returns the nodes' configuration file. Without one, they would read `pico.yaml`.
+    pub(crate) fn node_file(&self) -> &Path {
+        self.server_config.as_deref().unwrap_or(Path::new("/dev/null"))
+    }
+
+    /// Describes each port of the load balancer that is open to any agent. The nodes listen on
+    /// loopback, so they do not warn. Returns `None` if their configuration is invalid.
+    fn unauthenticated_agents(&self) -> Option<Vec<String>> {
+        let arguments = ["server", "--config", self.node_file().to_str()?];
+        let matches =
+            Command::new("server").args(SERVER_KEYS.arguments()).try_get_matches_from(arguments);
+        let (mut node, _) = Server::load(SERVER_KEYS.sources(&matches.ok()?), false).ok()?;
+        (node.proxy, node.upstream) = (self.proxy, self.upstream);
+        Some(node.unauthenticated_agents().collect())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{
     AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Refusal, SERVER_KEYS, Server, Setting, Warning,
+    server_sources,
 };
 #[cfg(unix)]
 use super::{CLUSTER_KEYS, Cluster};
@@ -91,7 +92,7 @@ impl Kind {
     ) -> Result<Vec<Setting>, Refusal> {
         Ok(match self {
             Self::Server => {
-                let (server, settings) = Server::load(SERVER_KEYS.sources(matches), runnable)?;
+                let (server, settings) = Server::load(server_sources(matches)?, runnable)?;
                 server.warnings().iter().for_each(Warning::print);
                 effective_settings(server, settings)
             }

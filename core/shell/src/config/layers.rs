@@ -32,6 +32,8 @@ pub(crate) struct Sources {
     pub(super) unsupported: Vec<String>,
     /// The environment variables that are set but empty.
     pub(super) blank_variables: Vec<Empty>,
+    /// Warnings about the choice of sources.
+    pub(super) warnings: Vec<String>,
     /// The profile that supplies the server if no other source does.
     pub(super) profile: Option<Selection>,
 }
@@ -81,7 +83,7 @@ pub(super) struct Layers {
     blank: Vec<(String, String)>,
     /// The settings that are empty in the file or the environment.
     pub(super) empty: Vec<Empty>,
-    /// Warnings about empty values other than those in `blank`.
+    /// Warnings other than those about `blank` and `invisible`.
     pub(super) doubtful: Vec<String>,
     /// Messages about invisible characters in the file.
     invisible: Vec<String>,
@@ -166,7 +168,7 @@ impl<S> Keys<S> {
         mut sources: Sources,
         errors: &mut ConfigErrors,
     ) -> Layers {
-        let mut layers = Layers::default();
+        let mut layers = Layers { doubtful: sources.warnings, ..Layers::default() };
         if let Some(path) = &sources.file {
             self.load_file(settings, path, &mut layers, errors);
         }

@@ -87,6 +87,11 @@ Every key can be set in three places. Each overrides the ones before it:
 unset.
 3. A flag, such as `--proxy.bind-addr`.
 
+If no file is named, `pico server` and `pico config show server` read `pico.yaml` in the working \
+directory, unless its keys are those of another command. The file must belong to the user, to root \
+or to the owner of the directory. `--config /dev/null` selects no file. An unused \
+`/etc/pico/pico.yaml` causes a warning.
+
 The flag of a key marked as a list can be repeated. A list given as a flag or variable replaces \
 the list in the file. Trailing line breaks are removed from values.
 
@@ -108,7 +113,7 @@ off, and so does an empty `PICO_CONFIG`, `proxy.endpoint-header`, `proxy.public-
 profile](profiles.md#selecting-the-server).
 
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \
-private.
+private, and if a port beyond loopback accepts agents without a token or a client certificate.
 
 ## Environment variables in the file
 

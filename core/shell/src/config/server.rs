@@ -3,6 +3,8 @@
 mod acme;
 mod bypasses;
 mod cluster_keys;
+#[cfg(feature = "cli")]
+pub(super) mod discovery;
 mod error_page;
 mod fixed_ports;
 mod history;

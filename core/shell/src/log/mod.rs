@@ -345,6 +345,11 @@ pub(crate) fn using_profile(profile: &str, url: &str) {
     tracing::info!(target: PROCESS, profile, url, "using a profile");
 }
 
+/// Logs that a node has found a configuration file that its command line does not name.
+pub(crate) fn using_config(file: &str) {
+    tracing::info!(target: PROCESS, file, "using the configuration file in the working directory");
+}
+
 /// Logs that an environment variable contains an unusable proxy URL.
 pub(crate) fn proxy_unusable(variable: &str, why: &str) {
     let what = "this variable names no usable proxy: the agent connects without one \

@@ -11,6 +11,7 @@ pico_sim::once!(
     nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid,
     no_file_is_overwritten,
     nat_and_a_public_ipv6_address_are_detected,
+    server_reads_the_configuration_in_its_working_directory,
     private_acme_ca_without_the_issuer_ca_flag_causes_a_warning,
     interactive_prompt_accepts_the_terms_only_on_yes,
 );
@@ -108,6 +109,21 @@ fn nat_and_a_public_ipv6_address_are_detected(on: &'static Runtime) {
     for text in ["*.example.com. A <", "*.example.com. AAAA 2001:db8::7", "NAT", "to 10.0.0.7"] {
         assert!(out.contains(text), "{text}: {out}");
     }
+}
+
+fn server_reads_the_configuration_in_its_working_directory(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-found");
+    machine.init("example.com").ok();
+    machine.start("server").wait_for("the file", |line| line.contains("pico.yaml").then_some(()));
+    let requires_tokens = |flags: &str| {
+        let shown = machine.run(&format!("config show server --json {flags}")).ok();
+        setting(&shown, "upstream.auth.keys-file")[1] != "default"
+    };
+    assert!(requires_tokens("") && !requires_tokens("--config /dev/null"));
+    fs::write(machine.path("pico.yaml"), "listeners: [{endpoint: a, addr: 1}]").unwrap();
+    assert!(!requires_tokens(""));
+    fs::write(machine.path("pico.yaml"), "upstream: [").unwrap();
+    machine.run("config show server").refused("pico.yaml");
 }
 
 fn no_file_is_overwritten(on: &'static Runtime) {

@@ -84,9 +84,7 @@ impl Node {
         }
         command.args(["--cluster.node-id", &self.name, "--cluster.join", &join.join(",")]);
         command.args(["--drain-delay", &format!("{}ms", settings.drain_delay.as_millis())]);
-        if let Some(file) = &settings.server_config {
-            command.arg("--config").arg(file);
-        }
+        command.arg("--config").arg(settings.node_file());
         command.args(["--workers", "1", "--log.format", "json", "--log.level", "info,request=off"]);
         // Do not pass on variables that apply to `pico cluster` itself or to a single node.
         command.env_remove("PICO_CONFIG").env_remove("PICO_GOSSIP_ADVERTISE_ADDR");

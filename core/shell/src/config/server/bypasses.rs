@@ -78,6 +78,6 @@ impl Server {
     }
 }
 
-fn requires_certificate(port: &Files) -> bool {
+pub(super) fn requires_certificate(port: &Files) -> bool {
     port.client_ca.is_some() && port.client_auth != Some(ClientAuth::Optional)
 }
