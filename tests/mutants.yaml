@@ -421,6 +421,11 @@
   killed-by: { tests: [project::spec_routing] }
 
 # The server
+- name: invite-is-revoked-as-a-token-id
+  file: core/src/server/admin/routes.rs
+  find: "|| contains_invite(&value)"
+  replace: "|| contains_invite(\"\")"
+  killed-by: { tests: [command::setup] }
 - name: password-in-a-rejected-target-is-logged
   file: core/src/call/record.rs
   find: "has_authority && target.contains(&b'@')"

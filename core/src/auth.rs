@@ -6,6 +6,7 @@
 //! verifier returns.
 
 pub(crate) mod index;
+pub(crate) mod invite;
 pub(crate) mod jwt;
 mod revocation;
 

@@ -129,6 +129,11 @@ pub mod tcp {
     pub use crate::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};
 }
 
+/// The recognition of invites in text.
+pub mod invite {
+    pub use crate::auth::invite::{contains_invite, invite_starts};
+}
+
 /// The revocations that a node enforces.
 pub mod revocations {
     pub use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};

@@ -151,6 +151,8 @@ impl ClientBuilder {
     }
 
     /// Sets a token that never changes.
+    ///
+    /// Every source of tokens also accepts an invite, of which the client uses only the token.
     pub fn token(self, token: impl Into<String>) -> Self {
         self.set("connect.token", token.into().trim())
     }

@@ -1,6 +1,7 @@
 //! Traces of recent failed, rejected and slow requests.
 
 use super::{Cause, Diagnosis};
+use crate::auth::invite::contains_invite;
 use crate::auth::jwt::contains_jwt;
 use crate::id::Boot;
 use crate::reason::Reason;
@@ -116,7 +117,9 @@ impl Path {
     pub(crate) fn text(&self) -> String {
         let text = String::from_utf8_lossy(self.bytes.get(..self.len).unwrap_or(&self.bytes));
         // The header of a JWT starts with `eyJ`, and may have been cut off before its end.
-        let is_token = |segment: &str| segment.starts_with("eyJ") || contains_jwt(segment);
+        let is_token = |segment: &str| {
+            segment.starts_with("eyJ") || contains_jwt(segment) || contains_invite(segment)
+        };
         let segments = text.split('/').map(|one| if is_token(one) { "[token]" } else { one });
         segments.collect::<Vec<_>>().join("/") + if self.len > PATH_MAX_BYTES { "…" } else { "" }
     }
@@ -196,6 +199,7 @@ mod tests {
             ("http://user:sec;ret@host/a?b", "/a"),
             ("http://user:secret@host?key=/secret", ""),
             ("/reset/eyJhbGciOiJIUzI1NiJ9.e30.c2ln/now", "/reset/[token]/now"),
+            ("/join/pico1aeabq2duoryhg", "/join/[token]"),
             ("*", ""),
             (&long, &("/x".repeat(48) + "…")),
         ] {

@@ -142,6 +142,7 @@ fn credentials_appear_nowhere_until_they_are_revealed() {
         ("application/graphql", r#"{ login(password:"S3CR3T") }"#),
         (form, "user%5Bpassword%5D=a;S3CR3T&payload=%7B%22token%22%3A%22S3CR3T%22%7D"),
         ("text/xml", r#"<a token="S3CR3T"><ws:Password type="x">S3CR3T</ws:Password></a>"#),
+        ("text/plain", "pico login pico1aeabq2duoryhgS3CR3T"),
         ("text/event-stream", "data: {\"client_secret\":\"S3CR3T\"}\n\n"),
         ("multipart/form-data; boundary=b", multipart),
     ];

@@ -107,6 +107,8 @@ fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
     until("the history", || admin(&first, "GET", "/status/offline")["total"] == 2);
 
     browser.open(&format!("http://{}/", first.admin));
+    let config = format!("upstream.auth.keys-file: {keys}\nadmin.auth.keys-file: {keys}");
+    sign_in_and_out_with_an_invite(on, &mut browser, &folder.write("invite.yaml", &config));
     sign_in(&mut browser);
     diagnose_from_the_overview(&mut browser);
     search_and_sort(&mut browser);
@@ -123,6 +125,16 @@ fn an_operator_signs_in_and_finds_each_fault(on: &Runtime) {
     assert_eq!(browser.eval("document.querySelector('#view').childNodes.length"), 0);
     assert_eq!(browser.eval("sessionStorage.length"), 0);
     assert_eq!(browser.problems(), [""; 0]);
+}
+
+fn sign_in_and_out_with_an_invite(on: &Runtime, browser: &mut Browser, config: &str) {
+    let arguments = ["invite", "ops", "--admin", "--url", "http://localhost", "--config", config];
+    let output = on.command().args(arguments).output().expect("the command starts");
+    let (start, end) = str::from_utf8(&output.stdout).expect("an invite is ASCII").split_at(70);
+    browser.fill("#token", &format!("Run: pico login {start} > {}. Thanks!", end.trim()));
+    browser.press("Enter");
+    browser.wait_for_text("#view h1", "Overview");
+    browser.eval("document.querySelector('#sign-out').click()");
 }
 
 fn sign_in(browser: &mut Browser) {

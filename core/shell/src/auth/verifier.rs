@@ -4,6 +4,7 @@ use super::policy::{Occasion, Policy, Refusal};
 use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
+use crate::parse::invite;
 use pico_core::Instant;
 use pico_core::auth::{Grant, RevokedName, Token};
 use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
@@ -164,7 +165,8 @@ impl Verifier {
         port.map_or(Err(Refusal::Unknown), |port| {
             let occasion =
                 Occasion { now: self.wall, again: request.again, subdomains: self.subdomains };
-            port.policy.get().verify(&request.token, occasion, &self.revocations)
+            let token = token_for(port.port, &request.token);
+            port.policy.get().verify(&token, occasion, &self.revocations)
         })
     }
 
@@ -193,7 +195,8 @@ impl Verifier {
         let cause = expired.or(matches!(why, Refusal::Revoked(_)).then_some(Cause::TokenRevoked))?;
         let policy = self.ports.iter().find(|port| port.port == Port::Upstream)?.policy.get();
         let occasion = Occasion { now: self.wall, again: true, subdomains: self.subdomains };
-        Some((cause, policy.verify(token, occasion, &Index::default()).ok()?))
+        let token = token_for(Port::Upstream, token);
+        Some((cause, policy.verify(&token, occasion, &Index::default()).ok()?))
     }
 
     fn write(&mut self, to: WorkerId, message: ToWorker) {
@@ -248,6 +251,20 @@ impl Verifier {
             self.io.actions.push_back(ToNode::TrustedIssuers(issuers).send());
         }
     }
+}
+
+/// Returns the token for `port` if an invite was presented, and otherwise what was presented.
+fn token_for(port: Port, presented: &Token) -> Token {
+    let from_invite = || {
+        let fields = invite::Fields::find(str::from_utf8(presented.as_bytes()).ok()?).ok()??;
+        // The proxy port forwards `Authorization`, which would give a service the admin token.
+        if port == Port::Proxy && fields.text(invite::ADMIN_TOKEN).is_some() {
+            return None;
+        }
+        let tag = if port == Port::Admin { invite::ADMIN_TOKEN } else { invite::TOKEN };
+        Some(Token::new(fields.text(tag)?.as_bytes()))
+    };
+    from_invite().unwrap_or_else(|| presented.clone())
 }
 
 impl App for Verifier {

@@ -68,7 +68,7 @@ impl Session {
             };
         }
         if let Some(file) = matches.get_one::<String>(TOKEN_FILE) {
-            let token = secret::token("--token-file", file.as_ref()).map_err(Refusal)?;
+            let token = secret::admin_token("--token-file", file.as_ref()).map_err(Refusal)?;
             target.credentials = Credentials::Token(token);
         }
         if let Source::Found(source) = &target.source {

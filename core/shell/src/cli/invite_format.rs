@@ -5,10 +5,12 @@
 
 use crate::config::Profile;
 use crate::parse::address::split_tls;
+use crate::parse::invite::{
+    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, seal,
+};
 use crate::sys::reload::read;
 use crate::transport::tls::x509;
-use aws_lc_rs::digest::{SHA256, digest};
-use data_encoding::{BASE32_NOPAD, BASE64};
+use data_encoding::BASE64;
 use pico_core::head::valid_target;
 use pico_core::routing::PublicUrl;
 use rustls::pki_types::CertificateDer;
@@ -53,29 +55,9 @@ impl Invite {
     /// Finds an invite in `text`, which may be a whole message with line breaks in the invite.
     /// Errors never quote the text.
     pub(super) fn decode(text: &str) -> Result<Self, String> {
-        let text = text.to_ascii_uppercase();
-        let is_start = |word: &&str| {
-            let rest = word.strip_prefix("PICO").unwrap_or_default();
-            rest.starts_with(|c: char| c.is_ascii_digit()) && rest.len() > 8
-        };
-        let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
-        let mut words = words.skip_while(|word| !is_start(word));
-        let first = words.next().ok_or(NOT_FOUND)?;
-        let first = first.strip_prefix(&PREFIX.to_ascii_uppercase()).ok_or(NEWER)?;
-        // Only the checksum shows where a wrapped invite ends and the rest of a message begins.
-        let mut joined = String::new();
-        for word in [first].into_iter().chain(words).take(LINES_MAX) {
-            joined += word;
-            let bytes = BASE32_NOPAD.decode(joined.as_bytes()).unwrap_or_default();
-            if let Some((fields, sum)) = bytes.split_last_chunk()
-                && checksum(fields) == *sum
-            {
-                let invite = Self::parse(fields).ok_or(DAMAGED)?;
-                invite.check().map_err(|why| format!("the invite is invalid: {why}"))?;
-                return Ok(invite);
-            }
-        }
-        Err(DAMAGED.into())
+        let invite = Self::parse(Fields::find(text)?.ok_or(NOT_FOUND)?).ok_or(DAMAGED)?;
+        invite.check().map_err(|why| format!("the invite is invalid: {why}"))?;
+        Ok(invite)
     }
 
     /// Returns the private CAs in PEM, if there are any.
@@ -102,13 +84,10 @@ impl Invite {
         Ok(())
     }
 
-    fn parse(mut fields: &[u8]) -> Option<Self> {
+    fn parse(Fields(fields): Fields) -> Option<Self> {
         let mut invite = Self::default();
-        while !fields.is_empty() {
-            let (&[tag, high, low], rest) = fields.split_first_chunk()?;
-            let value;
-            (value, fields) = rest.split_at_checked(u16::from_be_bytes([high, low]).into())?;
-            let (profile, text) = (&mut invite.profile, || String::from_utf8(value.into()).ok());
+        for (tag, value) in fields {
+            let (profile, text) = (&mut invite.profile, || String::from_utf8(value.clone()).ok());
             match tag {
                 URL => profile.url = text()?,
                 TOKEN => profile.token = Some(text()?),
@@ -116,7 +95,7 @@ impl Invite {
                 PUBLIC_URL => profile.public_url = Some(text()?),
                 ADMIN_URL => profile.admin_url = Some(text()?),
                 ADMIN_TOKEN => profile.admin_token = Some(text()?),
-                ROOT_CA => invite.root_cas.push(value.into()),
+                ROOT_CA => invite.root_cas.push(value),
                 // A later version may add optional fields.
                 _ => {}
             }
@@ -154,40 +133,16 @@ pub(super) fn to_pem(certificates: &[Vec<u8>]) -> String {
     text
 }
 
-/// Appends the checksum to the fields, and encodes them.
-fn seal(mut fields: Vec<u8>) -> String {
-    fields.extend(checksum(&fields));
-    PREFIX.to_owned() + &BASE32_NOPAD.encode(&fields).to_ascii_lowercase()
-}
-
-fn checksum(fields: &[u8]) -> [u8; 4] {
-    digest(&SHA256, fields).as_ref().first_chunk().copied().unwrap_or_default()
-}
-
-/// The start of an invite. The digit is the version of the format.
-const PREFIX: &str = "pico1";
-
-const URL: u8 = 1;
-const TOKEN: u8 = 2;
-const PROXY_URL: u8 = 3;
-const PUBLIC_URL: u8 = 4;
-const ADMIN_URL: u8 = 5;
-const ADMIN_TOKEN: u8 = 6;
-const ROOT_CA: u8 = 7;
-
 /// Maximum size of an invite's fields in bytes.
 const FIELDS_MAX: usize = 16 * 1024;
-/// Maximum number of pieces into which an invite may be broken.
-const LINES_MAX: usize = 1024;
 
 const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the server's operator \
     to run pico invite";
-const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
-const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parse::invite::NEWER;
     use rcgen::generate_simple_self_signed;
 
     fn full() -> Invite {

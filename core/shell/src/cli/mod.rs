@@ -37,6 +37,7 @@ use crate::driver::process;
 use crate::log::{self, Logs};
 use crate::parse::address::place;
 use crate::parse::file_name::{self, looks_secret};
+use crate::parse::invite::{MISPLACED, contains_invite};
 use crate::parse::suggest::alternatives;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
@@ -82,6 +83,7 @@ pub fn main<P: Platform>() -> ExitCode {
 }
 
 fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    reject_misplaced_invite("", matches)?;
     match matches.subcommand() {
         Some(("server", matches)) => {
             #[cfg(unix)]
@@ -117,6 +119,25 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("demo", matches)) => demo::run::<P>(matches.get_flag("once"), Logs::quiet()),
         Some(_) | None => Err(Refusal("expected a command; see pico --help".into()).into()),
     }
+}
+
+/// Rejects an invite in an argument that takes no token. A command would print such a value, or
+/// send it to a server or a resolver. `name` is the subcommand that `matches` belongs to.
+fn reject_misplaced_invite(name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
+    for id in matches.ids().map(clap::Id::as_str) {
+        let takes_token = matches!(
+            (name, id),
+            (_, "token" | "connect.token" | "header")
+                | ("login", "invite")
+                | ("token", "name")
+                | ("show", "file")
+        );
+        let mut values = matches.try_get_raw(id).ok().flatten().unwrap_or_default();
+        if !takes_token && values.any(|value| contains_invite(&value.to_string_lossy())) {
+            return Err(Refusal(format!("{id}: {MISPLACED}")));
+        }
+    }
+    matches.subcommand().map_or(Ok(()), |(name, matches)| reject_misplaced_invite(name, matches))
 }
 
 fn command(runtime: &'static str) -> Command {
@@ -241,7 +262,12 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
 fn without_secret(error: &clap::Error) -> Option<String> {
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (argument, value) = (text(ContextKind::InvalidArg), text(ContextKind::InvalidValue));
-    let is_secret = |text: &str| looks_secret(text) && place(text, None).is_err();
+    // The shell splits a wrapped invite into arguments that cannot be recognized on their own.
+    let has_invite = std::env::args_os().any(|word| contains_invite(&word.to_string_lossy()));
+    let is_secret = |text: &str| {
+        looks_secret(text) && place(text, None).is_err()
+            || has_invite && text.len() >= 16 && !text.starts_with('-')
+    };
     if error.kind() == ErrorKind::ValueValidation && is_secret(&value) {
         return Some(format!("invalid value for {argument}: {}", error.source()?));
     }

@@ -8,7 +8,8 @@ use crate::auth::{self, Claims, token};
 use crate::config::{Refusal, long_duration};
 use crate::folder::target::encode;
 use crate::log;
-use crate::parse::secret::read_secret_line;
+use crate::parse::invite::{self, contains_invite};
+use crate::parse::secret::line_or_invite;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -60,7 +61,7 @@ fn subcommands([token, subject, endpoint]: [&'static str; 3]) -> [Command; 3] {
                 .arg(name.value_parser(NonEmptyStringValueParser::new()))
                 .args(admin::arguments())
         };
-    let id = "ID of the token (see pico token show), a file that contains it, or the token itself";
+    let id = "ID of the token (see pico token show), the token, an invite, or a file with either";
     [
         command("token", "ID", id, token).arg(issuer.clone()),
         command("subject", "NAME", "Name of the subject", subject).arg(issuer),
@@ -81,8 +82,23 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((of, matches)) = removal.unwrap_or(matches).subcommand() else {
         return Err(Refusal("expected pico revoke token, subject or endpoint".into()).into());
     };
-    let target = Target::read(of, matches)?;
-    if removal.is_some() { remove::<P>(&target, matches) } else { revoke::<P>(&target, matches) }
+    let targets = Target::read(of, matches)?;
+    let asked = matches.try_get_one::<Duration>(LASTS).ok().flatten();
+    let asked = asked.map(|lasts| lasts.as_secs().max(1));
+    if asked.is_some() && targets.iter().any(|target| asked < target.remaining()) {
+        let why = "--lasts: the token would be valid again when the revocation expires; choose a \
+            longer duration, or omit --lasts";
+        return Err(Refusal(why.into()).into());
+    }
+    let (mut session, mut result) = (Session::open::<P>(matches)?, Ok(()));
+    // A failure for one token of an invite must not leave the other token valid.
+    for target in &targets {
+        result = result.and(match removal {
+            Some(_) => remove(target, &mut session),
+            None => revoke(target, asked, &mut session),
+        });
+    }
+    result
 }
 
 /// What the command line asks to revoke.
@@ -96,15 +112,20 @@ struct Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    fn read(of: &'a str, matches: &ArgMatches) -> Result<Self, Refusal> {
+    /// Returns one target, or one for each token of an invite. An admin token comes last, because
+    /// the command itself may be using it.
+    fn read(of: &'a str, matches: &ArgMatches) -> Result<Vec<Self>, Refusal> {
         let issuer = matches.try_get_one::<String>(ISSUER).ok().flatten();
         let name = matches.get_one::<String>(NAME).cloned().unwrap_or_default();
-        let mut target = Self { of, name, issuer: issuer.cloned(), claims: None };
-        let file = token_file(&target.name).filter(|_| of == "token");
-        let in_file = file.map(|file| read_secret_line("ID", file));
-        let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| target.name.clone());
-        if !contains_jwt(&text) && text == target.name {
-            return Ok(target);
+        let file = token_file(&name).filter(|_| of == "token" && !contains_invite(&name));
+        let in_file = file.map(|file| line_or_invite("ID", file));
+        let text = in_file.transpose().map_err(Refusal)?.unwrap_or_else(|| name.clone());
+        let invited = invite::tokens(&text).map_err(|why| Refusal(format!("ID: {why}")))?;
+        if invited.is_none() && !contains_jwt(&text) && text == name {
+            if is_part_of_invite(&name) {
+                return Err(Refusal(invite::DAMAGED.into()));
+            }
+            return Ok(vec![Self { of, name, issuer: issuer.cloned(), claims: None }]);
         }
         if of != "token" {
             return Err(Refusal(format!(
@@ -112,6 +133,10 @@ impl<'a> Target<'a> {
                  token, or pico token show to see its claims"
             )));
         }
+        invited.unwrap_or_else(|| vec![text]).iter().map(|it| Self::of_token(it, issuer)).collect()
+    }
+
+    fn of_token(text: &str, issuer: Option<&String>) -> Result<Self, Refusal> {
         // Skip a prefix such as `Authorization: Bearer`.
         let text = text.split_whitespace().last().unwrap_or_default();
         let claims = token::claims(text).ok_or_else(|| {
@@ -121,12 +146,12 @@ impl<'a> Target<'a> {
         if issuer.is_some_and(|issuer| issuer != "*" && issuer != actual) {
             return Err(Refusal("--issuer: the token has another issuer (iss)".into()));
         }
-        target.name = auth::token_id(&claims, text.as_bytes());
+        let (name, mut issuer) = (auth::token_id(&claims, text.as_bytes()), issuer.cloned());
         // Another issuer can use the same `jti`.
         if actual != "-" && !actual.is_empty() && claims.contains_key("jti") {
-            target.issuer.get_or_insert_with(|| actual.to_owned());
+            issuer.get_or_insert_with(|| actual.to_owned());
         }
-        Ok(Self { claims: Some(claims), ..target })
+        Ok(Self { of: "token", name, issuer, claims: Some(claims) })
     }
 
     /// Returns the request target for the admin port.
@@ -166,6 +191,12 @@ impl<'a> Target<'a> {
     }
 }
 
+/// Returns whether `name` is base32 and too long for an ID, like an invite that has lost its start.
+fn is_part_of_invite(name: &str) -> bool {
+    name.split(|c| !matches!(c, 'a'..='z' | '2'..='7'))
+        .any(|run| run.len() > 256 && run.contains(char::is_numeric))
+}
+
 /// Returns the file that an argument names, or is evidently meant to name. Revoking a mistyped path
 /// as an ID would succeed and leave the token valid.
 fn token_file(argument: &str) -> Option<&Path> {
@@ -178,19 +209,13 @@ fn token_file(argument: &str) -> Option<&Path> {
     is_file.then_some(path)
 }
 
-fn revoke<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let asked = matches.get_one::<Duration>(LASTS).map(|lasts| lasts.as_secs().max(1));
-    if asked.zip(target.remaining()).is_some_and(|(lasts, remaining)| lasts < remaining) {
-        let why = "--lasts: the token would be valid again when the revocation expires; choose a \
-            longer duration, or omit --lasts";
-        return Err(Refusal(why.into()).into());
-    }
+fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Result<(), Failure> {
     let mut path = target.path();
     if let Some(lasts) = asked.or(target.remaining().filter(|remaining| *remaining > TEN_YEARS)) {
         let _ = write!(path, "&lasts={lasts}");
     }
     let sent = Clock::unix_now();
-    let answer = Session::open::<P>(matches)?.post(&path)?;
+    let answer = session.post(&path)?;
     let Ended { revocation, tunnels, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(why) = target.ineffective(extent.as_ref()) {
@@ -239,8 +264,8 @@ fn check_time(at: u64, sent: u64) -> io::Result<()> {
     Ok(())
 }
 
-fn remove<P: Platform>(target: &Target<'_>, matches: &ArgMatches) -> Result<(), Failure> {
-    let answer = Session::open::<P>(matches)?.delete(&target.path())?;
+fn remove(target: &Target<'_>, session: &mut Session) -> Result<(), Failure> {
+    let answer = session.delete(&target.path())?;
     let Removed { removed, extent } =
         serde_json::from_slice(answer.as_bytes()).map_err(io::Error::other)?;
     if let Some(revocation) = removed.first() {
@@ -277,7 +302,7 @@ fn wait_for_next_second() {
 }
 
 pub(super) fn disconnect<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let endpoint = encode(&Target::read("endpoint", matches)?.name);
+    let endpoint = encode(&Target::read("endpoint", matches)?[0].name);
     let mut session = Session::open::<P>(matches)?;
     let found = session.get(&format!("/status/endpoints/{endpoint}")).map_err(|error| {
         let is_unknown = error.to_string().contains("not_found");

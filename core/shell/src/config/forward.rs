@@ -267,8 +267,8 @@ const SERVER: &[Key<Forward>] = &[
         name: "token",
         value: "TOKEN",
         default: "",
-        help: "Token to present to the server",
-        set: |f, text| tls::name(&mut f.token, text),
+        help: "Token to present to the server, or an invite",
+        set: |f, text| secret::set_token(&mut f.token, text),
     },
     Key {
         name: "token-file",

@@ -1,6 +1,7 @@
 //! Definitions of configuration keys.
 
 use crate::parse::file_name;
+use crate::parse::invite::{MISPLACED, contains_invite};
 use std::path::Path;
 
 /// The definition of one configuration key for the settings type `S`.
@@ -83,11 +84,14 @@ impl<S> Key<S> {
         variable(&format!("{prefix}{}", self.name))
     }
 
-    /// Rejects a value that must not reach `set`: a secret in place of a path, which later messages
+    /// Rejects a value that must not reach `set`: a misplaced secret, which later messages
     /// would repeat, or a security setting that consists of whitespace.
     pub(super) fn screen(&self, text: &str) -> Result<(), String> {
         if self.is_guard() && !text.is_empty() && text.trim().is_empty() {
             return Err("expected a value, not only whitespace".into());
+        }
+        if self.placeholder() != "TOKEN" && contains_invite(text) {
+            return Err(MISPLACED.into());
         }
         if matches!(self.placeholder(), "FILE" | "DIR") {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };

@@ -57,7 +57,7 @@ pub(crate) use cluster::KEYS as CLUSTER_KEYS;
 pub(crate) use server::KEYS as SERVER_KEYS;
 pub(crate) use tls::CLIENT_TLS_KEYS;
 
-use crate::parse::yaml;
+use crate::parse::{invite, yaml};
 use std::collections::BTreeSet;
 
 /// A usage or configuration error. The message has one line per problem.
@@ -97,7 +97,11 @@ impl ConfigErrors {
     fn finish(mut self) -> Result<(), Refusal> {
         let mut seen = BTreeSet::new();
         self.0.retain(|error| seen.insert(error.clone()));
-        if self.0.is_empty() { Ok(()) } else { Err(Refusal(self.0.join("\n"))) }
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(Refusal(invite::redact(&self.0.join("\n")).into()))
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use super::ConfigErrors;
 use super::empty::CONFIG;
 use super::key::Keys;
 use super::layers::{Assignment, Layers};
-use crate::parse::secret;
+use crate::parse::{invite, secret};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
@@ -183,7 +183,10 @@ impl Selection {
         if matches!(self, Self::Current)
             && env::var("PICO_CONFIG_DIR").is_ok_and(|it| it.is_empty())
         {
-            return Err(format!("PICO_CONFIG_DIR {}", empty_instead_of(&name)));
+            return Err(format!(
+                "PICO_CONFIG_DIR {}",
+                empty_instead_of(&format!("profile {name}"))
+            ));
         }
         let profile = Profiles::of_user()?.load(&name)?;
         Ok(Some((name, profile)))
@@ -213,16 +216,23 @@ impl<S> Keys<S> {
             }
             return;
         }
-        let Some((name, profile)) = errors.take(selection.load()).flatten() else { return };
-        if !matches!(selection, Selection::Flag(_)) {
-            errors.take(check_fallback(prefix, &name, layers));
+        let mut selected = errors.take(selection.load()).flatten();
+        let is_explicit = matches!(selection, Selection::Flag(_));
+        // The token of an invite must not reach the server of an unrelated profile.
+        let invited = invited_server(prefix, layers).filter(|(_, invited)| {
+            !is_explicit && selected.as_ref().is_none_or(|(_, own)| own.url != invited.url)
+        });
+        let name = selected.as_ref().filter(|_| invited.is_none()).map(|(name, _)| name.clone());
+        selected = selected.map(|(name, profile)| (format!("profile {name}"), profile));
+        let Some((from, profile)) = invited.or(selected) else { return };
+        if !is_explicit {
+            errors.take(check_fallback(prefix, &from, layers));
         }
         let proxy_url = profile.proxy_url().to_owned();
         let url = if prefix == AGENT_PREFIX { profile.url } else { proxy_url.clone() };
         let token = profile.token.filter(|_| !layers.is_given(&format!("{prefix}token-file")));
         let root_cas = profile.root_cas.filter(|_| url.starts_with("https://"));
         let root_cas = root_cas.map(|file| file.display().to_string());
-        let from = format!("profile {name}");
         for (key, text) in
             [("url", Some(url.clone())), ("token", token), ("tls.root-cas", root_cas)]
         {
@@ -232,25 +242,43 @@ impl<S> Keys<S> {
             let given = Assignment { texts: vec![text], from: from.clone(), locations: Vec::new() };
             layers.given.insert(key.name, given);
         }
-        layers.profile = Some(ProfileInUse { name, url, proxy_url });
+        layers.profile = name.map(|name| ProfileInUse { name, url, proxy_url });
     }
 }
 
-/// Checks that the profile `name` does not replace a server or token that is empty by mistake.
-fn check_fallback(prefix: &str, name: &str, layers: &Layers) -> Result<(), String> {
+/// Returns the source and the URLs of an invite that was given as the token or in the token file.
+fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
+    let given = |key: &str| {
+        layers.given.get(&*format!("{prefix}{key}"))?.texts.last().filter(|it| !it.is_empty())
+    };
+    let (key, text) = if let Some(text) = given("token") {
+        ("token", text.clone())
+    } else {
+        // A pipe can be read only once.
+        let file = Some(Path::new(given("token-file")?)).filter(|file| file.is_file())?;
+        ("token-file", secret::read("", file).ok()?)
+    };
+    let fields = invite::Fields::find(&text).ok()??;
+    let url = fields.text(invite::URL)?.to_owned();
+    let proxy_url = fields.text(invite::PROXY_URL).map(str::to_owned);
+    Some((format!("invite in {prefix}{key}"), Profile { url, proxy_url, ..Profile::default() }))
+}
+
+/// Checks that `fallback` does not replace a server or token that is empty by mistake.
+fn check_fallback(prefix: &str, fallback: &str, layers: &Layers) -> Result<(), String> {
     let tokens = ["token", "token-file"].map(|key| format!("{prefix}{key}"));
     let has_token = tokens.iter().any(|key| layers.is_given(key));
     let tokens = tokens.into_iter().filter(|_| !has_token);
     for key in [format!("{prefix}url"), CONFIG.into()].into_iter().chain(tokens) {
         if let Some(from) = layers.empty_source(&key) {
-            return Err(format!("{from}: {key} {}", empty_instead_of(name)));
+            return Err(format!("{from}: {key} {}", empty_instead_of(fallback)));
         }
     }
     Ok(())
 }
 
-fn empty_instead_of(profile: &str) -> String {
-    format!("is empty; set a value, or remove it to use the profile {profile}")
+fn empty_instead_of(fallback: &str) -> String {
+    format!("is empty; set a value, or remove it to use the {fallback}")
 }
 
 /// Checks that a profile's name is a safe file name. The error omits the name, which may be an

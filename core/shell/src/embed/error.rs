@@ -2,6 +2,7 @@
 
 use crate::config::Refusal;
 use crate::log::{self, outage};
+use crate::parse::invite::redact;
 use crate::run::Failure;
 use pico_core::Reason;
 use pico_core::host::Fault;
@@ -57,7 +58,7 @@ impl Error {
     /// Creates an error. The message may contain untrusted text.
     #[doc(hidden)]
     pub fn new(kind: ErrorKind, message: &str) -> Self {
-        Self { kind, message: log::escape_lines(message).into() }
+        Self { kind, message: log::escape_lines(&redact(message)).into() }
     }
 
     pub(super) fn closed() -> Self {

@@ -3,6 +3,7 @@
 use super::{Error, ErrorKind};
 use crate::auth;
 use crate::config::read_token;
+use crate::parse::invite;
 use crate::sys::clock::Clock;
 use pico_core::Instant;
 use pico_core::head::valid_target;
@@ -136,7 +137,8 @@ impl Tokens {
 }
 
 fn check(token: &str) -> Result<String, String> {
-    let token = token.trim();
+    let invited = invite::token(token, invite::TOKEN)?;
+    let token = invited.as_deref().unwrap_or(token).trim();
     let is_valid = !token.is_empty() && valid_target(token.as_bytes());
     let wrong = "a token must consist of visible ASCII characters, without spaces";
     is_valid.then(|| token.to_owned()).ok_or_else(|| wrong.into())

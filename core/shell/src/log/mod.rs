@@ -20,6 +20,7 @@ pub(crate) mod tls;
 pub(crate) mod units;
 pub(crate) mod webhook;
 
+use crate::parse::invite;
 use crate::sys::thread::lock;
 pub(crate) use access::AccessFile;
 use escape::{EscapedFields, EscapedJson};
@@ -441,7 +442,7 @@ pub(crate) fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> 
 /// Writes a command's error message to standard error, ignoring write errors.
 pub(crate) fn write_stderr(text: &str) {
     let mut out = io::stderr().lock();
-    for line in text.lines() {
+    for line in invite::redact(text).lines() {
         let _ = writeln!(out, "pico: {}", escape(line));
     }
 }

@@ -1,5 +1,6 @@
 //! Recognizes a secret that was given in place of a file name, so that no message repeats it.
 
+use super::invite::contains_invite;
 use super::secret::TOKEN;
 use super::text::invisible_name;
 use pico_core::gossip::Key;
@@ -30,7 +31,11 @@ pub(crate) fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
 /// Returns whether `text` resembles a key, a token, `name:password` or the contents of a file.
 pub(crate) fn looks_secret(text: &str) -> bool {
     let text = text.trim().trim_matches(['"', '\'']);
-    if text.contains('\n') || text.contains("-----") || text.starts_with("{\"") {
+    if text.contains('\n')
+        || text.contains("-----")
+        || text.starts_with("{\"")
+        || contains_invite(text)
+    {
         return true;
     }
     if text.starts_with('.') || EXTENSIONS.iter().any(|extension| text.ends_with(extension)) {

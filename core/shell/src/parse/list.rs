@@ -1,7 +1,7 @@
 //! Parsing of YAML files that contain a list of rules, such as the endpoints file.
 
 use super::suggest::unknown;
-use super::{yaml, yaml_aliases, yaml_errors};
+use super::{invite, yaml, yaml_aliases, yaml_errors};
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_saphyr::{DuplicateKeyPolicy, Error, Spanned};
@@ -37,7 +37,9 @@ pub(crate) fn list<T: DeserializeOwned>(
             Err(error) => error,
         };
         let line = error.location().map_or(1, |at| at.line());
-        if read::<BTreeMap<String, IgnoredAny>>(&text, DuplicateKeyPolicy::LastWins).is_ok() {
+        if read::<BTreeMap<String, Spanned<IgnoredAny>>>(&text, DuplicateKeyPolicy::LastWins)
+            .is_ok()
+        {
             let why =
                 format!("expected a list of rules, each starting with a dash, such as: - {first}");
             flaws.add(line, why);
@@ -185,7 +187,10 @@ impl FileErrors {
 fn locate(file: &Path, mut messages: Vec<(u64, String)>) -> Vec<String> {
     let (file, more) = (file.display(), messages.len().saturating_sub(ERRORS_MAX));
     messages.sort_by_key(|(line, _)| *line);
-    let first = messages.iter().take(ERRORS_MAX).map(|(line, why)| format!("{file}:{line}: {why}"));
+    let first = messages
+        .iter()
+        .take(ERRORS_MAX)
+        .map(|(line, why)| format!("{file}:{line}: {}", invite::redact(why)));
     first.chain((more > 0).then(|| format!("{file}: and {more} more"))).collect()
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod cluster_keys;
 pub(crate) mod file_name;
+pub(crate) mod invite;
 pub(crate) mod list;
 pub(crate) mod secret;
 pub(crate) mod suggest;

@@ -1,6 +1,6 @@
 //! Reads secrets from their own files, which keeps them out of the configuration.
 
-use super::{file_name, text};
+use super::{file_name, invite, text};
 use pico_core::gossip::Key;
 use std::path::Path;
 
@@ -13,7 +13,17 @@ pub(crate) fn read(name: &str, file: &Path) -> Result<String, String> {
 
 /// Reads a secret file that must contain exactly one non-empty line.
 pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String> {
+    only_line(name, file, &read(name, file)?)
+}
+
+/// Like [`read_secret_line`], but returns the whole file if it contains an invite.
+pub(crate) fn line_or_invite(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
+    if invite::contains_invite(&text) { Ok(text) } else { only_line(name, file, &text) }
+}
+
+/// Returns the only non-empty line of `text`, which was read from `file`.
+fn only_line(name: &str, file: &Path, text: &str) -> Result<String, String> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     match (lines.next(), lines.next()) {
         (Some(line), None) => Ok(line.to_owned()),
@@ -24,10 +34,29 @@ pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String
     }
 }
 
-/// Reads a token file. Rejects a signing key given by mistake, so that the key is never sent to a
-/// server.
+/// Reads a file with the token of an agent or a client, or with an invite.
 pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
-    let token = read_secret_line(name, file)?;
+    read_token(name, file, invite::TOKEN)
+}
+
+/// Reads a file with an admin token, or with an invite that has one.
+pub(crate) fn admin_token(name: &str, file: &Path) -> Result<String, String> {
+    read_token(name, file, invite::ADMIN_TOKEN)
+}
+
+/// Stores a configured token, or the token of an invite. An empty text unsets the token.
+pub(crate) fn set_token(token: &mut Option<String>, text: &str) -> Result<(), String> {
+    *token =
+        invite::token(text, invite::TOKEN)?.or_else(|| (!text.is_empty()).then(|| text.into()));
+    Ok(())
+}
+
+/// Rejects a signing key given by mistake, so that the key is never sent to a server.
+fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
+    let text = line_or_invite(name, file)?;
+    let invited =
+        invite::token(&text, tag).map_err(|why| format!("{name}: {}: {why}", file.display()))?;
+    let token = invited.unwrap_or(text);
     if Key::parse(&token).is_ok() {
         let (file, make) = (file.display(), "create a token from it with pico token create");
         return Err(format!("{name}: {file} contains a signing key, not a token; {make}"));

@@ -2,6 +2,7 @@
 
 use super::{Caller, Operation, Request};
 use crate::acme::certificate_name;
+use crate::auth::invite::contains_invite;
 use crate::auth::jwt::contains_jwt;
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::gossip::NodeId;
@@ -202,7 +203,7 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
     let mut lasts = if disconnects { DISCONNECTED } else { REVOKED };
     for (key, value) in Parameters::read(target.query)?.into_pairs() {
         match key.as_str() {
-            _ if contains_jwt(&value) => {
+            _ if contains_jwt(&value) || contains_invite(&value) => {
                 let reply = answer::error_with_message(Reason::InvalidQuery, &TOKEN_AS_NAME, "");
                 return Ok(Route::Refuse(reply));
             }
@@ -241,8 +242,8 @@ const REVOKED: u32 = 10 * 366 * 24 * 60 * 60;
 /// The retention of a disconnect request, in seconds: long enough for gossip to reach all nodes.
 const DISCONNECTED: u32 = 60;
 /// The error message for a token in place of a name. It must not repeat the token.
-const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token instead of a \
-    name: pass the ID that pico token show prints, or use pico revoke token";
+const TOKEN_AS_NAME: &str = "nothing was changed, because a parameter contains a token or an \
+    invite instead of a name: pass the ID that pico token show prints, or use pico revoke token";
 
 #[cfg(test)]
 mod tests {

@@ -1,11 +1,12 @@
 //! `pico invite`, and what a user and an operator can then do without flags.
 
 use super::{Machine, Run, setting};
-use pico_sim::e2e::{Process, Runtime, Server, Service, until, until_some};
+use pico_sim::e2e::{Client, Process, Runtime, Server, Service, until, until_some};
 
 pico_sim::once!(
     an_invited_user_exposes_a_service_under_a_stable_name,
     invite_token_allows_only_the_users_endpoints_until_revoked,
+    pasted_invite_works_as_a_token_until_it_is_revoked,
     tcp_and_forward_commands_use_the_login_profile,
     only_the_operator_and_admins_see_the_status,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
@@ -84,6 +85,49 @@ fn invite_token_allows_only_the_users_endpoints_until_revoked(on: &'static Runti
     refused("alice", "restart the agent");
     laptop.log_in(&host, "alice");
     online(&mut laptop.start("http 1"));
+}
+
+fn pasted_invite_works_as_a_token_until_it_is_revoked(on: &'static Runtime) {
+    let [host, laptop] = ["pasted-host", "pasted-laptop"].map(|name| Machine::new(on, name));
+    let server = host.serve("localhost", "proxy.auth.keys-file: tokens.keys");
+    let url = format!("http://{}", server.upstream);
+    let [invite, user] = ["ops --admin", "ops"]
+        .map(|it| host.run(&format!("invite {it} --url {url}")).ok().trim().to_owned());
+    let (start, end) = invite.split_at(70);
+    let message = format!("For pico1server2026, run:\n> `pico login {start}\n> {end}`. Thanks!\n");
+    std::fs::write(laptop.path("message"), &message).unwrap();
+    let ask = |port, method: &str, target: &str, invite: &str| {
+        let mut client = Client::connect(port);
+        client.head(method, target, "ops", &format!("authorization: Bearer {invite}\r\n"));
+        client.response(method).status
+    };
+
+    // The invite also supplies the URL, instead of the profile of another server.
+    laptop.run("login --url http://127.0.0.1:1").ok();
+    let service = Service::start("shop");
+    let expose = format!("agent http ops {} --connect.token-file message", service.address);
+    let mut agent = laptop.start(&expose);
+    online(&mut agent);
+    let shown =
+        Run::of(laptop.command("config show forward --json").env("PICO_TOKEN", &message), "");
+    assert_eq!(setting(&shown.ok(), "url")[0], url);
+    assert!(laptop.run("token show message").ok().contains("ops-*"));
+    until("a response", || ask(server.proxy, "GET", "/", &user) == 200);
+    assert_eq!(ask(server.proxy, "GET", "/", &invite), 401, "a service gets no admin token");
+    assert_eq!(ask(server.admin, "GET", "/status/nodes", &user), 401);
+    assert_eq!(ask(server.admin, "GET", "/status/nodes", &invite), 200);
+
+    assert_eq!(ask(server.admin, "POST", &format!("/revocations?token={user}"), &invite), 400);
+    host.run(&format!("revoke subject {invite}")).refused("not shown");
+    for part in [start, end] {
+        host.run(&format!("revoke token {part}")).refused("incomplete");
+    }
+    let revoke = format!("revoke token --token-file message --url http://{}", server.admin);
+    assert!(!Run::of(laptop.command(&revoke).arg(&message), "").ok().contains("pico1"));
+    assert_eq!(ask(server.admin, "GET", "/status/nodes", &invite), 401);
+    laptop.start(&expose).wait_for("a refusal", |it| it.contains("returned 401").then_some(()));
+    Run::of(&mut host.command("revoke remove token -"), &message).ok();
+    until("the admin token", || ask(server.admin, "GET", "/status/nodes", &invite) == 200);
 }
 
 fn tcp_and_forward_commands_use_the_login_profile(on: &'static Runtime) {

@@ -34,12 +34,18 @@ async function checkToken(token) {
   }
 }
 
+/** Returns a pasted token, or the invite in a pasted message. The node finds the invite's end. */
+function pastedToken(text) {
+  const start = text.search(/pico\daea/i);
+  return start < 0 ? text.trim().replace(/^Bearer\s+/i, "") : text.slice(start).replace(/[^a-z\d]/gi, "");
+}
+
 export function watchLogin(onSignIn) {
   toggleLogin(false);
   byId("login-insecure").hidden = isSecureContext;
   byId("login-form").addEventListener("submit", async (event) => {
     event.preventDefault();
-    const token = byId("token").value.trim().replace(/^Bearer\s+/i, "");
+    const token = pastedToken(byId("token").value);
     byId("login-error").textContent = "";
     const problem = await checkToken(token);
     if (problem) return showLogin(problem);

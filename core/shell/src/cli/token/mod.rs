@@ -8,10 +8,14 @@ use crate::config::{Refusal, long_duration};
 use crate::driver::process;
 use crate::log;
 use crate::parse::cluster_keys::read_key_file;
+use crate::parse::file_name;
+use crate::parse::invite::contains_invite;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{
+    NonEmptyStringValueParser, PathBufValueParser, PossibleValuesParser, TypedValueParser as _,
+};
 use clap::{Arg, ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
@@ -47,8 +51,17 @@ pub(super) fn command() -> Command {
         option(SUBJECT, "NAME", "Subject (sub) that identifies the token's holder in logs")
             .value_parser(NonEmptyStringValueParser::new()),
     ]);
+    let file_or_invite = PathBufValueParser::new().try_map(|path| {
+        if contains_invite(&path.to_string_lossy()) {
+            Ok(path)
+        } else {
+            file_name::check(&path).map(|()| path)
+        }
+    });
     let show = Command::new("show").about("Print a token's claims and expiration time").args([
-        file(FILE, "File that contains the token, or - for standard input").required(true),
+        file(FILE, "File that contains the token or an invite, or - for standard input")
+            .value_parser(file_or_invite)
+            .required(true),
         file(KEYS_FILE, "Also verify the token with the keys in this file").long(KEYS_FILE),
         file(RULES_FILE, "Also check the token against each rule in this auth.rules-file")
             .long(RULES_FILE)

@@ -5,7 +5,8 @@ use crate::auth::{self, Claims, date, token};
 use crate::config::Refusal;
 use crate::log::{self, escape};
 use crate::parse::cluster_keys::read_key_file;
-use crate::parse::secret::read_secret_line;
+use crate::parse::invite::{self, contains_invite};
+use crate::parse::secret;
 use crate::parse::text::decode;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
@@ -24,12 +25,18 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let keys_file = matches.get_one::<PathBuf>(KEYS_FILE);
     let keys =
         keys_file.map(|file| read_key_file("--keys-file", file)).transpose().map_err(Refusal)?;
-    let text = text.trim();
+    let invited = invite::tokens(&text).map_err(|why| Refusal(why.into()))?.unwrap_or_default();
+    let text = invited.first().unwrap_or(&text).trim();
     let claims = token::claims(text).ok_or_else(|| {
         let why = "expected one JSON Web Token (JWT): three parts separated by dots";
         Refusal(format!("{}: {why}", file.display()))
     })?;
     let mut output = format_claims(&claims, &auth::token_id(&claims, text.as_bytes()));
+    if let Some(admin) = invited.get(1)
+        && let Some(claims) = token::claims(admin)
+    {
+        row(&mut output, "Admin ID", &auth::token_id(&claims, admin.as_bytes()));
+    }
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
         let found = auth::explain::<P>(rules, text, Clock::unix_now());
         let found = found.map_err(|why| Refusal(format!("--rules-file: {why}")))?;
@@ -82,8 +89,11 @@ fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
 }
 
 fn read(file: &Path) -> Result<String, Failure> {
+    if let Some(text) = file.to_str().filter(|text| contains_invite(text)) {
+        return Ok(text.into());
+    }
     if file.as_os_str() != "-" {
-        return Ok(read_secret_line("FILE", file).map_err(Refusal)?);
+        return Ok(secret::line_or_invite("FILE", file).map_err(Refusal)?);
     }
     let bytes = read_all(io::stdin().lock(), STDIN_MAX).map_err(|error| error.to_string());
     let text = bytes.and_then(|bytes| decode(&bytes));

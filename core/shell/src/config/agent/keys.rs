@@ -6,6 +6,7 @@ use crate::config::tls::{self, client_tls, file};
 use crate::config::value::{address, count, duration, flag, optional, positive, timeout, workers};
 use crate::log::{Format, Levels, Part};
 use crate::parse::address::split_tls;
+use crate::parse::secret::set_token;
 use crate::parse::suggest::keyword;
 use crate::transport::proxy::{self, ProxyUrl};
 use pico_core::Limits;
@@ -86,8 +87,8 @@ const SERVER: &[Key<Agent>] = &[
         name: "connect.token",
         value: "TOKEN",
         default: "",
-        help: "Token that the agent presents to the server",
-        set: |a, text| tls::name(&mut a.settings.token, text),
+        help: "Token that the agent presents to the server, or an invite",
+        set: |a, text| set_token(&mut a.settings.token, text),
     },
     Key {
         name: "connect.token-file",

@@ -1,0 +1,132 @@
+//! The encoding of invites (`spec/profiles.md`), and their use in place of tokens. No error quotes
+//! its input.
+
+use aws_lc_rs::digest::{Context, SHA256};
+use data_encoding::BASE32_NOPAD;
+use pico_core::head::valid_target;
+pub(crate) use pico_core::internal::invite::contains_invite;
+use pico_core::internal::invite::invite_starts;
+use std::borrow::Cow;
+
+/// The tags and values of an invite whose checksum is correct.
+#[derive(PartialEq)]
+pub(crate) struct Fields(pub(crate) Vec<(u8, Vec<u8>)>);
+
+impl Fields {
+    /// Finds the invite in `text`, which may be a whole message with line breaks in the invite.
+    /// Returns `None` if nothing resembles an invite.
+    pub(crate) fn find(text: &str) -> Result<Option<Self>, &'static str> {
+        let (text, mut found) = (text.as_bytes(), None);
+        for (index, start) in invite_starts(text).enumerate() {
+            let fields = Self::decode(&text[start..])?;
+            if index == COPIES_MAX || found.is_some_and(|first| first != fields) {
+                return Err("the text contains several invites; pass one at a time");
+            }
+            found = Some(fields);
+        }
+        Ok(found)
+    }
+
+    /// Returns the URL or token with this tag, if it is present and consists of visible ASCII.
+    pub(crate) fn text(&self, tag: u8) -> Option<&str> {
+        let (_, value) = self.0.iter().rfind(|(own, _)| *own == tag)?;
+        str::from_utf8(value).ok().filter(|_| valid_target(value))
+    }
+
+    /// Decodes the invite at the start of `text`, in linear time.
+    fn decode(text: &[u8]) -> Result<Self, &'static str> {
+        let parts = text.split_at_checked(PREFIX.len());
+        let (_, text) =
+            parts.filter(|it| it.0.eq_ignore_ascii_case(PREFIX.as_bytes())).ok_or(NEWER)?;
+        let symbols =
+            text.iter().filter(|it| it.is_ascii_alphanumeric()).map(u8::to_ascii_uppercase);
+        let mut symbols: Vec<_> = symbols.take_while(|it| !b"0189".contains(it)).collect();
+        let written = symbols.len();
+        symbols.resize(written.next_multiple_of(8), b'A');
+        let bytes = BASE32_NOPAD.decode(&symbols).map_err(|_| DAMAGED)?;
+        let (mut fields, mut hash, mut rest) = (Vec::new(), Context::new(&SHA256), &bytes[..]);
+        while fields.len() < FIELDS_MAX {
+            let (head @ &[tag, high, low], after) = rest.split_first_chunk().ok_or(DAMAGED)?;
+            let value;
+            (value, rest) =
+                after.split_at_checked(u16::from_be_bytes([high, low]).into()).ok_or(DAMAGED)?;
+            hash.update(head);
+            hash.update(value);
+            fields.push((tag, value.to_vec()));
+            // Only the checksum shows where the invite ends and the rest of a message begins.
+            if rest.starts_with(&checksum(hash.clone())) {
+                let exact =
+                    BASE32_NOPAD.encode(&bytes[..bytes.len() - rest.len() + CHECKSUM_BYTES]);
+                let is_whole = symbols[..written].starts_with(exact.as_bytes());
+                return is_whole.then_some(Self(fields)).ok_or(DAMAGED);
+            }
+        }
+        Err(DAMAGED)
+    }
+}
+
+/// Returns the token with the tag [`TOKEN`] or [`ADMIN_TOKEN`], if `text` contains an invite.
+pub(crate) fn token(text: &str, tag: u8) -> Result<Option<String>, &'static str> {
+    let missing = if tag == ADMIN_TOKEN { NO_ADMIN_TOKEN } else { NO_TOKEN };
+    Fields::find(text)?.map(|fields| fields.text(tag).map(str::to_owned).ok_or(missing)).transpose()
+}
+
+/// Returns all tokens, of which the admin token is the last, if `text` contains an invite.
+pub(crate) fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
+    let Some(fields) = Fields::find(text)? else { return Ok(None) };
+    let all = [TOKEN, ADMIN_TOKEN].into_iter().filter_map(|tag| fields.text(tag));
+    let all: Vec<_> = all.map(str::to_owned).collect();
+    if all.is_empty() { Err(NO_TOKEN) } else { Ok(Some(all)) }
+}
+
+/// Removes the invites from an error message. An invite may be wrapped, so all long words after its
+/// start are removed too.
+pub(crate) fn redact(message: &str) -> Cow<'_, str> {
+    let Some(start) = invite_starts(message.as_bytes()).next() else { return message.into() };
+    let is_separator = |c: char| !c.is_ascii_alphanumeric();
+    let mut redacted = message[..start].to_owned();
+    for piece in message[start..].split_inclusive(is_separator) {
+        let (word, separator) = piece.split_at(piece.find(is_separator).unwrap_or(piece.len()));
+        let is_secret = word.len() >= LONG_WORD || contains_invite(word);
+        redacted.extend([if is_secret { "[invite]" } else { word }, separator]);
+    }
+    redacted.into()
+}
+
+/// Appends the checksum to the serialized fields, and encodes them.
+pub(crate) fn seal(mut fields: Vec<u8>) -> String {
+    let mut hash = Context::new(&SHA256);
+    hash.update(&fields);
+    fields.extend(checksum(hash));
+    PREFIX.to_owned() + &BASE32_NOPAD.encode(&fields).to_ascii_lowercase()
+}
+
+fn checksum(hash: Context) -> [u8; CHECKSUM_BYTES] {
+    hash.finish().as_ref().first_chunk().copied().unwrap_or_default()
+}
+
+/// The start of an invite. The digit is the version of the format.
+const PREFIX: &str = "pico1";
+const CHECKSUM_BYTES: usize = 4;
+
+pub(crate) const URL: u8 = 1;
+pub(crate) const TOKEN: u8 = 2;
+pub(crate) const PROXY_URL: u8 = 3;
+pub(crate) const PUBLIC_URL: u8 = 4;
+pub(crate) const ADMIN_URL: u8 = 5;
+pub(crate) const ADMIN_TOKEN: u8 = 6;
+pub(crate) const ROOT_CA: u8 = 7;
+
+/// Maximum number of fields, which exceeds the number of CAs that fit into an invite.
+const FIELDS_MAX: usize = 128;
+/// Maximum number of times that a message may repeat its invite.
+const COPIES_MAX: usize = 4;
+/// The length from which a word may be a line of a wrapped invite.
+const LONG_WORD: usize = 16;
+
+pub(crate) const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
+pub(crate) const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
+pub(crate) const MISPLACED: &str =
+    "unexpected invite (not shown); pass it to pico login, or in place of a token";
+const NO_TOKEN: &str = "the invite contains no token";
+const NO_ADMIN_TOKEN: &str = "the invite has no admin access; ask for one from pico invite --admin";
