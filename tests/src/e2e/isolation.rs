@@ -67,10 +67,12 @@ pub fn configure_network(commands: &[&str]) -> bool {
 pub fn hide_profiles(command: &mut Command) -> &mut Command {
     // The directory cannot be created, so no test can leave a profile for another.
     let hidden = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml/no-profiles");
-    for (name, value) in [("PICO_CONFIG_DIR", hidden), ("PICO_PROFILE", "")] {
-        if command.get_envs().all(|(set, _)| set != name) {
-            command.env(name, value);
-        }
+    let is_inherited = |command: &Command, name| command.get_envs().all(|(set, _)| set != name);
+    if is_inherited(command, "PICO_CONFIG_DIR") {
+        command.env("PICO_CONFIG_DIR", hidden);
+    }
+    if is_inherited(command, "PICO_PROFILE") {
+        command.env_remove("PICO_PROFILE");
     }
     command
 }

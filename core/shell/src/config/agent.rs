@@ -26,6 +26,7 @@ use profiles::show_proxy;
 use tcp::TcpListeners;
 pub(crate) use tcp::{tcp_endpoint, tcp_listener};
 
+use super::empty::CONFIG;
 use super::layers::Sources;
 use super::server::{FIELDS_MAX, HEAD_MAX};
 use super::{ConfigErrors, ProfileInUse, Refusal, Setting, Warning};
@@ -145,6 +146,9 @@ impl Agent {
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listed, &layers.file) {
             errors.add(format!("{file}: {LISTENERS}: expected at least one listener"));
+        }
+        if runnable && let Some(from) = layers.empty_source(CONFIG) {
+            errors.add(format!("{from} is empty; expected a file with a list of listeners"));
         }
         agent.add_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));

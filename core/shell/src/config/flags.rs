@@ -3,7 +3,7 @@
 use super::empty::{CONFIG, Empty};
 use super::key::{Key, Keys, variable};
 use super::layers::{Assignment, Sources};
-use super::{ConfigErrors, Profiles, Refusal, Selection, Warning};
+use super::{ConfigErrors, Refusal, Selection, Warning};
 use crate::parse::suggest::has_prefix;
 use crate::parse::text::trim_value;
 use clap::parser::ValueSource;
@@ -195,9 +195,7 @@ impl Selection {
 
     /// Returns the profile that the environment selects.
     pub(crate) fn of_environment() -> Self {
-        // An empty name is invalid, so that it cannot select the current profile by mistake.
-        let is_logged_in = || Profiles::of_user().is_ok_and(|all| all.current().is_some());
-        let name = std::env::var("PICO_PROFILE").ok().filter(|it| !it.is_empty() || is_logged_in());
+        let name = std::env::var("PICO_PROFILE").ok().filter(|name| !name.is_empty());
         name.map_or(Self::Current, Self::Variable)
     }
 }

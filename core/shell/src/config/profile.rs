@@ -180,14 +180,6 @@ impl Selection {
             Self::Variable(name) | Self::Flag(name) => Some(name.clone()),
         };
         let Some(name) = name else { return Ok(None) };
-        if matches!(self, Self::Current)
-            && env::var("PICO_CONFIG_DIR").is_ok_and(|it| it.is_empty())
-        {
-            return Err(format!(
-                "PICO_CONFIG_DIR {}",
-                empty_instead_of(&format!("profile {name}"))
-            ));
-        }
         let profile = Profiles::of_user()?.load(&name)?;
         Ok(Some((name, profile)))
     }
@@ -264,29 +256,33 @@ fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
     Some((format!("invite in {prefix}{key}"), Profile { url, proxy_url, ..Profile::default() }))
 }
 
-/// Checks that `fallback` does not replace a server or token that is empty by mistake.
-fn check_fallback(prefix: &str, fallback: &str, layers: &Layers) -> Result<(), String> {
-    let tokens = ["token", "token-file"].map(|key| format!("{prefix}{key}"));
-    let has_token = tokens.iter().any(|key| layers.is_given(key));
-    let tokens = tokens.into_iter().filter(|_| !has_token);
-    for key in [format!("{prefix}url"), CONFIG.into()].into_iter().chain(tokens) {
-        if let Some(from) = layers.empty_source(&key) {
-            return Err(format!("{from}: {key} {}", empty_instead_of(fallback)));
+/// Checks that `fallback` does not replace a server that is empty by mistake. Warns about the empty
+/// values that only affect the choice of the profile or of the token.
+fn check_fallback(prefix: &str, fallback: &str, layers: &mut Layers) -> Result<(), String> {
+    for key in [&format!("{prefix}url"), CONFIG] {
+        if let Some(from) = layers.empty_source(key) {
+            return Err(format!(
+                "{from}: {key} is empty; set it, or remove it to use the {fallback}"
+            ));
         }
     }
+    let tokens = ["token", "token-file"].map(|key| format!("{prefix}{key}"));
+    let has_token = tokens.iter().any(|key| layers.is_given(key));
+    let tokens = tokens
+        .iter()
+        .filter(|_| !has_token)
+        .filter_map(|key| Some(format!("{}: {key}", layers.empty_source(key)?)));
+    let is_empty = |name: &&str| env::var_os(name).is_some_and(|value| value.is_empty());
+    let variables = ["PICO_PROFILE", "PICO_CONFIG_DIR"].into_iter().filter(is_empty);
+    let warn = |what| format!("{what} is empty, so the {fallback} applies; set it, or remove it");
+    let warnings: Vec<_> = tokens.chain(variables.map(String::from)).map(warn).collect();
+    layers.doubtful.extend(warnings);
     Ok(())
-}
-
-fn empty_instead_of(fallback: &str) -> String {
-    format!("is empty; set a value, or remove it to use the {fallback}")
 }
 
 /// Checks that a profile's name is a safe file name. The error omits the name, which may be an
 /// invite that was given by mistake.
 fn check_name(name: &str) -> Result<(), String> {
-    if name.is_empty() {
-        return Err("the profile name is empty; check the arguments and PICO_PROFILE".into());
-    }
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= NAME_MAX
         && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_@".contains(c));

@@ -109,7 +109,7 @@ A key marked as security turns on a protection, so an empty value is probably a 
 
 An empty variable or key also causes a warning if it leaves a port on all interfaces or a quota \
 off, and so does an empty `PICO_CONFIG`, `proxy.endpoint-header`, `proxy.public-url`, \
-`acme.directory` or `proxy-url`. An empty value [never selects a \
+`acme.directory` or `proxy-url`. An empty URL [never selects a \
 profile](profiles.md#selecting-the-server).
 
 A node also warns if a port accepts tokens without TLS on an address that is neither loopback nor \

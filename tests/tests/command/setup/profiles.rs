@@ -10,7 +10,7 @@ pico_sim::once!(
     a_bad_invite_is_refused_without_being_shown,
     profiles_are_listed_switched_and_deleted,
     flags_variables_and_files_override_the_profile,
-    empty_value_never_selects_the_current_profile,
+    empty_value_does_not_silently_select_the_current_profile,
     profile_token_is_sent_only_to_the_profile_url,
     corrupt_or_newer_profile_is_an_error_only_when_used,
 );
@@ -135,18 +135,19 @@ fn flags_variables_and_files_override_the_profile(on: &'static Runtime) {
     machine.run("http 1 --profile nothing").refused("nothing");
 }
 
-fn empty_value_never_selects_the_current_profile(on: &'static Runtime) {
+fn empty_value_does_not_silently_select_the_current_profile(on: &'static Runtime) {
     let machine = with_sample(on, "empty");
-    for (arguments, variable) in [
-        ("config show agent", "PICO_CONNECT_URL"),
-        ("config show agent", "PICO_CONNECT_TOKEN"),
-        ("config show agent", "PICO_CONFIG"),
-        ("config show agent", "PICO_PROFILE"),
-        ("config show forward", "PICO_URL"),
-        ("config show forward", "PICO_TOKEN_FILE"),
-        ("logout", "PICO_PROFILE"),
+    for (arguments, variable, code) in [
+        ("config show agent", "PICO_CONNECT_URL", 2),
+        ("config show agent", "PICO_CONFIG", 2),
+        ("agent start --connect.url http://127.0.0.1:1", "PICO_CONFIG", 2),
+        ("config show forward", "PICO_URL", 2),
+        ("config show agent", "PICO_CONNECT_TOKEN", 0),
+        ("config show agent", "PICO_PROFILE", 0),
+        ("config show forward", "PICO_TOKEN_FILE", 0),
     ] {
-        Run::of(machine.command(arguments).env(variable, ""), "").refused(variable);
+        let run = Run::of(machine.command(arguments).env(variable, ""), "");
+        assert!(run.code == Some(code) && run.err.contains(variable), "{variable}: {run:?}");
     }
     for value in ["", "''", "[]", "${EMPTY}", "${UNSET:-}"] {
         fs::write(machine.path("agent.yaml"), format!("connect.url: {value}")).unwrap();
