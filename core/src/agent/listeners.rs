@@ -144,7 +144,8 @@ impl Listeners {
         let new = Listener::new(old.service, options.clone());
         let is_compatible = old.can_become(&new);
         if is_compatible {
-            *old = Listener { unreachable: old.unreachable, ..new };
+            let public_url = old.public_url.take();
+            *old = Listener { unreachable: old.unreachable, public_url, ..new };
         }
         is_compatible
     }
