@@ -81,6 +81,11 @@ pub mod internal {
         pub use crate::driver::in_process::{Listener, Stream};
     }
 
+    /// The encoding of invites.
+    pub mod invite {
+        pub use crate::parse::invite::{redact, seal, tokens};
+    }
+
     /// The decisions of the server for folders.
     pub mod folder {
         pub use crate::folder::conditions::{Selection, Version, select};

@@ -18,6 +18,7 @@ mod http2_client;
 mod http2_frames;
 mod http2_server;
 mod inspector;
+mod invite;
 mod prefaces;
 mod records;
 mod rpc;
@@ -33,7 +34,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 35] = [
+pub const TARGETS: [(&str, Target); 36] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
@@ -51,6 +52,7 @@ pub const TARGETS: [(&str, Target); 35] = [
     ("http2_client", http2_client),
     ("http2_server", http2_server),
     ("inspector", inspector),
+    ("invite", invite),
     ("node", node),
     ("proxy_protocol", proxy_protocol),
     ("history", history),
@@ -162,6 +164,11 @@ pub fn http2_server(data: &[u8]) {
 /// Fuzzes a node's control plane against simulated workers and other nodes.
 pub fn node(data: &[u8]) {
     laws::hold::<laws::node::Node>(data);
+}
+
+/// Fuzzes the search for invites in text.
+pub fn invite(data: &[u8]) {
+    invite::run(data);
 }
 
 /// Fuzzes the PROXY protocol codec.

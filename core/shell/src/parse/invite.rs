@@ -72,7 +72,7 @@ pub(crate) fn token(text: &str, tag: u8) -> Result<Option<String>, &'static str>
 }
 
 /// Returns all tokens, of which the admin token is the last, if `text` contains an invite.
-pub(crate) fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
+pub fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
     let Some(fields) = Fields::find(text)? else { return Ok(None) };
     let all = [TOKEN, ADMIN_TOKEN].into_iter().filter_map(|tag| fields.text(tag));
     let all: Vec<_> = all.map(str::to_owned).collect();
@@ -81,7 +81,7 @@ pub(crate) fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
 
 /// Removes the invites from an error message. An invite may be wrapped, so all long words after its
 /// start are removed too.
-pub(crate) fn redact(message: &str) -> Cow<'_, str> {
+pub fn redact(message: &str) -> Cow<'_, str> {
     let Some(start) = invite_starts(message.as_bytes()).next() else { return message.into() };
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let mut redacted = message[..start].to_owned();
@@ -94,7 +94,7 @@ pub(crate) fn redact(message: &str) -> Cow<'_, str> {
 }
 
 /// Appends the checksum to the serialized fields, and encodes them.
-pub(crate) fn seal(mut fields: Vec<u8>) -> String {
+pub fn seal(mut fields: Vec<u8>) -> String {
     let mut hash = Context::new(&SHA256);
     hash.update(&fields);
     fields.extend(checksum(hash));
