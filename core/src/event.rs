@@ -119,6 +119,31 @@ pub enum Event {
         /// The upstream, as it was reported when it was ejected.
         upstream: String,
     },
+    /// A draining node keeps serving until agents have moved to other nodes. The event is repeated
+    /// every few seconds.
+    #[non_exhaustive]
+    AwaitingAgents {
+        /// The number of endpoints that still depend on the node.
+        endpoints: usize,
+        /// The first few of these endpoints.
+        examples: Vec<EndpointId>,
+    },
+    /// A draining node closes its tunnels, and all agents that it waited for have moved.
+    #[non_exhaustive]
+    AgentsMoved {
+        /// The number of endpoints that the node waited for.
+        endpoints: usize,
+    },
+    /// A draining node closes its tunnels although some agents have not moved.
+    #[non_exhaustive]
+    AgentsStranded {
+        /// The number of endpoints that still depend on the node.
+        endpoints: usize,
+        /// The first few of these endpoints.
+        examples: Vec<EndpointId>,
+        /// Why the node stopped waiting.
+        cause: StrandedCause,
+    },
     /// A node has closed a tunnel because its token expired or was revoked.
     #[non_exhaustive]
     TokenEnded {
@@ -193,6 +218,32 @@ pub struct ListenerAccess {
     pub shared: bool,
     /// Whether the listener gets no calls, because another agent requires credentials.
     pub standby: bool,
+}
+
+/// Why a draining node stopped waiting for its agents to move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum StrandedCause {
+    /// All other nodes have stopped or are draining too.
+    NoOtherNode,
+    /// The agents keep reconnecting to the draining node.
+    SameNode,
+    /// No agent has reached another node for some time.
+    NoProgress,
+    /// The grace period is almost over.
+    GracePeriod,
+}
+
+impl StrandedCause {
+    /// Returns the name used in logs.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NoOtherNode => "no_other_node",
+            Self::SameNode => "same_node",
+            Self::NoProgress => "no_progress",
+            Self::GracePeriod => "grace_period",
+        }
+    }
 }
 
 /// Why a health check failed.

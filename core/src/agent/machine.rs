@@ -411,6 +411,7 @@ impl Agent {
                 self.tunnels.uplinks.on_lost(&mut self.io, conn, fault)
             }
             Change::Expiring => Some(UplinkEvent::Replace),
+            Change::Timeout if self.tunnels.extend_attempt(&mut self.io, at, conn) => None,
             Change::Timeout => self.tunnels.uplinks.on_timeout(&mut self.io, conn),
         };
         if let Some(event) = event {

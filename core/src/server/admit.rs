@@ -119,6 +119,11 @@ impl Admission {
         self.options.admin_hosts.as_ref().is_none_or(|names| host::is_allowed(head, names))
     }
 
+    /// Returns the routing key of a registration that is refused because the node is draining.
+    pub(super) fn returning_agent(&self, head: &RequestHead) -> Option<EndpointId> {
+        self.draining.then(|| registered_endpoint(head))?.ok().map(|(_, key, _)| key)
+    }
+
     /// Validates an agent's registration request. The token is checked separately.
     pub(super) fn registration(
         &self,
@@ -126,22 +131,16 @@ impl Admission {
         port: Port,
         peer: IpAddr,
     ) -> Result<Admitted, Reason> {
-        let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-        let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
-        let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
-        if private.is_some() && !self.settings.tokens.contains(&Port::Upstream) {
+        let (endpoint, key, is_private) = registered_endpoint(&request.head)?;
+        if is_private && !self.settings.tokens.contains(&Port::Upstream) {
             return Err(Reason::InvalidEndpoint);
         }
-        let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
-        let endpoint = public(EndpointId::parse(tcp.unwrap_or(endpoint))?)?;
-        let key = if tcp.is_some() { endpoint.tcp_key() } else { Some(endpoint.clone()) };
-        let key = key.ok_or(Reason::InvalidEndpoint)?;
         let mut answer = self.tunnel(request)?;
         if !self.is_standalone() {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
         let shortcut = super::shortcuts::granted(&self.settings, &request.head.fields);
-        let shortcut = shortcut.filter(|_| tcp.is_none());
+        let shortcut = shortcut.filter(|_| key.tcp_name().is_none());
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
@@ -153,11 +152,11 @@ impl Admission {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
-            private: private.is_some(),
-            guard: match (private, tcp) {
-                (Some(_), _) => Guard::Exclusive,
-                (None, Some(_)) => Guard::Unstated,
-                (None, None) => Guard::read(&request.head.fields),
+            private: is_private,
+            guard: match (is_private, key.tcp_name()) {
+                (true, _) => Guard::Exclusive,
+                (false, Some(_)) => Guard::Unstated,
+                (false, None) => Guard::read(&request.head.fields),
             },
             wants_reports,
         };
@@ -246,6 +245,18 @@ impl Admission {
     fn is_standalone(&self) -> bool {
         self.settings.boot == Boot(0)
     }
+}
+
+/// Returns the endpoint ID and the routing key that a registration request names, and whether the
+/// path is that of a private TCP endpoint.
+fn registered_endpoint(head: &RequestHead) -> Result<(EndpointId, EndpointId, bool), Reason> {
+    let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+    let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
+    let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
+    let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
+    let endpoint = public(EndpointId::parse(tcp.unwrap_or(endpoint))?)?;
+    let key = if tcp.is_some() { endpoint.tcp_key() } else { Some(endpoint.clone()) };
+    Ok((endpoint, key.ok_or(Reason::InvalidEndpoint)?, private.is_some()))
 }
 
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear

@@ -236,6 +236,8 @@ pub(super) enum Action {
     Serves(EndpointId, Option<Boot>),
     /// The tunnel no longer accepts calls for this endpoint.
     Leaves(EndpointId, Reason),
+    /// An agent has tried to register for this routing key, although the node is draining.
+    Returned(EndpointId),
     /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
     /// The agent has responded after its tunnel was suspected to be dead.

@@ -175,6 +175,8 @@ pub enum ToNode {
     Drain,
     /// The number of calls in flight when a worker started draining.
     Draining(u64),
+    /// A draining worker has refused a registration for this routing key.
+    AgentReturned(EndpointId),
     /// No clients or forwarding nodes remain on this draining worker.
     Idle(WorkerId),
     /// The number of calls that a worker interrupted when it closed its connections for shutdown.
@@ -294,6 +296,8 @@ pub enum ToWorker {
     Gather(u64, Arc<Request>),
     /// The readiness that the admin port reports.
     Ready(bool),
+    /// Whether a draining worker must keep serving, because agents are still moving to other nodes.
+    AwaitAgents(bool),
     /// Start a graceful shutdown.
     Drain,
     /// Close all connections, because all clients and forwarding nodes have finished or the

@@ -2,7 +2,8 @@
 
 use super::Part;
 use super::event::PROCESS;
-use pico_core::event::{AgentState, Event, Restriction, Shortcut};
+use pico_core::event::{AgentState, Event, Restriction, Shortcut, StrandedCause};
+use pico_core::routing::EndpointId;
 use tracing::{info, warn};
 
 /// Logs an event under a component. This is a macro because a `tracing` target is a constant.
@@ -67,6 +68,12 @@ pub fn node_event(event: &Event) {
     } else if let Event::WebhookAbandoned { endpoint, id, .. } = event {
         let hint = "the event is not retried any more; check webhook.url and its server";
         warn!(target: PROCESS, %endpoint, id, hint, "webhook abandoned");
+    } else if let Event::AwaitingAgents { endpoints, examples, .. } = event {
+        info!(target: PROCESS, endpoints, examples = list(examples), "waiting for agents to move");
+    } else if let Event::AgentsMoved { endpoints, .. } = event {
+        info!(target: PROCESS, endpoints, "agents moved");
+    } else if let Event::AgentsStranded { endpoints, examples, cause, .. } = event {
+        stranded(*endpoints, &list(examples), *cause);
     } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
         warn!(target: UPSTREAM, %endpoint, upstream, cause = cause.name(), "upstream ejected");
     } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {
@@ -106,6 +113,26 @@ pub fn agent_event(event: &Event) {
     } else {
         log_event!(Part::Tunnel, event);
     }
+}
+
+/// Logs the endpoints that a draining node has stopped waiting for.
+fn stranded(endpoints: usize, examples: &str, why: StrandedCause) {
+    let cause = why.name();
+    if why == StrandedCause::NoOtherNode {
+        info!(target: PROCESS, endpoints, examples, cause, "agents did not move");
+        return;
+    }
+    let hint = if why == StrandedCause::GracePeriod {
+        "raise grace-period, so that all agents have time to reconnect"
+    } else {
+        "check that the agents' connect.url reaches the other nodes, and that load balancers \
+            use /ready"
+    };
+    warn!(target: PROCESS, endpoints, examples, cause, hint, "agents did not move");
+}
+
+fn list(endpoints: &[EndpointId]) -> String {
+    endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 const CLUSTER: &str = Part::Cluster.name();

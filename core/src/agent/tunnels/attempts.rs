@@ -141,6 +141,22 @@ impl Tunnels {
         self.set_stage(io, at, Stage::Trying { conn, tried, slow_at, retry_after });
     }
 
+    /// Postpones the timeout of an attempt while its address keeps accepting other slow attempts.
+    /// Returns `false` if the timeout applies.
+    ///
+    /// A new attempt would join the end of the same queue, behind the abandoned one. With enough
+    /// listeners, every attempt would then time out (congestion collapse).
+    pub(crate) fn extend_attempt(&mut self, io: &mut Io, at: Slot, conn: ConnId) -> bool {
+        let registration = self.get(at);
+        let is_trying = registration.conn() == Some(conn) && !registration.is_online();
+        let address = registration.dialed.filter(|_| is_trying);
+        let until = address.and_then(|to| self.dials.backlogged_until(io.now(), to));
+        if until.is_some() {
+            self.uplinks.set_due(conn, until);
+        }
+        until.is_some()
+    }
+
     /// Handles a server address that was unreachable or rejected the tunnel, by trying the next
     /// address.
     pub(super) fn on_dial_failed(

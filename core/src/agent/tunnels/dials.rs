@@ -11,7 +11,8 @@
 
 use super::Slot;
 use crate::time::Instant;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The queue of registrations that are waiting to dial, and the count of attempts in progress.
@@ -25,6 +26,8 @@ pub(super) struct Dials {
     /// Waiting registrations whose endpoints are already online through another node. They have
     /// lower priority.
     spare: VecDeque<Slot>,
+    /// The addresses that are working off a queue of connections, and when that assumption expires.
+    backlogged: BTreeMap<SocketAddr, Instant>,
 }
 
 /// Whether the proxy accepts the agent's credentials.
@@ -46,7 +49,13 @@ impl Dials {
     /// Creates an empty queue. `by_proxy` is set if the agent connects through a proxy.
     pub(super) fn new(by_proxy: bool) -> Self {
         let access = by_proxy.then_some(Access::Unknown);
-        Self { access, under_way: 0, waiting: VecDeque::new(), spare: VecDeque::new() }
+        Self {
+            access,
+            under_way: 0,
+            waiting: VecDeque::new(),
+            spare: VecDeque::new(),
+            backlogged: BTreeMap::new(),
+        }
     }
 
     /// Adds a registration to the back of the queue.
@@ -125,6 +134,17 @@ impl Dials {
         self.under_way = self.under_way.saturating_sub(1);
     }
 
+    /// Records that `address` has accepted a slow attempt.
+    pub(super) fn record_backlog(&mut self, now: Instant, address: SocketAddr) {
+        self.backlogged.retain(|_, until| now < *until);
+        self.backlogged.insert(address, now + BACKLOG_LIFETIME);
+    }
+
+    /// Returns until when attempts at `address` keep waiting, if it is working off a queue.
+    pub(super) fn backlogged_until(&self, now: Instant, address: SocketAddr) -> Option<Instant> {
+        self.backlogged.get(&address).copied().filter(|until| now < *until)
+    }
+
     /// Removes the waiting registrations that do not satisfy `keep`.
     pub(super) fn retain(&mut self, keep: impl Fn(&Slot) -> bool) {
         self.waiting.retain(&keep);
@@ -135,3 +155,5 @@ impl Dials {
 /// Caps the exponential backoff while an outbound HTTP proxy rejects the credentials: the retry
 /// delay is multiplied by four at most this many times.
 const REFUSALS_MAX: u32 = 3;
+/// How long an accepted slow attempt shows that the queue at its address is advancing.
+const BACKLOG_LIFETIME: Duration = Duration::from_secs(2);

@@ -296,6 +296,12 @@ impl Tunnels {
     /// if the listener already has a tunnel to this node.
     fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId, answer: &Fields) {
         self.group_mut(at).unsupported_left = None;
+        if let Registration {
+            stage: Stage::Trying { slow_at: None, .. }, dialed: Some(to), ..
+        } = *self.get(at)
+        {
+            self.dials.record_backlog(io.now(), to);
+        }
         let boot = self.uplinks.get(conn).and_then(|uplink| uplink.boot);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, boot);
         if taken && !self.get(at).extra {

@@ -243,6 +243,9 @@ impl Exchange {
 
     /// Handles an agent registration on the proxy port.
     pub(super) fn register(&mut self, client: &mut Client, request: &Request) {
+        client
+            .actions
+            .extend(client.admission.returning_agent(&request.head).map(Action::Returned));
         let record = client.record(&request.head);
         let rate_limit_key =
             client.admission.rate_limit_key(&request.head.fields, client.peer.ip());

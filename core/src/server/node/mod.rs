@@ -5,6 +5,7 @@ mod admin;
 mod balance;
 mod clocks;
 mod cluster;
+mod evacuation;
 mod guards;
 mod health;
 mod history;
@@ -47,6 +48,7 @@ use alloc::sync::Arc;
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
+use evacuation::Evacuation;
 use guards::Guards;
 use health::Health;
 use lifecycle::Lifecycle;
@@ -89,6 +91,8 @@ pub struct Node {
     queries: Queries,
     quotas: Quotas,
     lifecycle: Lifecycle,
+    /// The agents' moves to other nodes, while a member of a cluster drains.
+    evacuation: Option<Evacuation>,
     /// The cluster state, or `None` if the node is in no cluster.
     cluster: Option<Cluster>,
     clock: Monotonic,
@@ -135,6 +139,7 @@ impl Node {
             queries: Queries::new(workers, Arc::clone(&settings)),
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
+            evacuation: None,
             cluster: assembly.membership.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
@@ -227,6 +232,11 @@ impl Node {
             ToNode::Draining(calls) => {
                 let total = self.lifecycle.count_calls(calls).map(narrow);
                 self.actions.extend(total.map(|calls| Action::Note(Note::Draining { calls })));
+            }
+            ToNode::AgentReturned(endpoint) => {
+                if let Some(evacuation) = &mut self.evacuation {
+                    evacuation.on_agent_returned(&self.routes, endpoint);
+                }
             }
             ToNode::Idle(worker) => {
                 if self.lifecycle.worker_idle(worker) {
@@ -328,7 +338,12 @@ impl Node {
                 self.suspect_others(endpoint, upstream.place);
                 self.suspect_substitutes(endpoint);
             }
-            Change::Remove(_, place) => self.trust(*place),
+            Change::Remove(endpoint, place) => {
+                self.trust(*place);
+                if let Some(evacuation) = &mut self.evacuation {
+                    evacuation.on_tunnel_closed(self.clock.now(), endpoint);
+                }
+            }
         }
         self.route(change);
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
@@ -356,6 +371,9 @@ impl Node {
         self.balance.apply(&mut self.routes, change);
         let (Change::Put(key, _) | Change::Remove(key, _)) = change;
         self.report_route(key);
+        if let Some(evacuation) = &mut self.evacuation {
+            evacuation.update(self.clock.now(), &self.routes, key);
+        }
         if let Change::Remove(endpoint, place) = change
             && !self.guards.is_standby(endpoint, *place)
         {
@@ -395,6 +413,9 @@ impl Node {
         self.actions.append(&mut cluster.actions);
         if events.iter().any(|event| matches!(event, Event::Member(_))) {
             let peers = Arc::new(cluster.peers.clone());
+            if let Some(evacuation) = &mut self.evacuation {
+                evacuation.set_peers(self.clock.now(), &self.routes, &peers);
+            }
             self.broadcast(&ToWorker::Peers(peers));
             let me = &self.settings.node_id;
             self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
@@ -454,13 +475,29 @@ impl Node {
             self.send_to_history(HistoryInput::Drain);
             self.send_to_gossip(gossip::Input::Drain);
             self.broadcast(&ToWorker::Ready(false));
+            self.evacuation = self.cluster.as_ref().map(|cluster| {
+                Evacuation::new(self.clock.now(), &self.settings, &self.routes, &cluster.peers)
+            });
+            self.review_evacuation();
             self.broadcast(&ToWorker::Drain);
+        }
+    }
+
+    /// Notifies the workers if a draining node starts or stops waiting for its agents.
+    fn review_evacuation(&mut self) {
+        if let Some(evacuation) = &mut self.evacuation
+            && let Some(waits) = evacuation.review(self.clock.now(), &mut self.events)
+        {
+            self.broadcast(&ToWorker::AwaitAgents(waits));
         }
     }
 
     fn close_all(&mut self) {
         let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
         if self.lifecycle.close(self.workers, until) {
+            if let Some(outcome) = self.evacuation.take().and_then(Evacuation::finish) {
+                self.events.push(outcome);
+            }
             self.broadcast(&ToWorker::CloseAll);
         }
     }
@@ -543,6 +580,7 @@ impl Machine for Node {
             self.settle_claims();
         }
         self.rebalance();
+        self.review_evacuation();
         self.release();
     }
 
@@ -558,6 +596,7 @@ impl Machine for Node {
                 self.broadcast(&ToWorker::Routes(routes));
             }
             self.publish_revocations();
+            self.review_evacuation();
             self.actions.append(&mut self.replies);
         }
         self.actions.pop_front()
@@ -568,6 +607,7 @@ impl Machine for Node {
         let balances = cluster.is_some() && matches!(self.lifecycle, Lifecycle::Serving);
         let parts = [
             self.lifecycle.deadline(),
+            self.evacuation.as_ref().and_then(Evacuation::deadline),
             self.pending.deadline(),
             self.quotas.deadline(),
             self.records.deadline(),

@@ -225,6 +225,7 @@ impl Worker {
                 | connection::Action::Leaves(..)
                 | connection::Action::AgentState(..)
                 | connection::Action::History(_)
+                | connection::Action::Returned(_)
                 | connection::Action::Silent
                 | connection::Action::Alive
                 | connection::Action::LinkUp(_)

@@ -16,7 +16,7 @@ pub(super) enum Lifecycle {
     Serving,
     /// New requests are still accepted, so that load balancers have time to deregister the node.
     /// The first field is the end of this delay, which each request postpones. The second field is
-    /// the latest possible end.
+    /// the limit for that. The state also lasts while agents are moving to other nodes.
     Lingering(Instant, Instant),
     /// Clients are finishing their requests in flight.
     Draining,
@@ -87,6 +87,14 @@ impl Worker {
     pub(super) fn extend_drain_delay(&mut self) {
         if let Lifecycle::Lingering(until, last) = &mut self.lifecycle {
             *until = (*until).max((self.clock.now() + self.settings.drain_delay).min(*last));
+        }
+    }
+
+    /// Suspends or resumes the timeout of the first shutdown step.
+    pub(super) fn await_agents(&mut self, waits: bool) {
+        self.awaits_agents = waits;
+        if let Lifecycle::Lingering(until, _) = &mut self.lifecycle {
+            *until = (*until).max(self.clock.now());
         }
     }
 
@@ -168,6 +176,7 @@ impl Worker {
 
     pub(super) fn due(&self) -> Option<Instant> {
         match self.lifecycle {
+            Lifecycle::Lingering(..) if self.awaits_agents => None,
             Lifecycle::Lingering(until, _)
             | Lifecycle::Closing(until)
             | Lifecycle::Leaving(until) => Some(until),

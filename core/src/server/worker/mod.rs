@@ -66,6 +66,7 @@ use tokens::Tokens;
 /// Within an event loop turn, client connections are served before tunnels. All calls that the turn
 /// starts on one tunnel can then share a WebSocket message.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Worker {
     id: WorkerId,
     conns: ConnMap<Entry>,
@@ -122,6 +123,8 @@ pub struct Worker {
     /// Whether the proxy port may still deliver new connections.
     listening: bool,
     lifecycle: Lifecycle,
+    /// Whether the first shutdown step must continue, because agents are still moving.
+    awaits_agents: bool,
     settings: Arc<Settings>,
     options: Arc<Options>,
 }
@@ -170,6 +173,7 @@ impl Worker {
             ready: false,
             listening: true,
             lifecycle: Lifecycle::Serving,
+            awaits_agents: false,
             settings: Arc::clone(&assembly.settings),
             options: Arc::clone(&assembly.options),
         }
@@ -365,6 +369,7 @@ impl Worker {
                 self.send_to_node(ToNode::AgentState { endpoint, place, state });
             }
             connection::Action::History(report) => self.report_to_history(conn, *report),
+            connection::Action::Returned(key) => self.send_to_node(ToNode::AgentReturned(key)),
             connection::Action::Silent => {
                 self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
             }
@@ -470,6 +475,7 @@ impl Worker {
             ToWorker::Shed(count) => self.shed(count),
             ToWorker::Overloaded(since) => self.overloaded(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
+            ToWorker::AwaitAgents(waits) => self.await_agents(waits),
             ToWorker::Drain => self.linger(),
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.leave(),

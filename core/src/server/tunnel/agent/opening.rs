@@ -44,6 +44,7 @@ impl AgentConnection {
     }
 
     fn requested(&mut self, now: Instant, request: &http1::Request) {
+        self.actions.extend(self.admission.returning_agent(&request.head).map(Action::Returned));
         let token = self.admission.token(Port::Upstream, &request.head.fields, None);
         match (self.admission.registration(request, Port::Upstream, self.peer.ip()), token) {
             (Ok(admitted), Ok(None)) => self.claim(now, admitted),

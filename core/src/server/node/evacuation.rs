@@ -1,0 +1,181 @@
+//! Decides how long a draining node waits for its agents to move (`spec/routing.md`).
+//!
+//! The decision needs nothing from the agents but their usual reconnection, so it works with all
+//! versions. A route change costs a few lookups. Only a change of the live nodes visits every
+//! endpoint.
+
+use super::balance::local;
+use crate::event::{Event, Events, StrandedCause};
+use crate::id::Boot;
+use crate::routing::{EndpointId, PeerHealth, Peers, Place, Routes, Upstream};
+use crate::server::settings::Settings;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The progress of a draining node's agents toward other nodes.
+#[derive(Default, Debug)]
+pub(super) struct Evacuation {
+    /// The endpoints that have had a tunnel to this node during the drain.
+    endpoints: BTreeMap<EndpointId, Peak>,
+    /// The endpoints that still depend on this node.
+    dependent: BTreeSet<EndpointId>,
+    /// The number of endpoints that have stopped depending on this node.
+    moved: usize,
+    /// The other nodes whose tunnels replace this node's.
+    alive: BTreeSet<Boot>,
+    /// Whether another node stays. A suspected node counts, because it may only be busy.
+    has_destination: bool,
+    /// When `dependent` last changed or an endpoint gained a tunnel on another node.
+    progress: Instant,
+    /// How often the agents of each dependent endpoint have dialed this node since `progress`.
+    returns: BTreeMap<EndpointId, u32>,
+    /// The number of endpoints in `returns` whose agents seem to reach no other node.
+    pinned: usize,
+    /// The latest end of the wait.
+    limit: Instant,
+    /// When the wait was last logged.
+    logged: Option<Instant>,
+    /// While the node waits, the time of the next review.
+    due: Option<Instant>,
+}
+
+/// The highest numbers of tunnels that an endpoint has had during the drain.
+#[derive(Default, Debug)]
+struct Peak {
+    here: u32,
+    elsewhere: u32,
+}
+
+impl Evacuation {
+    pub(super) fn new(now: Instant, settings: &Settings, routes: &Routes, peers: &Peers) -> Self {
+        // Leave a part of the grace period for the requests that arrive last.
+        let limit = now + settings.grace_period / 10 * 9;
+        let mut evacuation = Self { progress: now, limit, ..Self::default() };
+        evacuation.set_peers(now, routes, peers);
+        routes.iter().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
+        evacuation
+    }
+
+    /// Handles a change of the cluster's members.
+    pub(super) fn set_peers(&mut self, now: Instant, routes: &Routes, peers: &Peers) {
+        self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
+        let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
+        let alive: BTreeSet<_> = alive.map(|(boot, _)| *boot).collect();
+        if alive != self.alive {
+            self.alive = alive;
+            for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {
+                self.update(now, routes, &endpoint);
+            }
+        }
+    }
+
+    /// Handles a change of an endpoint's routes.
+    pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &EndpointId) {
+        let (upstreams, available) = (routes.get(endpoint), routes.availability(endpoint));
+        let here = local(upstreams);
+        if here == 0 && !self.endpoints.contains_key(endpoint) {
+            return;
+        }
+        let stays =
+            |one: &&Upstream| matches!(one.place, Place::Node(boot) if self.alive.contains(&boot));
+        let elsewhere = upstreams.iter().filter(stays).map(|one| available.tunnels(*one));
+        let elsewhere = elsewhere.fold(0, u32::saturating_add);
+        let peak = self.endpoints.entry(endpoint.clone()).or_default();
+        // Redundant tunnels count as progress too, because the others may be queued behind them.
+        let mut is_progress = elsewhere > peak.elsewhere;
+        *peak = Peak { here: peak.here.max(here), elsewhere: peak.elsewhere.max(elsewhere) };
+        if here > 0 && elsewhere < peak.here {
+            is_progress |= self.dependent.insert(endpoint.clone());
+        } else if self.dependent.remove(endpoint) {
+            (is_progress, self.moved) = (true, self.moved + 1);
+        }
+        if is_progress {
+            self.record_progress(now);
+        }
+    }
+
+    /// Handles the removal of a local tunnel. For an endpoint with many agents, this is the only
+    /// sign of most moves, because gossip rounds the numbers of tunnels.
+    pub(super) fn on_tunnel_closed(&mut self, now: Instant, endpoint: &EndpointId) {
+        if self.dependent.contains(endpoint) {
+            self.record_progress(now);
+        }
+    }
+
+    /// Records that this node has refused an agent of `endpoint` that tried to register again.
+    pub(super) fn on_agent_returned(&mut self, routes: &Routes, endpoint: EndpointId) {
+        if self.dependent.contains(&endpoint) {
+            let enough = local(routes.get(&endpoint)).saturating_mul(RETURNS_MAX);
+            let returns = self.returns.entry(endpoint).or_default();
+            *returns = returns.saturating_add(1);
+            self.pinned += usize::from(*returns == enough);
+        }
+    }
+
+    /// Decides whether the node must keep serving. Returns the decision if it has changed.
+    pub(super) fn review(&mut self, now: Instant, events: &mut Events) -> Option<bool> {
+        let (waited, (until, _)) = (self.due.is_some(), self.timeout());
+        let waits = !self.dependent.is_empty() && now < until;
+        if waits && self.logged.is_none_or(|logged| logged + LOG_INTERVAL <= now) {
+            self.logged = Some(now);
+            let (endpoints, examples) = (self.dependent.len(), self.examples());
+            events.push(Event::AwaitingAgents { endpoints, examples });
+        }
+        self.due = self.logged.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
+        (waits != waited).then_some(waits)
+    }
+
+    /// Returns the outcome when the node closes its tunnels, unless the node has never waited.
+    pub(super) fn finish(self) -> Option<Event> {
+        self.logged?;
+        Some(if self.dependent.is_empty() {
+            Event::AgentsMoved { endpoints: self.moved }
+        } else {
+            let (endpoints, examples) = (self.dependent.len(), self.examples());
+            Event::AgentsStranded { endpoints, examples, cause: self.timeout().1 }
+        })
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    fn record_progress(&mut self, now: Instant) {
+        (self.progress, self.pinned) = (now, 0);
+        self.returns.clear();
+    }
+
+    /// Returns when and why the node gives up if there is no further progress.
+    fn timeout(&self) -> (Instant, StrandedCause) {
+        let (patience, cause) = if !self.has_destination {
+            (Duration::ZERO, StrandedCause::NoOtherNode)
+        } else if self.pinned >= self.dependent.len() {
+            (PINNED_TIMEOUT, StrandedCause::SameNode)
+        } else {
+            let backlog = u32::try_from(self.moved.min(self.dependent.len())).unwrap_or(u32::MAX);
+            (STALL_TIMEOUT + STALL_PER_ENDPOINT * backlog, StrandedCause::NoProgress)
+        };
+        let until = self.progress + patience;
+        if until < self.limit { (until, cause) } else { (self.limit, StrandedCause::GracePeriod) }
+    }
+
+    fn examples(&self) -> Vec<EndpointId> {
+        self.dependent.iter().take(EXAMPLES_MAX).cloned().collect()
+    }
+}
+
+/// The number of refused attempts per tunnel after which an agent seems to reach only this node.
+const RETURNS_MAX: u32 = 3;
+/// How long the node waits without progress if all remaining agents keep returning to it.
+const PINNED_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the node waits without progress otherwise. It lets an agent's handshake at an
+/// unresponsive node time out, and the next attempt succeed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(12);
+/// The additional wait per endpoint if a fleet stalls halfway. Attempts that have timed out can
+/// fill a load balancer's queue, which then needs time to recover.
+const STALL_PER_ENDPOINT: Duration = Duration::from_millis(250);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of endpoints that a log line names.
+const EXAMPLES_MAX: usize = 5;
