@@ -123,6 +123,8 @@ pub enum ToNode {
     Trust(Place),
     /// Large bodies congest this target.
     Busy(Place),
+    /// The endpoints of the idle tunnels that a worker has asked to move for [`ToWorker::Shed`].
+    AskedToMove(Vec<EndpointId>),
     /// An overloaded worker requests permission to move agents. The control plane grants it with
     /// [`ToWorker::MoveAgents`], or does not respond.
     MoveAgents {
@@ -243,6 +245,8 @@ pub enum ToWorker {
     Busy(Place),
     /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
+    /// Ask the agent of this tunnel to reconnect, because it has returned instead of moving.
+    AskToMove(ConnId),
     /// From the driver: shed some of the connections that have been active since this time.
     Overloaded(Instant),
     /// Grants a [`ToNode::MoveAgents`]: ask some agents that have been active since this time to

@@ -9,8 +9,11 @@ use crate::host::Fault;
 use crate::id::ConnId;
 use crate::note::{Note, Why};
 use crate::time::Instant;
+use crate::varint::{narrow, wide};
 use alloc::format;
 use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 /// Why connecting to one server address failed, and the retry delay that the server requested.
@@ -79,6 +82,26 @@ impl Tunnels {
             (other.extra, other.races) = (false, true);
             self.attempt(io, at);
         }
+    }
+
+    /// Chooses where the next attempt starts, when a registration leaves its current address.
+    ///
+    /// A tunnel moves to a random address that the listener does not use, so that a node's agents
+    /// spread over all other nodes. It keeps its address family, which is known to work.
+    pub(super) fn choose_next_address(&mut self, io: &mut Io, at: Slot) {
+        let (group, registration) = (self.group(at), self.get(at));
+        let all: Vec<_> =
+            (0..usize::MAX).map_while(|nth| io.names.address(self.server, 0, nth)).collect();
+        let is_free = |to: &SocketAddr| {
+            registration.is_online()
+                && registration.dialed.is_some_and(|left| left.is_ipv4() == to.is_ipv4())
+                && !group.all().any(|one| one.conn().is_some() && one.dialed == Some(*to))
+        };
+        let free: Vec<_> = all.iter().enumerate().filter(|(_, to)| is_free(to)).collect();
+        let pick = if free.len() > 1 { narrow(io.dice.below(wide(free.len()))) } else { 0 };
+        let current = all.iter().position(|to| registration.dialed == Some(*to));
+        let next = current.unwrap_or(registration.first).wrapping_add(1);
+        self.get_mut(at).first = free.get(pick).map_or(next, |(index, _)| *index);
     }
 
     /// Starts a connection attempt by resolving the server's name.

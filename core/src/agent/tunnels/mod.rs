@@ -446,11 +446,11 @@ impl Tunnels {
         if !other_online {
             self.make_sole_dialer(io, at);
         }
+        self.choose_next_address(io, at);
         let draining_max =
             if self.group(at).tcp.is_some() { DRAINING_TCP_MAX } else { DRAINING_MAX };
         let registration = self.get_mut(at);
         registration.extra = false;
-        registration.first = registration.first.wrapping_add(1);
         registration.old.push(conn);
         registration.node = String::new();
         let surplus = registration.old.len() > draining_max;
@@ -490,8 +490,8 @@ impl Tunnels {
         let was_draining = registration.old.contains(&conn);
         registration.old.retain(|old| *old != conn);
         if registration.conn() == Some(conn) {
-            registration.first = registration.first.wrapping_add(1);
             let retry_after = registration.retry_after();
+            self.choose_next_address(io, at);
             self.on_failure(io, at, Failure { retry_after, ..why.into() });
         } else if was_draining && let Some(retry) = self.group(at).offline_for(io.now()) {
             // The agent has dialed other addresses since the closed tunnel was opened, so the last

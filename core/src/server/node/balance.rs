@@ -7,7 +7,7 @@ use crate::routing::{Change, Place, Routes, Upstream};
 use crate::seed::Dice;
 use crate::server::settings::Rebalance;
 use crate::time::Instant;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -30,6 +30,12 @@ pub(super) struct Balance {
     /// The number of agents asked to move without lowering the upstream count of this node. If
     /// agents keep reconnecting to this node, asking more of them is pointless.
     ineffective: u64,
+    /// The high-water mark of the upstreams on the nodes that are far below their share. In a large
+    /// cluster, it shows an effect that this node's own count hides, because agents also move here.
+    filled: u64,
+    peers: BTreeSet<Boot>,
+    /// When another node last joined the cluster.
+    joined: Option<Instant>,
     next: Option<Instant>,
     dice: Dice,
 }
@@ -68,6 +74,9 @@ impl Balance {
             leaving: VecDeque::new(),
             fewest: u64::MAX,
             ineffective: 0,
+            filled: 0,
+            peers: BTreeSet::new(),
+            joined: None,
             next: None,
             dice,
         }
@@ -106,6 +115,17 @@ impl Balance {
         }
     }
 
+    /// Handles a change of the cluster's members. A new node ends a pause, because agents may be
+    /// able to reach it.
+    pub(super) fn set_peers(&mut self, now: Instant, peers: BTreeSet<Boot>) {
+        if !peers.is_subset(&self.peers) {
+            self.joined = Some(now);
+            self.next = self.next.map(|next| next.min(now + CHECK_INTERVAL));
+            self.reset_progress();
+        }
+        self.peers = peers;
+    }
+
     /// Returns the time of the next balance check.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.next
@@ -130,16 +150,25 @@ impl Balance {
             return None;
         }
         self.next = Some(now + CHECK_INTERVAL);
-        let held = others.map(|boot| self.others.get(&boot).copied().unwrap_or(0));
-        let (nodes, all) = held.fold((1, self.own), |(nodes, all), held| (nodes + 1, all + held));
+        let held: Vec<_> =
+            others.map(|boot| self.others.get(&boot).copied().unwrap_or(0)).collect();
+        let (nodes, all) =
+            held.iter().fold((1, self.own), |(nodes, all), held| (nodes + 1, all + held));
         let share = all.div_ceil(nodes);
-        let threshold = self.settings.threshold_permille?;
-        let most = (share + permille(share, threshold)).max(self.settings.least);
+        let margin = permille(share, self.settings.threshold_permille?);
+        // Among six or more nodes, an empty one puts no other above the default threshold. So allow
+        // only the deficit that two nodes at the threshold cause, however many nodes there are.
+        let starved = held.into_iter().filter(|held| nodes > 3 && held + 2 * margin < share);
+        let starved = starved.reduce(|sum, held| sum + held);
+        let most = (share + if starved.is_some() { 0 } else { margin }).max(self.settings.least);
         let too_many = nodes > 1 && self.own > most;
-        if !too_many {
-            (self.fewest, self.ineffective) = (u64::MAX, 0);
+        if !too_many && starved.is_none() {
+            self.reset_progress();
         } else if self.own < self.fewest {
             (self.fewest, self.ineffective) = (self.own, 0);
+        }
+        if let Some(filled) = starved.filter(|filled| *filled > self.filled) {
+            (self.filled, self.ineffective) = (filled, 0);
         }
         let gone = |asked: &mut MoveRequest| asked.when + MOVE_TIMEOUT <= now;
         while let Some(asked) = self.leaving.pop_front_if(gone) {
@@ -151,8 +180,10 @@ impl Balance {
             return None;
         }
         if self.ineffective >= INEFFECTIVE_MAX {
-            (self.fewest, self.ineffective) = (u64::MAX, 0);
-            self.next = Some(now + PAUSE);
+            self.reset_progress();
+            // A new node may not be in DNS or in the load balancer yet.
+            let pause = self.joined.map_or(PAUSE, |at| now.since(at).clamp(PAUSE_MIN, PAUSE));
+            self.next = Some(now + pause);
             return None;
         }
         let moving: u64 = self.leaving.iter().map(|asked| asked.count).sum();
@@ -164,6 +195,10 @@ impl Balance {
         let begins = self.leaving.is_empty();
         self.leaving.push_back(MoveRequest { when: now, count, fewest: self.fewest });
         Some(Surplus { workers: self.distribute(count), held: self.own, share, begins })
+    }
+
+    const fn reset_progress(&mut self) {
+        (self.fewest, self.filled, self.ineffective) = (u64::MAX, 0, 0);
     }
 
     /// Distributes `count` moves over the workers in proportion to their tunnels, by sampling
@@ -213,12 +248,14 @@ fn permille(of: u64, permille: u32) -> u64 {
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time that an agent takes to move to another node after being asked. It covers
 /// connecting, registering and the agent's `leave_delay`.
-const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many move requests without a lower upstream count, the node assumes that the agents
 /// keep reconnecting to it.
 const INEFFECTIVE_MAX: u64 = 32;
 /// How long rebalancing pauses after `INEFFECTIVE_MAX` ineffective move requests.
 const PAUSE: Duration = Duration::from_mins(10);
+/// The length of that pause right after a node has joined.
+const PAUSE_MIN: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod laws;

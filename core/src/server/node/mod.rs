@@ -10,6 +10,7 @@ mod guards;
 mod health;
 mod history;
 mod lifecycle;
+mod move_retries;
 mod peer_request;
 mod pending_calls;
 mod quotas;
@@ -52,6 +53,7 @@ use evacuation::Evacuation;
 use guards::Guards;
 use health::Health;
 use lifecycle::Lifecycle;
+use move_retries::MoveRetries;
 use pending_calls::PendingCalls;
 use quotas::Quotas;
 use revocations::{Input as RevocationsInput, Revocations};
@@ -69,6 +71,7 @@ pub struct Node {
     acme: acme::Acme,
     routes: Routes,
     balance: Balance,
+    move_retries: MoveRetries,
     /// The earliest time at which an overloaded worker may move agents again.
     move_agents_after: Instant,
     /// Whether `routes` has changed since it was last sent to the workers.
@@ -124,6 +127,7 @@ impl Node {
             acme: acme::Acme::new(assembly.acme),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
+            move_retries: MoveRetries::default(),
             move_agents_after: Instant::ZERO,
             changed: false,
             replies: VecDeque::new(),
@@ -253,6 +257,7 @@ impl Node {
                 self.settle_claims();
             }
             ToNode::Busy(place) => self.broadcast(&ToWorker::Busy(place)),
+            ToNode::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
             ToNode::MoveAgents { worker, since } => {
                 if now >= self.move_agents_after {
                     self.move_agents_after = now + MOVE_AGENTS_INTERVAL;
@@ -337,6 +342,11 @@ impl Node {
             Change::Put(endpoint, upstream) => {
                 self.suspect_others(endpoint, upstream.place);
                 self.suspect_substitutes(endpoint);
+                if let Place::Tunnel { worker, conn } = upstream.place
+                    && self.move_retries.take(self.clock.now(), endpoint)
+                {
+                    self.send_to_worker(worker, ToWorker::AskToMove(conn));
+                }
             }
             Change::Remove(endpoint, place) => {
                 self.trust(*place);
@@ -413,6 +423,7 @@ impl Node {
         self.actions.append(&mut cluster.actions);
         if events.iter().any(|event| matches!(event, Event::Member(_))) {
             let peers = Arc::new(cluster.peers.clone());
+            self.balance.set_peers(self.clock.now(), peers.keys().copied().collect());
             if let Some(evacuation) = &mut self.evacuation {
                 evacuation.set_peers(self.clock.now(), &self.routes, &peers);
             }

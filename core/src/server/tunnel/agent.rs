@@ -117,6 +117,12 @@ impl AgentConnection {
         }
     }
 
+    /// Returns the tunnel's routing key if the tunnel has no calls in flight.
+    pub(in crate::server) fn key_if_idle(&self) -> Option<&EndpointId> {
+        let is_idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.calls() == 0);
+        self.registration.as_ref().filter(|_| is_idle).map(|one| &one.key)
+    }
+
     /// Returns whether the tunnel accepts calls.
     pub(in crate::server) fn is_serving(&self) -> bool {
         self.registration.as_ref().is_some_and(|one| one.serves)

@@ -107,12 +107,22 @@ impl Worker {
         let can_move = |agent: &AgentConnection| agent.can_move() && agent.holder().is_none();
         let movable = self.conns.ids().filter(|conn| self.agent(*conn).is_some_and(can_move));
         let mut movable: Vec<ConnId> = movable.collect();
-        for _ in 0..count {
-            let at = narrow(self.rebalance_dice.below(wide(movable.len())));
-            if movable.is_empty() {
-                return;
-            }
-            self.with_agent(movable.swap_remove(at), AgentConnection::ask_to_move);
+        let mut idle = Vec::new();
+        for _ in 0..count.min(wide(movable.len())) {
+            let conn = movable.swap_remove(narrow(self.rebalance_dice.below(wide(movable.len()))));
+            // Repeated requests would leave a busy agent with too many draining tunnels.
+            idle.extend(self.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
+            self.ask_to_move(conn);
+        }
+        if !idle.is_empty() {
+            self.send_to_node(ToNode::AskedToMove(idle));
+        }
+    }
+
+    /// Asks the agent of a tunnel to reconnect elsewhere, unless it was already asked.
+    pub(super) fn ask_to_move(&mut self, conn: ConnId) {
+        if self.agent(conn).is_some_and(AgentConnection::can_move) {
+            self.with_agent(conn, AgentConnection::ask_to_move);
         }
     }
 

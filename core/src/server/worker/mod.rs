@@ -473,6 +473,7 @@ impl Worker {
             ToWorker::Trust(place) => self.loads.trust(place),
             ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
             ToWorker::Shed(count) => self.shed(count),
+            ToWorker::AskToMove(conn) => self.ask_to_move(conn),
             ToWorker::Overloaded(since) => self.overloaded(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
             ToWorker::AwaitAgents(waits) => self.await_agents(waits),

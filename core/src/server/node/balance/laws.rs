@@ -1,4 +1,4 @@
-//! Property tests for the rebalancer under random arrivals and departures, and two example tests.
+//! Property tests for the rebalancer under random arrivals and departures, and example tests.
 
 use super::*;
 use crate::id::{ConnIds, Side, WorkerId};
@@ -147,7 +147,10 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             assert!(well > 0, "rebalancing needs a healthy peer");
             asked.retain(|(at, _): &(Instant, u64)| *at + MOVE_TIMEOUT > now);
             let moving: u64 = asked.iter().map(|(_, count)| count).sum();
-            let most = (surplus.share + permille(surplus.share, threshold)).max(settings.least);
+            let margin = permille(surplus.share, threshold);
+            let held = |boot| node.balance.others.get(&Boot(boot)).copied().unwrap_or(0);
+            let is_starved = (1..=well).any(|boot| held(boot) + 2 * margin < surplus.share);
+            let most = (surplus.share + if is_starved { 0 } else { margin }).max(settings.least);
             assert!(count + moving + most <= node.balance.own, "seed {seed}: {surplus:?}");
             assert!(count <= permille(node.balance.own, settings.rate_permille).max(1));
             assert_eq!(surplus.begins, asked.is_empty());
@@ -256,6 +259,23 @@ fn rebalancing_pauses_when_agents_return_to_the_same_node() {
     assert_eq!(pause, 0);
     let again: u64 = (0..200).map(|_| second()).sum();
     assert!((32..=80).contains(&again), "{again}");
+}
+
+#[test]
+fn empty_node_in_a_large_cluster_causes_moves_and_a_new_node_ends_the_pause() {
+    let mut node = holding([100, 0]);
+    let mut now = Instant::ZERO;
+    (1..=8).for_each(|boot| node.change(now, &elsewhere(boot, 0, 100)));
+    let mut asks = |node: &mut Node, peers| {
+        now = now + CHECK_INTERVAL;
+        node.balance.set_peers(now, (1..=peers).map(Boot).collect());
+        node.balance.check_balance(now, (1..=peers).map(Boot)).is_some()
+    };
+    assert!(!asks(&mut node, 8));
+    assert!(asks(&mut node, 9));
+    let rounds = (0..3_000).filter(|_| asks(&mut node, 9)).count();
+    assert!(rounds < 50, "a node that agents cannot reach causes few moves: {rounds}");
+    assert!((0..2).any(|_| asks(&mut node, 10)));
 }
 
 /// Test settings: a node moves a tenth of its upstreams per second, and keeps at least five.
