@@ -316,12 +316,16 @@ impl Agent {
         }
     }
 
-    /// Runs an operation that can affect calls, and then tells `Tunnels` about large bodies.
+    /// Runs an operation that can affect calls, and then reports large bodies to `Tunnels` and
+    /// unanswered connection attempts to `Health`.
     fn serve(&mut self, operation: impl FnOnce(&mut Services, &mut Callers<'_>)) {
         let Self { io, calls, tunnels, listeners, services, .. } = self;
         operation(services, &mut Callers::new(io, calls, &mut tunnels.uplinks, listeners));
         while let Some(tunnel) = calls.next_busy_tunnel() {
             tunnels.mark_busy(io, tunnel);
+        }
+        while let Some((key, fault)) = self.calls.unanswered.pop() {
+            self.check(|health, cx| health.await_recovery(cx, key, fault));
         }
     }
 

@@ -92,11 +92,14 @@ impl EjectionCause {
 
 /// The recent results of one target, and its ejection.
 #[derive(Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct History {
     /// One bit for each of the last 32 results, with the latest in the lowest bit. 1 is a failure.
     results: u32,
     /// Whether the service was unreachable and has not responded since.
     unreachable: bool,
+    /// Whether an attempt has waited in vain, and the service has not responded since.
+    silent: bool,
     /// The time of the latest result.
     updated: Instant,
     ejected: bool,
@@ -167,7 +170,7 @@ impl Outliers {
 
     /// Registers an attempt that is sent to `place`. Pass the result to [`record`](Self::record).
     pub(crate) fn begin(&mut self, now: Instant, endpoint: &EndpointId, place: Place) -> Purpose {
-        match self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&place)) {
+        match self.history(endpoint, place) {
             Some(history) if history.ejected && history.is_probe_due(now) => {
                 // Send no other probe, unless this one is a long poll or hangs.
                 history.until = now + BACKOFF_MAX;
@@ -202,6 +205,38 @@ impl Outliers {
         }
     }
 
+    /// Records that the target's latest failure has kept a client waiting.
+    pub(crate) fn mark_silent(&mut self, endpoint: &EndpointId, place: Place) {
+        if let Some(history) = self.history(endpoint, place) {
+            history.silent = true;
+        }
+    }
+
+    /// Returns `true` if a target whose probe is due must respond to a ping first. The probe then
+    /// waits for [`record_ping`](Self::record_ping).
+    pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &EndpointId, place: Place) -> bool {
+        let is_silent = |one: &&mut History| one.silent && now < one.updated + SILENCE_LIFETIME;
+        let history = self.history(endpoint, place).filter(is_silent);
+        history.map(|history| history.until = now + BACKOFF_MAX).is_some()
+    }
+
+    /// Allows the probe of a target that has responded to a ping, and otherwise backs off.
+    pub(crate) fn record_ping(
+        &mut self,
+        now: Instant,
+        endpoint: &EndpointId,
+        place: Place,
+        responded: bool,
+    ) {
+        let Some(history) = self.history(endpoint, place) else { return };
+        (history.until, history.silent) = (now, history.silent && !responded);
+        if history.ejected && history.silent {
+            history.back_off(now);
+            let report = history.report(endpoint, place);
+            self.changes.extend(report);
+        }
+    }
+
     /// Removes the history of a target, which ends its ejection.
     pub(crate) fn forget(&mut self, endpoint: &EndpointId, place: Place) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
@@ -217,6 +252,10 @@ impl Outliers {
     /// Returns the next start or end of an ejection.
     pub(crate) fn poll(&mut self) -> Option<Ejection> {
         self.changes.pop_front()
+    }
+
+    fn history(&mut self, endpoint: &EndpointId, place: Place) -> Option<&mut History> {
+        self.histories.get_mut(endpoint)?.get_mut(&place)
     }
 
     /// Creates a history for a target, if it has none and there is room.
@@ -265,7 +304,7 @@ impl History {
                 // Keep one failure after a recovery. The history then stays for a whole window, so
                 // the back-off keeps growing if the target fails again soon.
                 self.results = if recovered { 1 } else { self.results } << 1;
-                (self.unreachable, self.updated) = (false, now);
+                (self.unreachable, self.silent, self.updated) = (false, false, now);
                 if recovered {
                     self.until = now;
                 }
@@ -352,6 +391,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(30);
 const CALLS_PER_PROBE: u32 = 10;
 /// How long a target's results count when other targets are compared with it.
 const REFERENCE_LIFETIME: Duration = Duration::from_secs(10);
+/// How long unanswered pings postpone a probe. A working service might ignore pings.
+const SILENCE_LIFETIME: Duration = Duration::from_mins(5);
 /// How long a history is kept without a new result.
 const HISTORY_LIFETIME: Duration = Duration::from_mins(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);

@@ -2,7 +2,7 @@
 
 use super::{Invariant, InvariantChecker, Violation};
 use crate::actors::Client;
-use crate::case::Role;
+use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
 use pico_core::internal::agent::Agent;
@@ -83,7 +83,10 @@ fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
                 (run.world.host::<Agent>(machine).calls(), run.world.connections(machine));
             let what = format!("{calls} calls and {holds} connections are open");
             // Allow one connection for a health check that is in progress.
-            let most = run.case.shape.tunnels + usize::from(run.case.shape.health_checks);
+            let service = Member { role: Role::Service, ..instance.member };
+            let is_down = || !run.instances.alive().any(|other| other.member == service);
+            let most =
+                run.case.shape.tunnels + usize::from(run.case.shape.health_checks || is_down());
             (calls > 0 || holds > most).then_some((machine, what))
         }
         Role::Service | Role::Client | Role::Balancer | Role::Operator | Role::Ca => None,

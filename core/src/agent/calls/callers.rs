@@ -337,6 +337,13 @@ impl<'a> Callers<'a> {
         let listener = call.route.listener;
         self.listeners.set_unreachable(self.io, listener, fault);
         call.route.disconnect();
+        // With HTTP/2, a timeout can also concern a service that accepts connections.
+        if matches!(fault, Fault::TimedOut | Fault::Unreachable)
+            && !call.route.http2
+            && self.listeners.get(listener).in_process.is_none()
+        {
+            self.calls.unanswered.push((listener, fault));
+        }
         self.calls.capture(id, |_, tap| tap.detail = Some(fault.to_string()));
         if self.may_retry(id) {
             self.hold(listener, id);

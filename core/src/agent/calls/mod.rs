@@ -24,6 +24,7 @@ use super::status::{Outcomes, Status};
 use crate::call::{BUSY_BYTES, Record, Response};
 use crate::endpoints::passwords::Passwords;
 use crate::head::{Fields, RequestHead};
+use crate::host::Fault;
 use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::reason::Reason;
 use crate::time::Instant;
@@ -51,6 +52,8 @@ pub(super) struct Calls {
     untagged: Vec<(StreamId, CallId)>,
     /// Tunnels on which a call has just transferred another `BUSY_BYTES`.
     busy: VecDeque<ConnId>,
+    /// Listeners whose service has just left a connection attempt unanswered.
+    pub(super) unanswered: Vec<(ListenerKey, Fault)>,
     /// The calls that wait for a password hash.
     pub(super) passwords: Passwords<CallId>,
     /// The calls that wait for their service to accept connections again (`service.retry-for`),
@@ -108,6 +111,7 @@ impl Calls {
             all: ConnMap::new(),
             untagged: Vec::new(),
             busy: VecDeque::new(),
+            unanswered: Vec::new(),
             passwords: Passwords::new(),
             held: BTreeMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),

@@ -13,6 +13,7 @@
 mod greeting;
 pub(crate) mod options;
 mod probe;
+mod recovery;
 
 use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{Listener, ListenerKey, Listeners};
@@ -59,6 +60,8 @@ struct Check {
     first: usize,
     /// Whether the service blocks hosts that complete connections without logging in.
     penalized: bool,
+    /// Whether the check is not configured, and ends when the service has recovered.
+    temporary: bool,
 }
 
 /// The health of a service.
@@ -100,6 +103,7 @@ impl Health {
             phase: Phase::Waiting,
             first: 0,
             penalized: false,
+            temporary: false,
         };
         self.checks.insert(key, check);
         cx.uplinks.set_healthy(cx.io, key, false);
@@ -116,7 +120,8 @@ impl Health {
         match options {
             Some(options) if self.checks.contains_key(&key) => {
                 self.stop(cx, key);
-                self.check(key).options = options;
+                let check = self.check(key);
+                (check.options, check.temporary) = (options, false);
                 schedule(cx.io, key, Duration::ZERO);
             }
             Some(options) => self.add(cx, key, options),
@@ -156,6 +161,9 @@ impl Health {
 
     /// Starts a listener's next check, or times out the current one.
     pub(super) fn on_timer(&mut self, cx: &mut Context<'_>, key: ListenerKey) {
+        if self.remove_if_recovered(cx, key) {
+            return;
+        }
         let is_full = self.running >= self.limits.dials;
         let check = self.check(key);
         match check.phase {
@@ -263,6 +271,8 @@ impl Health {
             return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
         };
         let wire = match check.options.probe {
+            // The kernel accepts connections for a frozen service, but cannot complete TLS.
+            HealthProbe::Tcp if check.temporary => listener.wire,
             HealthProbe::Tcp => Wire::Plain,
             HealthProbe::Http(_) => http2_wire(listener).unwrap_or(listener.wire),
         };

@@ -1,6 +1,7 @@
 //! Call routing within a worker: chooses a target for each call and delivers its stream events.
 
 use super::Worker;
+use super::pings::Pings;
 use crate::auth::RevokedName;
 use crate::call::{Call, Placement, Remainder};
 use crate::http1::rules;
@@ -63,6 +64,9 @@ impl Worker {
         let is_healthy = |place| self.links.is_healthy(now, place, &self.loads);
         let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
         self.report_ejections();
+        for place in &ranking.pings {
+            self.send_ping(&pending, *place);
+        }
         let tried = pending.tried;
         let upstreams = self.routes.get(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
@@ -200,6 +204,9 @@ impl Worker {
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
     pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
+        if Pings::is_ping(call) {
+            return self.ping_event(call, &word);
+        }
         self.health.observe_callee(self.clock.now(), call, &word);
         self.report_ejections();
         let now = self.clock.now();

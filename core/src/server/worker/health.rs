@@ -48,6 +48,8 @@ pub(super) struct Ranking {
     ranks: BTreeMap<Place, Rank>,
     /// The number of available tunnels of the nodes that also have unavailable ones.
     weights: BTreeMap<Place, u32>,
+    /// The ejected targets that the worker must ping now.
+    pub(super) pings: Vec<Place>,
 }
 
 impl Ranking {
@@ -105,6 +107,12 @@ impl Health {
             // A retry has already been delayed, and a sticky client would lose its session.
             let probes = ranking.ranks.values_mut().filter(|rank| **rank == Rank::Probe);
             probes.for_each(|rank| *rank = Rank::Ejected);
+        }
+        for (place, rank) in &mut ranking.ranks {
+            if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *place) {
+                *rank = Rank::Ejected;
+                ranking.pings.push(*place);
+            }
         }
         // A node that the call could not reach is a worse choice than any service.
         if let Some(tried) = call.tried.filter(|tried| tried.failure == Failure::Unreached) {
@@ -176,6 +184,24 @@ impl Health {
             verdict = Verdict::Failure;
         }
         outliers.record(now, &endpoint, upstream, purpose, verdict);
+        // TCP has no request that is harmless to every service.
+        let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
+        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.tcp_name().is_none() {
+            for place in shortcut.map(|(place, _)| place).into_iter().chain([upstream.place]) {
+                outliers.mark_silent(&endpoint, place);
+            }
+        }
+    }
+
+    /// Records whether the service behind an ejected target has responded to a ping.
+    pub(super) fn record_ping(
+        &mut self,
+        now: Instant,
+        endpoint: &EndpointId,
+        place: Place,
+        responded: bool,
+    ) {
+        self.outliers.record_ping(now, endpoint, place, responded);
     }
 
     /// Returns the next change of an ejection, which the control plane must learn of.

@@ -12,6 +12,7 @@ pub(super) mod history;
 mod holders;
 mod links;
 mod overload;
+mod pings;
 mod quotas;
 mod refusals;
 mod revocations;
@@ -57,6 +58,7 @@ use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use health::Health;
 use links::Links;
+use pings::Pings;
 use refusals::Refusals;
 use revocations::Revocations;
 use tokens::Tokens;
@@ -83,6 +85,7 @@ pub struct Worker {
     /// The request bodies that are still being forwarded after their clients have finished.
     remainders: BTreeMap<CallId, Box<Remainder>>,
     health: Health,
+    pings: Pings,
     /// Whether the control plane keeps a history.
     has_history: bool,
     history: history::Refusals,
@@ -143,6 +146,7 @@ impl Worker {
             loads: Loads::new(),
             remainders: BTreeMap::new(),
             health: Health::default(),
+            pings: Pings::default(),
             has_history: assembly.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
@@ -555,6 +559,7 @@ impl Machine for Worker {
             }
         }
         self.tick_passwords(now);
+        self.tick_pings(now);
         self.tick_admin_requests(now);
         self.tick_traffic(now);
         self.tick_shutdown(now);
@@ -576,6 +581,7 @@ impl Machine for Worker {
         let own = self.due().into_iter().chain(self.admin_requests.deadline());
         let own = own.chain(self.passwords.deadline());
         let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
+        let next = self.pings.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }

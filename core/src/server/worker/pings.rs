@@ -1,0 +1,99 @@
+//! Service pings: tests an ejected target that has stopped responding, without a client's request.
+//!
+//! A probe is a real request, which such a target would delay until a timeout. The worker therefore
+//! first sends `OPTIONS *`, which is HTTP's no-op (RFC 9110, section 9.3.7). Any response allows the
+//! probe, and only the probe can end the ejection.
+
+use super::Worker;
+use crate::head::{Fields, RequestHead};
+use crate::http1::rules;
+use crate::reason::Reason;
+use crate::routing::{self, EndpointId, Place};
+use crate::rpc::{Reset, Word};
+use crate::server::message::{CallId, PendingCall};
+use crate::time::Instant;
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+use http::Method;
+
+/// A worker's pings in flight, of which each ejected target has at most one.
+#[derive(Default, Debug)]
+pub(super) struct Pings {
+    /// The pings by serial number, which is also the order of their deadlines.
+    open: BTreeMap<u64, Ping>,
+    sent: u64,
+}
+
+#[derive(Debug)]
+struct Ping {
+    call: CallId,
+    endpoint: EndpointId,
+    place: Place,
+    due: Instant,
+}
+
+impl Pings {
+    pub(super) const fn is_ping(call: CallId) -> bool {
+        call.serial >= SERIAL_MIN
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.open.first_key_value().map(|(_, ping)| ping.due)
+    }
+}
+
+impl Worker {
+    /// Pings the service behind `place`, which the call `bypassing` would otherwise have probed.
+    pub(super) fn send_ping(&mut self, bypassing: &PendingCall, place: Place) {
+        let (endpoint, mut fields) = (bypassing.endpoint.clone(), Fields::new());
+        // The agent's access rule may require the client's address.
+        for name in ["host", rules::CLIENT] {
+            if let Some(value) = bypassing.head.fields.get(name) {
+                fields.push(name.as_bytes(), value);
+            }
+        }
+        fields.push(b"user-agent", USER_AGENT.as_bytes());
+        if place.is_remote() {
+            fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
+        }
+        let call = CallId { serial: SERIAL_MIN + self.pings.sent, ..bypassing.call };
+        self.pings.sent += 1;
+        let due = self.clock.now() + TIMEOUT;
+        self.pings.open.insert(call.serial, Ping { call, endpoint, place, due });
+        let head = RequestHead::new(Method::OPTIONS, b"*", fields);
+        self.send_to_callee(place, call, Word::Request { head, end: true });
+    }
+
+    /// Handles a stream event from the target of a ping.
+    pub(super) fn ping_event(&mut self, call: CallId, word: &Word) {
+        if let Word::Reset(reset) = word {
+            // A service that accepts only gRPC rejects the ping in this way.
+            self.finish_ping(call.serial, reset.reason == Reason::BadResponse);
+        } else if matches!(word, Word::Response { .. }) {
+            self.finish_ping(call.serial, true);
+        }
+    }
+
+    pub(super) fn tick_pings(&mut self, now: Instant) {
+        while let Some((&serial, ping)) = self.pings.open.first_key_value()
+            && ping.due <= now
+        {
+            self.finish_ping(serial, false);
+        }
+    }
+
+    fn finish_ping(&mut self, serial: u64, responded: bool) {
+        let Some(Ping { call, endpoint, place, .. }) = self.pings.open.remove(&serial) else {
+            return;
+        };
+        self.health.record_ping(self.clock.now(), &endpoint, place, responded);
+        // The target ignores the reset if the call has already ended.
+        let reset = Reset { reason: Reason::Canceled, started: true };
+        self.send_to_callee(place, call, Word::Reset(reset));
+    }
+}
+
+/// The first serial number of a ping. Those of other calls are counters or 62-bit stream IDs.
+const SERIAL_MIN: u64 = 1 << 63;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const USER_AGENT: &str = concat!("pico-health-check/", env!("CARGO_PKG_VERSION"));
