@@ -4,6 +4,7 @@
 
 pub(crate) mod availability;
 mod choose;
+mod early_ends;
 mod endpoint;
 mod hosts;
 pub(crate) mod outliers;
@@ -16,6 +17,7 @@ pub(crate) use availability::{AgentState, AvailabilityKey};
 pub(crate) use choose::{BUSY, choose_sticky};
 #[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
+pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};

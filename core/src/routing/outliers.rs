@@ -56,6 +56,8 @@ pub(crate) enum Rank {
     /// The target is ejected, and should receive the next call as a probe.
     Probe,
     Normal,
+    /// The target keeps ending calls early, and has had its share of them.
+    Limited,
     Ejected,
     /// All agents behind the target are paused or unhealthy.
     Unavailable,

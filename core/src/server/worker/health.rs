@@ -1,31 +1,35 @@
 //! Steers calls away from unavailable agents and failing services.
 //!
-//! The worker watches each attempt until its response starts, and passes the result to
-//! [outlier detection](Outliers).
+//! The worker watches each attempt, and passes the result to [outlier detection](Outliers) and to
+//! the [limit for targets that end calls early](EarlyEnds).
 
-use crate::head::ResponseHead;
+use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
 use crate::http1::rules;
 use crate::id::{Boot, ConnId};
-use crate::reason::Reason;
 use crate::routing::{
-    Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream, Verdict,
+    EarlyEnds, Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream,
+    Verdict,
 };
 use crate::rpc::Word;
 use crate::server::message::{CallId, PendingCall};
 use crate::time::Instant;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
-use http::StatusCode;
 
 /// A worker's view of the health of its targets.
 #[derive(Default, Debug)]
 pub(super) struct Health {
     outliers: Outliers,
-    /// The attempts that await a response and had a choice of targets, by connection and serial
-    /// number.
-    attempts: BTreeMap<(ConnId, u64), Attempt>,
+    early_ends: EarlyEnds,
+    /// The attempts under observation, which are those that had a choice of targets.
+    attempts: BTreeMap<Key, Attempt>,
+    /// The connections that have opened within [`LASTING`], and when that period ends for each.
+    young: VecDeque<(Instant, Key)>,
 }
+
+/// A call's connection and serial number.
+type Key = (ConnId, u64);
 
 #[derive(Debug)]
 struct Attempt {
@@ -39,6 +43,7 @@ struct Attempt {
     sticky: bool,
     /// When the head or the latest part of the body was sent.
     sent: Instant,
+    stage: Stage,
 }
 
 /// The ranks of one call's targets. It is empty, and needs no allocation, if all are healthy.
@@ -56,8 +61,11 @@ impl Ranking {
     /// Iterates over the subsets of `upstreams` that are preferred to the whole, best first.
     pub(super) fn tiers(&self, upstreams: &[Upstream]) -> impl Iterator<Item = Vec<Upstream>> {
         let is_uniform = self.ranks.is_empty() && self.weights.is_empty();
-        let tiers: &[Rank] =
-            if is_uniform { &[] } else { &[Rank::Probe, Rank::Normal, Rank::Ejected] };
+        let tiers: &[Rank] = if is_uniform {
+            &[]
+        } else {
+            &[Rank::Probe, Rank::Normal, Rank::Limited, Rank::Ejected]
+        };
         tiers.iter().map(move |tier| {
             let members = upstreams.iter().filter(|one| self.rank(one.place) == *tier);
             let weight = |one: &Upstream| *self.weights.get(&one.place).unwrap_or(&one.weight);
@@ -81,14 +89,18 @@ impl Health {
     ) -> Ranking {
         let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
         let available = routes.availability(endpoint);
-        if available.is_complete() && !self.outliers.has_suspects(endpoint) {
+        if available.is_complete()
+            && !self.outliers.has_suspects(endpoint)
+            && !self.early_ends.has_suspects(now, endpoint)
+        {
             return ranking;
         }
+        self.end_lasting(now);
         let mut upstreams = routes.get(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
-        let shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();
-        for mut group in [upstreams, shortcuts] {
+        let mut shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();
+        for group in [&mut upstreams, &mut shortcuts] {
             group.retain_mut(|one| {
                 let tunnels = available.tunnels(*one);
                 if tunnels == 0 {
@@ -101,12 +113,14 @@ impl Health {
                 one.weight = tunnels;
                 tunnels > 0
             });
-            self.outliers.review(now, endpoint, &group, &is_healthy, &mut ranking.ranks);
+            self.outliers.review(now, endpoint, group, &is_healthy, &mut ranking.ranks);
         }
         if call.tried.is_some() || is_sticky(call) {
             // A retry has already been delayed, and a sticky client would lose its session.
             let probes = ranking.ranks.values_mut().filter(|rank| **rank == Rank::Probe);
             probes.for_each(|rank| *rank = Rank::Ejected);
+        } else {
+            self.early_ends.review(now, endpoint, &upstreams, &is_healthy, &mut ranking.ranks);
         }
         for (place, rank) in &mut ranking.ranks {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *place) {
@@ -134,61 +148,64 @@ impl Health {
         let outliers = &mut self.outliers;
         let upstream = (chosen, outliers.begin(sent, &endpoint, chosen.place));
         let shortcut = holder.map(|_| (place, outliers.begin(sent, &endpoint, place)));
-        let attempt = Attempt { endpoint, upstream, shortcut, sticky, sent };
+        self.early_ends.begin(&endpoint, chosen);
+        let attempt =
+            Attempt { endpoint, upstream, shortcut, sticky, sent, stage: Stage::Requested };
         let before = self.attempts.insert((call.conn, call.serial), attempt);
         debug_assert!(before.is_none(), "a call has one attempt at a time");
     }
 
-    /// Ends the attempt of `call` if this stream event from the callee decides its result.
+    /// Observes a stream event from the callee of `call`.
+    #[inline]
     pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, word: &Word) {
-        if let Word::Response { head, .. } = word
-            && (!head.status.is_informational() || head.status == StatusCode::SWITCHING_PROTOCOLS)
-        {
-            self.end_attempt(now, call, |_| verdict_of_response(head));
-        } else if let Word::Reset(reset) = word {
-            self.end_attempt(now, call, |_| verdict_of_reset(reset.reason));
+        if !self.is_idle() && !matches!(word, Word::Credit(_)) {
+            self.on_callee_event(now, (call.conn, call.serial), word);
         }
     }
 
-    /// Ends the attempt of `call` if this stream event from the caller cancels it.
+    /// Observes a stream event from the caller of `call`.
     pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, word: &Word) {
-        if let Word::Reset(reset) = word {
-            // If clients are less patient than all timeouts, only their cancellations show that a
-            // service hangs.
-            self.end_attempt(now, call, |waited| {
-                let is_late = reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN;
-                if is_late { Verdict::Failure } else { Verdict::Unknown }
-            });
-        } else if let Word::Data { .. } = word
-            && let Some(attempt) = self.attempts.get_mut(&(call.conn, call.serial))
+        let key = (call.conn, call.serial);
+        if matches!(word, Word::Reset(_) | Word::Data { .. })
+            && let Some(attempt) = self.attempts.get_mut(&key)
         {
-            // A service is not late while the upload makes progress.
-            attempt.sent = now;
+            if matches!(word, Word::Data { .. }) {
+                // A service is not late while the upload makes progress.
+                attempt.sent = now;
+            }
+            let outcome = attempt.stage.on_caller_event(word, now.since(attempt.sent));
+            if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
+                self.attempts.remove(&key);
+            }
         }
     }
 
-    /// Records the result of an attempt, which `judge` derives from the attempt's duration.
-    fn end_attempt(&mut self, now: Instant, call: CallId, judge: impl FnOnce(Duration) -> Verdict) {
-        let Some(attempt) = self.attempts.remove(&(call.conn, call.serial)) else { return };
-        let Attempt { endpoint, upstream: (upstream, purpose), shortcut, sticky, sent } = attempt;
-        let outliers = &mut self.outliers;
-        let mut verdict = judge(now.since(sent));
-        if sticky && verdict == Verdict::Failure {
-            verdict = Verdict::Unknown;
+    fn on_callee_event(&mut self, now: Instant, key: Key, word: &Word) {
+        self.end_lasting(now);
+        let Some(attempt) = self.attempts.get_mut(&key) else { return };
+        let (before, endpoint) = (attempt.stage, &attempt.endpoint);
+        let is_tcp = || endpoint.tcp_name().is_some();
+        let outcome =
+            attempt.stage.on_callee_event(word, is_tcp, || self.early_ends.sends_data(endpoint));
+        if attempt.stage.is_connection() && attempt.stage != before {
+            if before == Stage::Requested {
+                self.young.push_back((now + LASTING, key));
+            } else {
+                self.early_ends.record_data(endpoint);
+            }
         }
-        if let Some((place, purpose)) = shortcut {
-            outliers.record(now, &endpoint, Upstream { place, weight: 1 }, purpose, verdict);
+        if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
+            self.attempts.remove(&key);
         }
-        // The node may have other agents that can reach their service.
-        if upstream.weight > 1 && verdict == Verdict::Unreachable {
-            verdict = Verdict::Failure;
-        }
-        outliers.record(now, &endpoint, upstream, purpose, verdict);
-        // TCP has no request that is harmless to every service.
-        let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
-        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.tcp_name().is_none() {
-            for place in shortcut.map(|(place, _)| place).into_iter().chain([upstream.place]) {
-                outliers.mark_silent(&endpoint, place);
+    }
+
+    /// Counts the connections that have stayed open for [`LASTING`] as successes. This needs no
+    /// timer, because the results matter only to later calls.
+    fn end_lasting(&mut self, now: Instant) {
+        while let Some((_, key)) = self.young.pop_front_if(|(until, _)| *until <= now) {
+            if let Some(attempt) = self.attempts.remove(&key) {
+                let outcome = attempt.stage.end(Verdict::Success, End::Normal);
+                attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends);
             }
         }
     }
@@ -215,30 +232,56 @@ impl Health {
     }
 }
 
+impl Attempt {
+    /// Records the outcome of a stream event. Returns `true` if the observation is over.
+    fn record(
+        &self,
+        now: Instant,
+        (verdict, end): Outcome,
+        outliers: &mut Outliers,
+        early_ends: &mut EarlyEnds,
+    ) -> bool {
+        if let Some(verdict) = verdict {
+            self.record_verdict(now, verdict, outliers);
+        }
+        let place = self.upstream.0.place;
+        match end {
+            Some(End::Early) if !self.sticky => early_ends.record(now, &self.endpoint, place),
+            Some(End::Normal) => early_ends.clear(&self.endpoint, place),
+            Some(End::Early | End::Other) | None => {}
+        }
+        end.is_some()
+    }
+
+    fn record_verdict(&self, now: Instant, mut verdict: Verdict, outliers: &mut Outliers) {
+        let Self { ref endpoint, upstream: (upstream, purpose), shortcut, sticky, sent, .. } =
+            *self;
+        if sticky && verdict == Verdict::Failure {
+            verdict = Verdict::Unknown;
+        }
+        if let Some((place, purpose)) = shortcut {
+            outliers.record(now, endpoint, Upstream { place, weight: 1 }, purpose, verdict);
+        }
+        // The node may have other agents that can reach their service.
+        if upstream.weight > 1 && verdict == Verdict::Unreachable {
+            verdict = Verdict::Failure;
+        }
+        outliers.record(now, endpoint, upstream, purpose, verdict);
+        let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
+        // A silent target is pinged, but TCP has no request that is harmless to every service.
+        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.tcp_name().is_none() {
+            for place in shortcut.map(|(place, _)| place).into_iter().chain([upstream.place]) {
+                outliers.mark_silent(endpoint, place);
+            }
+        }
+    }
+}
+
 /// Returns `true` if the request uses connection-bound authentication.
 fn is_sticky(call: &PendingCall) -> bool {
     call.head.fields.get(rules::CONNECTION).is_some()
 }
 
-fn verdict_of_response(head: &ResponseHead) -> Verdict {
-    // A gRPC call that fails at once has status 200, and its error code in the headers.
-    let grpc_error =
-        || head.fields.get("grpc-status").is_some_and(|one| GRPC_ERRORS.contains(&one));
-    if head.status.is_server_error() || grpc_error() { Verdict::Failure } else { Verdict::Success }
-}
-
-fn verdict_of_reset(reason: Reason) -> Verdict {
-    if matches!(reason, Reason::ServiceUnreachable | Reason::Paused) {
-        Verdict::Unreachable
-    } else if matches!(reason, Reason::BadResponse | Reason::UpstreamTimeout) {
-        Verdict::Failure
-    } else {
-        Verdict::Unknown
-    }
-}
-
-/// The gRPC status codes for server errors: `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`,
-/// `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
-const GRPC_ERRORS: [&[u8]; 6] = [b"2", b"4", b"12", b"13", b"14", b"15"];
-/// How long a client must have waited for its cancellation to count as a failure of the service.
-const PATIENCE_MIN: Duration = Duration::from_millis(500);
+/// How long a connection must stay open to count as served. A proxy in front of a dead host closes
+/// connections after 3 s, when address resolution (ARP) fails.
+const LASTING: Duration = Duration::from_secs(5);

@@ -11,6 +11,7 @@ mod health;
 pub(super) mod history;
 mod holders;
 mod links;
+mod outcome;
 mod overload;
 mod pings;
 mod quotas;

@@ -1,0 +1,148 @@
+//! Limits a target whose service keeps ending calls early to its fair share of new calls.
+//!
+//! Such a target has few calls in flight, so load balancing would prefer it. An early end does not
+//! prove a fault: a 404 can be correct, and some protocols close after one reply. The target is
+//! therefore not ejected. It is skipped when it is ahead of its turn in a weighted round robin, and
+//! only while another target behaves differently.
+
+use super::endpoint::EndpointId;
+use super::outliers::Rank;
+use super::routes::{Place, Upstream};
+use crate::time::Instant;
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+
+/// One worker's record of the targets whose latest calls ended early.
+#[derive(Default, Debug)]
+pub(crate) struct EarlyEnds {
+    endpoints: BTreeMap<EndpointId, Streaks>,
+    /// The total number of streaks.
+    count: usize,
+    next_sweep: Instant,
+}
+
+/// The streaks of one endpoint, of which there is at least one.
+#[derive(Default, Debug)]
+struct Streaks {
+    targets: BTreeMap<Place, Streak>,
+    /// The total weight of the endpoint's targets at the latest review.
+    weight: u32,
+    /// Whether any of the endpoint's services has sent data on a TCP connection.
+    sends_data: bool,
+}
+
+/// A target's consecutive early ends.
+#[derive(Default, Debug)]
+struct Streak {
+    length: u32,
+    expires: Instant,
+    /// How far the target is ahead of its share. Each of its calls adds the total weight, and each
+    /// call of the endpoint subtracts the target's weight.
+    lead: u32,
+}
+
+impl EarlyEnds {
+    /// Returns `true` if [`review`](Self::review) could limit a target of `endpoint`.
+    pub(crate) fn has_suspects(&self, now: Instant, endpoint: &EndpointId) -> bool {
+        let streaks = self.endpoints.get(endpoint);
+        streaks.is_some_and(|all| all.targets.values().any(|one| one.is_suspect(now)))
+    }
+
+    /// Adds the targets in `group` that must skip the next call to `ranks`.
+    pub(crate) fn review(
+        &mut self,
+        now: Instant,
+        endpoint: &EndpointId,
+        group: &[Upstream],
+        is_usable: impl Fn(Place) -> bool,
+        ranks: &mut BTreeMap<Place, Rank>,
+    ) {
+        let Some(Streaks { targets, weight, .. }) = self.endpoints.get_mut(endpoint) else {
+            return;
+        };
+        let mut usable =
+            group.iter().filter(|one| is_usable(one.place) && !ranks.contains_key(&one.place));
+        *weight = usable.clone().map(|one| one.weight).fold(0, u32::saturating_add);
+        if usable.all(|one| targets.get(&one.place).is_some_and(|it| it.is_suspect(now))) {
+            return;
+        }
+        for one in group {
+            if let Some(streak) = targets.get_mut(&one.place).filter(|it| it.is_suspect(now)) {
+                streak.lead = streak.lead.saturating_sub(one.weight);
+                if streak.lead >= one.weight {
+                    ranks.entry(one.place).or_insert(Rank::Limited);
+                }
+            }
+        }
+    }
+
+    /// Counts a call toward the share of its target.
+    pub(crate) fn begin(&mut self, endpoint: &EndpointId, Upstream { place, weight }: Upstream) {
+        if let Some(all) = self.endpoints.get_mut(endpoint)
+            && let Some(streak) = all.targets.get_mut(&place)
+        {
+            streak.lead = streak.lead.min(weight).saturating_add(all.weight);
+        }
+    }
+
+    /// Records that the service behind `place` has ended a call early.
+    pub(crate) fn record(&mut self, now: Instant, endpoint: &EndpointId, place: Place) {
+        if self.next_sweep <= now {
+            self.sweep(now);
+        }
+        let is_known =
+            self.endpoints.get(endpoint).is_some_and(|all| all.targets.contains_key(&place));
+        if is_known || self.count < STREAKS_MAX {
+            self.count += usize::from(!is_known);
+            let all = self.endpoints.entry(endpoint.clone()).or_default();
+            let streak = all.targets.entry(place).or_default();
+            (streak.length, streak.expires) = (streak.length.saturating_add(1), now + LIFETIME);
+        }
+    }
+
+    /// Ends the streak of a target that has served a call normally.
+    pub(crate) fn clear(&mut self, endpoint: &EndpointId, place: Place) {
+        if let Some(all) = self.endpoints.get_mut(endpoint) {
+            self.count -= usize::from(all.targets.remove(&place).is_some());
+            if all.targets.is_empty() {
+                self.endpoints.remove(endpoint);
+            }
+        }
+    }
+
+    /// Records that a service of `endpoint` has sent data on a TCP connection.
+    pub(crate) fn record_data(&mut self, endpoint: &EndpointId) {
+        if let Some(all) = self.endpoints.get_mut(endpoint) {
+            all.sends_data = true;
+        }
+    }
+
+    /// Returns `true` if a service of `endpoint` has sent data since the endpoint has had streaks.
+    pub(crate) fn sends_data(&self, endpoint: &EndpointId) -> bool {
+        self.endpoints.get(endpoint).is_some_and(|all| all.sends_data)
+    }
+
+    fn sweep(&mut self, now: Instant) {
+        self.endpoints.retain(|_, all| {
+            all.targets.retain(|_, streak| now < streak.expires);
+            !all.targets.is_empty()
+        });
+        self.count = self.endpoints.values().map(|all| all.targets.len()).sum();
+        self.next_sweep = now + SWEEP_INTERVAL;
+    }
+}
+
+impl Streak {
+    fn is_suspect(&self, now: Instant) -> bool {
+        self.length >= LENGTH_MIN && now < self.expires
+    }
+}
+
+/// The number of consecutive early ends from which a target is limited. It is low, because a false
+/// positive only spreads calls evenly.
+const LENGTH_MIN: u32 = 3;
+/// How long a streak lasts without another early end.
+const LIFETIME: Duration = Duration::from_mins(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of streaks per worker.
+const STREAKS_MAX: usize = 8_192;

@@ -1,0 +1,151 @@
+//! Derives from the stream events of an attempt what the attempt shows about its service.
+
+use crate::head::ResponseHead;
+use crate::reason::Reason;
+use crate::routing::Verdict;
+use crate::rpc::Word;
+use core::time::Duration;
+use http::StatusCode;
+
+/// How far an attempt has progressed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    /// The attempt awaits its final response.
+    Requested,
+    /// The body of a successful response is arriving.
+    Body,
+    /// A TCP connection is open, but its service has sent nothing. A kernel or a port mapping also
+    /// accepts connections for a dead service, so there is no verdict yet.
+    Accepted { client_ended: bool },
+    /// The service has accepted an upgrade, or has sent data on a TCP connection.
+    Established,
+}
+
+/// How the observation of an attempt ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum End {
+    Normal,
+    /// The service rejected the call or cut it short.
+    Early,
+    /// The end is unrelated to the service, or the verdict accounts for it.
+    Other,
+}
+
+/// The result of one stream event. Each attempt gets one verdict, at the latest with its end.
+pub(super) type Outcome = (Option<Verdict>, Option<End>);
+
+impl Stage {
+    /// Handles an event from the callee. `expects_data` returns whether the endpoint's services are
+    /// known to send data on TCP connections.
+    pub(super) fn on_callee_event(
+        &mut self,
+        word: &Word,
+        is_tcp: impl FnOnce() -> bool,
+        expects_data: impl FnOnce() -> bool,
+    ) -> Outcome {
+        let is_end = matches!(word, Word::Data { end: true, .. } | Word::Trailers(_));
+        match (*self, word) {
+            (Self::Requested, Word::Response { head, end }) => self.on_response(head, *end, is_tcp),
+            (Self::Requested, Word::Reset(reset)) => {
+                (Some(verdict_of_reset(reset.reason)), Some(End::Other))
+            }
+            (_, Word::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
+                self.end(Verdict::Unknown, End::Other)
+            }
+            (_, Word::Reset(_)) => self.end(Verdict::Failure, End::Early),
+            (Self::Accepted { client_ended }, Word::Data { bytes, .. }) if !bytes.is_empty() => {
+                *self = Self::Established;
+                let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
+                (Some(Verdict::Success), end)
+            }
+            (Self::Accepted { client_ended }, _) if is_end => {
+                let verdict = match (expects_data(), client_ended) {
+                    // The service may be one that only receives, such as a log collector.
+                    (false, _) => Verdict::Success,
+                    (true, true) => Verdict::Unknown,
+                    (true, false) => Verdict::Failure,
+                };
+                (Some(verdict), Some(End::Early))
+            }
+            (Self::Established, _) if is_end => (None, Some(End::Early)),
+            (Self::Body, _) if is_end => (None, Some(End::Normal)),
+            _ => (None, None),
+        }
+    }
+
+    /// Handles an event from the caller, which has `waited` since it last sent request data.
+    pub(super) fn on_caller_event(&mut self, word: &Word, waited: Duration) -> Outcome {
+        match (*self, word) {
+            // If clients are less patient than all timeouts, only their cancellations show that a
+            // service hangs.
+            (Self::Requested, Word::Reset(reset))
+                if reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN =>
+            {
+                self.end(Verdict::Failure, End::Other)
+            }
+            (Self::Established, Word::Reset(_) | Word::Data { end: true, .. }) => {
+                (None, Some(End::Normal))
+            }
+            (_, Word::Reset(_)) => self.end(Verdict::Unknown, End::Other),
+            (Self::Accepted { .. }, Word::Data { end: true, .. }) => {
+                *self = Self::Accepted { client_ended: true };
+                (None, None)
+            }
+            _ => (None, None),
+        }
+    }
+
+    /// Ends the observation. `verdict` applies unless the attempt already has one.
+    pub(super) fn end(self, verdict: Verdict, end: End) -> Outcome {
+        (matches!(self, Self::Requested | Self::Accepted { .. }).then_some(verdict), Some(end))
+    }
+
+    /// Returns `true` for an open TCP connection or upgrade.
+    pub(super) const fn is_connection(self) -> bool {
+        matches!(self, Self::Accepted { .. } | Self::Established)
+    }
+
+    fn on_response(
+        &mut self,
+        head: &ResponseHead,
+        end: bool,
+        is_tcp: impl FnOnce() -> bool,
+    ) -> Outcome {
+        let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
+        // A gRPC call that fails at once has status 200, and its error code in the headers.
+        let grpc = head.fields.get("grpc-status").filter(|code| *code != b"0");
+        if head.status.is_informational() && !switches {
+            (None, None)
+        } else if head.status.is_server_error() || grpc.is_some_and(|it| GRPC_ERRORS.contains(&it))
+        {
+            (Some(Verdict::Failure), Some(End::Other))
+        } else if head.status.is_client_error() || grpc.is_some() || switches && end {
+            (Some(Verdict::Success), Some(End::Early))
+        } else if switches && is_tcp() {
+            *self = Self::Accepted { client_ended: false };
+            (None, None)
+        } else {
+            *self = if switches { Self::Established } else { Self::Body };
+            (Some(Verdict::Success), end.then_some(End::Normal))
+        }
+    }
+}
+
+fn verdict_of_reset(reason: Reason) -> Verdict {
+    if matches!(reason, Reason::ServiceUnreachable | Reason::Paused) {
+        Verdict::Unreachable
+    } else if matches!(reason, Reason::BadResponse | Reason::UpstreamTimeout) {
+        Verdict::Failure
+    } else {
+        Verdict::Unknown
+    }
+}
+
+/// The gRPC status codes for server errors: `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`,
+/// `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+const GRPC_ERRORS: [&[u8]; 6] = [b"2", b"4", b"12", b"13", b"14", b"15"];
+/// How long a client must have waited for its cancellation to count as a failure of the service.
+pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(500);
+/// The reasons for a reset that concern a tunnel or a link, and not the service.
+const ROUTE_ERRORS: [Reason; 3] =
+    [Reason::UpstreamLost, Reason::Draining, Reason::HeartbeatTimeout];
