@@ -83,6 +83,7 @@ pub enum Fault {
         lasts: Span,
     },
     /// A service responds to every request with status 503 at once, including health checks.
+    /// A TCP service accepts each connection and resets it.
     Sick {
         /// The services that fail.
         who: String,

@@ -81,6 +81,9 @@ pub struct Shape {
     pub cluster_queries: bool,
     /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
+    /// The minimum interval between new connections of agents to each node or load balancer, from
+    /// the end of the warm-up until `heal`. It makes a few agents reconnect like a large fleet.
+    pub accept_every: Span,
     /// How long a node keeps accepting new requests after a graceful shutdown starts.
     pub drain_delay: Span,
     /// The maximum total duration of a drain.
@@ -155,6 +158,7 @@ impl Default for Shape {
             operator: false,
             cluster_queries: false,
             retires_late: Span::secs(3),
+            accept_every: Span::default(),
             drain_delay: Span::secs(5),
             grace_period: Span::secs(60),
             streams: 1_024,

@@ -17,6 +17,7 @@ mod handshakes;
 mod history;
 mod isolated;
 mod limited;
+mod moved;
 mod once;
 mod placed;
 pub mod prefix;
@@ -146,6 +147,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<placed::Checker>::default(),
         Box::<bytes::Checker>::default(),
         Box::<streams::Checker>::default(),
+        Box::<moved::Checker>::default(),
         Box::<drained::Checker>::default(),
         Box::<rest::Checker>::default(),
         Box::<conserved::Checker>::default(),

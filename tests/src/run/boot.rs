@@ -9,6 +9,7 @@ use crate::actors::{
 use crate::case::{Fault, Member, Role};
 use crate::kernel::{MachineId, Place, ProcessId};
 use core::net::SocketAddr;
+use core::ops::Range;
 use core::time::Duration;
 use pico_core::agent;
 use pico_core::host::{Address, Port};
@@ -148,15 +149,7 @@ impl Run {
         let endpoint = member.at % work.endpoints.len();
         let restarts = u32::try_from(restarts).expect("the restart count fits in a u32");
         let (served, started) = (ServiceId { name: name.to_owned(), restarts }, self.world.now());
-        let sick = self.case.faults.iter().filter_map(|fault| {
-            let Fault::Sick { who, at, lasts } = fault else { return None };
-            let (from, until) = (at.0, (at.0 + lasts.0).min(self.case.heal.0));
-            self.case
-                .shape
-                .selects(who, member)
-                .then(|| Instant::ZERO + from..Instant::ZERO + until)
-        });
-        let sick = sick.collect();
+        let sick = self.sick_periods(member);
         let make = |seed: &Seed, now| {
             Service::new(ActorClock::new(now, started), seed, work, served, endpoint)
                 .sick_during(sick)
@@ -167,6 +160,19 @@ impl Run {
             self.add_tcp_service(member, process);
         }
         machine
+    }
+
+    /// Returns the periods in which a service is sick.
+    pub(super) fn sick_periods(&self, member: Member) -> Vec<Range<Instant>> {
+        let sick = self.case.faults.iter().filter_map(|fault| {
+            let Fault::Sick { who, at, lasts } = fault else { return None };
+            let (from, until) = (at.0, (at.0 + lasts.0).min(self.case.heal.0));
+            self.case
+                .shape
+                .selects(who, member)
+                .then(|| Instant::ZERO + from..Instant::ZERO + until)
+        });
+        sick.collect()
     }
 
     fn add_balancer(&mut self, member: Member, process: ProcessId, name: &str) -> MachineId {

@@ -57,7 +57,8 @@ impl Run {
 
     pub(super) fn add_tcp_service(&mut self, member: Member, process: ProcessId) {
         let (plans, started) = (self.tcp_plans(), self.world.now());
-        let make = |_: &Seed, now| TcpPeer::service(plans, ActorClock::new(now, started));
+        let sick = self.sick_periods(member);
+        let make = |_: &Seed, now| TcpPeer::service(plans, ActorClock::new(now, started), sick);
         let machine = self.world.add_machine(place(process), &name(member), make);
         self.world.listen(SocketAddr::new(member.ip(), TCP_SERVICE), Port::Proxy, vec![machine]);
         self.tcp_machines.push((member, machine));

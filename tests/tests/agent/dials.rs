@@ -162,3 +162,17 @@ fn queued_registrations_do_not_delay_shutdown() {
     assert_eq!(rig.closed.len(), limit);
     assert!(rig.dials.is_empty());
 }
+
+#[test]
+fn attempt_keeps_its_place_while_the_server_works_off_a_queue() {
+    let mut rig = Rig::new(settings(&["a", "b"]));
+    let [first, second] = take(&mut rig)[..] else { panic!("each listener dials") };
+    rig.connect(first);
+    rig.connect(second);
+    rig.wait(Limits::default().handshake_timeout.saturating_sub(Duration::from_millis(500)));
+    online(&mut rig, first);
+    rig.wait(Duration::from_secs(1));
+    assert!(!rig.closed.contains(&second));
+    rig.wait(Duration::from_secs(1));
+    assert!(rig.closed.contains(&second), "the queue has stopped advancing");
+}

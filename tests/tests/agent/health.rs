@@ -72,6 +72,19 @@ fn health_changes_only_after_consecutive_results() {
 }
 
 #[test]
+fn service_that_times_out_is_unhealthy_until_it_accepts_a_connection() {
+    let (mut rig, mut node) = online(settings(&["a"]));
+    node.call(&mut rig, "GET", &[], true);
+    rig.dialed(SERVICE);
+    rig.pass([&mut node], 6);
+    assert!(!node.tunnel.is_peer_healthy());
+    accept(&mut rig);
+    rig.pass([&mut node], 30);
+    assert!(node.tunnel.is_peer_healthy() && rig.dials.is_empty());
+    assert_eq!(changes(&mut rig), [Some(HealthFailure::Connection(Fault::TimedOut)), None]);
+}
+
+#[test]
 fn health_check_uses_the_configured_path_and_host() {
     let mut options = http();
     options.listeners[0].host_header = HostHeader::Value("app.test".into());

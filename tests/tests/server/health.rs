@@ -83,6 +83,43 @@ fn a_service_that_hangs_until_its_clients_give_up_is_ejected() {
 }
 
 #[test]
+fn silent_service_gets_no_request_until_it_responds_to_a_ping() {
+    for node in [0, 1] {
+        let mut c = Cluster::new(&[2, 1]);
+        c.agent(node, 1 - node, "a");
+        c.agent(0, 0, "a");
+        // The second agent keeps its calls open, so the first is preferred unless it is ejected.
+        let first_gets = |c: &mut Cluster| {
+            c.asks(12, GET);
+            let calls: Vec<_> = c.agents[0].1.called.drain(..).collect();
+            calls
+        };
+        let calls = first_gets(&mut c);
+        c.pass(Duration::from_secs(5));
+        for (stream, _) in calls {
+            c.say(
+                0,
+                stream,
+                Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false }),
+            );
+        }
+        for responds in [false, true] {
+            c.pass(Duration::from_secs(2));
+            let [(stream, head)] = &first_gets(&mut c)[..] else { panic!("expected one ping") };
+            assert_eq!((head.method.as_str(), head.target()), ("OPTIONS", &b"*"[..]));
+            if responds {
+                c.say(0, *stream, response(501, &[]));
+            } else {
+                c.pass(Duration::from_secs(10));
+                assert!(matches!(c.heard(0, *stream).last(), Some(Word::Reset(_))));
+            }
+        }
+        let [(_, head)] = &first_gets(&mut c)[..] else { panic!("expected one probe") };
+        assert_eq!(head.method, "GET");
+    }
+}
+
+#[test]
 fn failing_local_tunnel_is_bypassed_for_another_node_until_it_recovers() {
     let mut c = Cluster::new(&[1, 1]);
     c.agent(0, 0, "a");

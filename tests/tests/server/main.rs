@@ -8,6 +8,7 @@ mod chunked_upgrades;
 mod clocks;
 mod cluster_queries;
 mod drain;
+mod early_ends;
 mod error_pages;
 mod eviction;
 mod fairness;

@@ -57,3 +57,16 @@ fn shedding_during_a_drain_does_not_notify_an_agent_twice() {
         "no tunnel closed with a protocol error"
     );
 }
+
+#[test]
+fn agent_that_returns_to_the_same_node_is_asked_again_twice() {
+    let mut rig = Rig::new(2);
+    let mut agents = [Agent::online(&mut rig, 0, "a")];
+    assert_eq!(shed(&mut rig, &mut agents, 1), 1);
+    let asked = ["b", "a", "a", "a"].map(|endpoint| {
+        let mut agent = Agent::online(&mut rig, 1, endpoint);
+        agent.pump(&mut rig);
+        agent.peer_drains
+    });
+    assert_eq!(asked, [false, true, true, false]);
+}

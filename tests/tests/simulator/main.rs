@@ -9,6 +9,7 @@ mod command;
 mod coverage;
 mod dead_service;
 mod disk;
+mod fleet;
 mod history;
 mod installation;
 mod kernel;

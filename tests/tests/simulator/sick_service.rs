@@ -5,7 +5,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;
 use pico_sim::actors::{Outcome, Record};
-use pico_sim::case::{Case, Fault, Span};
+use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 use pico_sim::scenario;
@@ -43,8 +43,8 @@ fn served_by_first(record: &Record) -> bool {
 fn requests_avoid_a_service_that_fails_or_whose_machine_is_off() {
     let run = live(scenario("sick-service"));
     let is_slow = |record: &Record| record.ended.since(record.began) > Duration::from_secs(5);
-    let (errors, delays) = (percent(&run, 28..40, failed), percent(&run, 75..95, is_slow));
-    assert!(errors <= 10 && delays <= 5, "{errors}% failed, {delays}% were slow");
+    let (errors, delays) = (percent(&run, 28..40, failed), percent(&run, 68..95, is_slow));
+    assert!(errors <= 10 && delays == 0, "{errors}% failed, {delays}% were slow");
     assert!(percent(&run, 56..60, served_by_first) >= 10, "the service is used again");
 }
 
@@ -82,4 +82,14 @@ fn no_request_goes_to_an_unhealthy_service_while_another_is_healthy() {
     });
     let (sick, crashed) = ("HTTP status 503", "connection refused");
     assert_eq!(reasons.take(4).collect::<Vec<_>>(), [sick, crashed, sick, sick]);
+}
+
+#[test]
+fn connections_avoid_a_tcp_service_that_resets_them() {
+    let run = live(scenario("resetting-replica"));
+    let all = run.tcp_peers(Role::Client).flat_map(|(_, client)| client.records());
+    let late: Vec<_> =
+        all.filter(|it| (20..30).contains(&it.began.since(Instant::ZERO).as_secs())).collect();
+    let failed = late.iter().filter(|record| !record.is_established).count();
+    assert!(failed > 0 && failed * 5 <= late.len(), "{failed} of {}", late.len());
 }

@@ -162,7 +162,10 @@ impl Evacuation {
     }
 
     fn examples(&self) -> Vec<EndpointId> {
-        self.dependent.iter().take(EXAMPLES_MAX).cloned().collect()
+        let id = |key: &EndpointId| {
+            key.tcp_name().and_then(|id| id.parse().ok()).unwrap_or_else(|| key.clone())
+        };
+        self.dependent.iter().take(EXAMPLES_MAX).map(id).collect()
     }
 }
 

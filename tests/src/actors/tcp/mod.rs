@@ -14,6 +14,7 @@ use super::ActorClock;
 use crate::case::TcpWay;
 use crate::rules::host_name;
 use core::net::{IpAddr, SocketAddr};
+use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Input, Io, Raw, Wire};
@@ -30,7 +31,8 @@ pub struct TcpPeer {
     clock: ActorClock,
     /// For a client, the openings of its connections by ID. A service has none.
     openings: BTreeMap<u64, Opening>,
-
+    /// The periods of simulation time in which a service resets each new connection.
+    sick: Vec<Range<Instant>>,
     records: Vec<TcpRecord>,
 }
 
@@ -113,8 +115,8 @@ pub enum Timer {
 
 impl TcpPeer {
     /// Creates a service.
-    pub fn service(plans: Plans, clock: ActorClock) -> Self {
-        Self::client(plans, clock, Vec::new(), Duration::ZERO)
+    pub fn service(plans: Plans, clock: ActorClock, sick: Vec<Range<Instant>>) -> Self {
+        Self { sick, ..Self::client(plans, clock, Vec::new(), Duration::ZERO) }
     }
 
     /// Creates a client that opens one connection per `interval`.
@@ -129,7 +131,7 @@ impl TcpPeer {
             io.timers.set(Timer::Open(opening.id), clock.local() + interval * nth);
         }
         let openings = openings.into_iter().map(|opening| (opening.id, opening)).collect();
-        Self { io, plans, clock, openings, records: Vec::new() }
+        Self { io, plans, clock, openings, sick: Vec::new(), records: Vec::new() }
     }
 
     /// Returns the finished connections. A service records only those whose ID arrived.
@@ -331,11 +333,18 @@ impl App for TcpPeer {
     fn react(&mut self, input: Input<()>) {
         if let Input::Accepted { conn, .. } = input {
             let mut socket = Raw::default();
-            socket.outbox.put(&[GREETING]);
+            let now = self.clock.read(self.io.clock.now());
+            let is_sick = self.sick.iter().any(|period| period.contains(&now));
+            if !is_sick {
+                socket.outbox.put(&[GREETING]);
+            }
             let (opening, began) = (Some(Vec::new()), self.io.clock.now());
             let progress = Progress { opening, began, ..Progress::default() };
             self.io.accept(conn, socket, progress);
             self.io.timers.set(Timer::Expire(conn), self.io.clock.now() + LIFETIME_MAX);
+            if is_sick {
+                self.end(conn, TcpOutcome::Broken);
+            }
         } else if let Input::Unreachable { conn, .. } = input {
             self.record(conn, TcpOutcome::Refused);
             self.io.timers.clear(Timer::Expire(conn));

@@ -1,6 +1,7 @@
 //! Generates random cases from a seed (swarm testing).
 
 mod cluster;
+mod fleet;
 mod overload;
 mod state;
 mod tls;
@@ -90,7 +91,11 @@ impl Case {
         let warm_up = Span(warm_up.0.min(swarm.heal.0 / 2));
         let case = Self { seed, shape, link, load, warm_up, heal: swarm.heal, ..Self::default() };
         let faults = all_faults(&case, swarm.faults, &root);
-        Self { faults, ..case }
+        let mut case = Self { faults, ..case };
+        if swarm.faults > 1 {
+            fleet::apply(&root, &mut case);
+        }
+        case
     }
 
     /// Replaces the faults of the case with faults generated from its seed.

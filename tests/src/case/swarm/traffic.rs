@@ -63,7 +63,7 @@ pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     }
     let mut dice = root.fork("traffic-faults").roll();
     let mut begins = root.fork("traffic-begins").roll();
-    if !shape.tcp && dice.chance(if shape.health_checks { 8 } else { 1 }, 10) {
+    if dice.chance(if shape.health_checks || shape.tcp { 8 } else { 1 }, 10) {
         let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
         all.push(Fault::Sick { who: host(case, &["service"], &mut dice), at, lasts });
     }

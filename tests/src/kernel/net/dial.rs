@@ -140,7 +140,11 @@ impl Net {
         if !self.hosts[target.0].on {
             return self.dial_again(key, true, events);
         }
-        let listener = self.listeners.get(&dial.to);
+        let to = dial.to;
+        if self.is_throttled(now, to) {
+            return self.dial_again(key, false, events);
+        }
+        let listener = self.listeners.get(&to);
         if listener.is_some_and(|listener| listener.waiting >= BACKLOG) {
             return self.dial_again(key, false, events);
         }

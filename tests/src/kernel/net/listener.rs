@@ -5,6 +5,7 @@ use crate::draw::Draw as _;
 use crate::kernel::ProcessId;
 use crate::kernel::world::Event;
 use core::net::SocketAddr;
+use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::id::ConnId;
@@ -19,6 +20,8 @@ pub(in crate::kernel) struct Listener {
     machines: Vec<MachineId>,
     /// Number of connections in the backlog that have not been accepted yet.
     pub(super) waiting: usize,
+    /// The earliest time for the next connection, if the rate of connections is limited.
+    next_accept: Instant,
 }
 
 /// An established connection that waits to be accepted.
@@ -41,7 +44,10 @@ impl Net {
         (port, index): (Port, Option<usize>),
         machines: Vec<MachineId>,
     ) {
-        self.listeners.insert(addr, Listener { process, port, index, machines, waiting: 0 });
+        self.listeners.insert(
+            addr,
+            Listener { process, port, index, machines, waiting: 0, next_accept: Instant::ZERO },
+        );
     }
 
     /// Stops a state machine from accepting on `port`, or on all ports if `port` is `None`.
@@ -52,6 +58,21 @@ impl Net {
             }
             !listener.machines.is_empty()
         });
+    }
+
+    /// Returns whether a SYN exceeds the rate of connections that an upstream port accepts, and
+    /// counts the SYN otherwise.
+    pub(super) fn is_throttled(&mut self, now: Instant, to: SocketAddr) -> bool {
+        let (interval, from) = self.accept_every;
+        let is_limited =
+            |it: &&mut Listener| it.port == Port::Upstream && (from..self.heal).contains(&now);
+        let Some(listener) = self.listeners.get_mut(&to).filter(is_limited) else { return false };
+        // Allow a burst of one second, because agents retransmit their SYNs at similar times.
+        let is_throttled = now + Duration::from_secs(1) < listener.next_accept;
+        if !is_throttled {
+            listener.next_accept = listener.next_accept.max(now) + interval;
+        }
+        is_throttled
     }
 
     /// Assigns an established connection to a random state machine among those sharing the

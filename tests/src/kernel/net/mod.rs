@@ -25,6 +25,7 @@ use crate::case::{Answer, Case, Member};
 use crate::draw::Draw as _;
 use crate::hash::Table;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::time::Duration;
 use dial::Dial;
 use link::Link;
 use path::{PathEnd, Paths};
@@ -47,6 +48,8 @@ pub struct Net {
     /// from this range.
     windows: (usize, usize),
     heal: Instant,
+    /// The minimum interval between connections to an upstream port, and when that limit starts.
+    accept_every: (Duration, Instant),
     rng: Rng,
     hit: BTreeSet<(MachineId, ConnId)>,
     /// Indexes of the case's faults that have affected a connection or connection attempt.
@@ -115,6 +118,7 @@ impl Net {
             names: BTreeMap::new(),
             windows,
             heal: plan.heal,
+            accept_every: (case.shape.accept_every.0, Instant::ZERO + case.warm_up.0),
             rng: rng.fork(2),
             hit: BTreeSet::new(),
             triggered_faults: BTreeSet::new(),

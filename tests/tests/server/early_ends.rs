@@ -1,0 +1,81 @@
+//! Services that end calls early must not attract traffic, and are ejected only for clear faults.
+
+use crate::kit::words::{GET, fields};
+use crate::kit::{Cluster, data};
+use http::StatusCode;
+use pico_core::Reason;
+use pico_core::head::ResponseHead;
+use pico_core::rpc::{Reset, Word};
+
+const CONNECT: &str = "CONNECT a:22 HTTP/1.0\r\n\r\n";
+const RESET: Word = Word::Reset(Reset { reason: Reason::ConnectionLost, started: true });
+
+fn response(status: StatusCode, list: &[(&str, &str)], end: bool) -> Word {
+    Word::Response { head: ResponseHead::new(status, b"", fields(list)), end }
+}
+
+fn accepted(then: Word) -> Vec<Word> {
+    vec![response(StatusCode::SWITCHING_PROTOCOLS, &[("upgrade", "pico-tcp")], false), then]
+}
+
+/// Sends 40 requests to the first node, and returns how many reached the first of two agents. The
+/// agents are connected to `nodes`, and answer with `replies`.
+fn share(request: &str, nodes: [usize; 2], replies: [&[Word]; 2]) -> usize {
+    let (path, key) = if request == CONNECT { ("a/tcp", "~tcp~a") } else { ("a", "a") };
+    let mut c = Cluster::new(&[1, 1]);
+    for node in nodes {
+        c.online(node, 0, path);
+    }
+    if nodes.contains(&1) {
+        c.route_with(0, key, 1, if nodes.contains(&0) { 1 } else { 2 });
+    }
+    let mut first = 0;
+    for _ in 0..40 {
+        c.ask(0, 0, request);
+        let agent = usize::from(c.idle(0));
+        let (stream, _) = c.called(agent);
+        for word in replies[agent] {
+            c.say(agent, stream, word.clone());
+        }
+        first += usize::from(agent == 0);
+    }
+    first
+}
+
+const LAYOUTS: [[usize; 2]; 4] = [[0, 0], [0, 1], [1, 0], [1, 1]];
+
+#[test]
+fn tcp_replica_that_resets_or_closes_without_data_is_ejected() {
+    for nodes in LAYOUTS {
+        for end in [RESET, data(b"", true)] {
+            let count =
+                share(CONNECT, nodes, [&accepted(end.clone()), &accepted(data(b"+", false))]);
+            assert!(count <= 10, "{nodes:?}, {end:?}: {count}");
+        }
+    }
+}
+
+#[test]
+fn replica_that_ends_calls_early_gets_its_share_and_no_more() {
+    let streaming = response(StatusCode::OK, &[], false);
+    let cases = [
+        (CONNECT, accepted(data(b"too many clients", true)), accepted(data(b"+", false))),
+        (GET, vec![response(StatusCode::TOO_MANY_REQUESTS, &[], true)], vec![streaming.clone()]),
+        (GET, vec![streaming.clone(), RESET], vec![streaming]),
+    ];
+    for (request, early, lasting) in cases {
+        for nodes in LAYOUTS {
+            let count = share(request, nodes, [&early, &lasting]);
+            assert!((18..=22).contains(&count), "{nodes:?}, {early:?}: {count}");
+        }
+    }
+}
+
+#[test]
+fn service_whose_connections_are_all_short_keeps_all_replicas() {
+    for reply in [&b"12:00"[..], b""] {
+        let short = accepted(data(reply, true));
+        let count = share(CONNECT, [0, 0], [&short, &short]);
+        assert!((15..=25).contains(&count), "{reply:?}: {count}");
+    }
+}

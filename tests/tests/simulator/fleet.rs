@@ -1,0 +1,79 @@
+//! Draining and rebalancing with many agents.
+
+use core::time::Duration;
+use pico_core::event::{Event, StrandedCause};
+use pico_sim::case::{Case, Fault, Role, Span};
+use pico_sim::kernel::Trace;
+use pico_sim::run::Run;
+use pico_sim::scenario;
+
+fn scenario(name: &str, settings: &[&str]) -> Case {
+    let mut case = scenario::find(name.as_ref()).expect("the scenario exists");
+    for setting in settings {
+        case.set(setting).expect("the setting is valid");
+    }
+    case
+}
+
+fn until_heal(case: Case) -> Run {
+    let mut run = Run::new(case, Trace::default());
+    run.run_fault_phase();
+    assert!(run.violation().is_none(), "{}", run.violation().expect("an invariant was violated"));
+    run
+}
+
+/// Stops the nodes `who`. Returns how many seconds the first node took, and why it gave up.
+fn drain(who: &str, settings: &[&str], fault: Option<Fault>) -> (u64, Option<StrandedCause>) {
+    let mut case = scenario("slow-fleet", settings);
+    let stop = Fault::Stop { who: who.into(), at: Span::secs(31), back: None, apart: None };
+    (case.faults, case.load.requests) = (fault.into_iter().chain([stop]).collect(), 0);
+    case.heal = Span::secs(55);
+    let run = until_heal(case);
+    let node = run.instances.of(Role::Node).next().expect("the case has a node");
+    let took = node.ended.zip(node.stop_requested).map_or(Duration::MAX, |(end, stop)| end - stop);
+    let cause = run.world.host_events().iter().find_map(|(_, _, event)| {
+        if let Event::AgentsStranded { cause, .. } = event { Some(*cause) } else { None }
+    });
+    (took.as_secs(), cause)
+}
+
+#[test]
+fn draining_node_waits_for_a_slow_fleet() {
+    let run = until_heal(scenario("slow-fleet", &[]));
+    let mut events = run.world.host_events().iter().map(|(_, _, event)| event);
+    assert!(events.any(|event| matches!(event, Event::AwaitingAgents { endpoints: 24, .. })));
+    assert!(events.any(|event| matches!(event, Event::AgentsMoved { endpoints: 24, .. })));
+}
+
+#[test]
+fn draining_node_does_not_wait_without_a_destination_or_for_redundant_tunnels() {
+    for (who, setting) in
+        [("node-0", "shape.nodes=1"), ("nodes", "shape.nodes=3"), ("node-0", "shape.tunnels=2")]
+    {
+        let (took, cause) = drain(who, &[setting], None);
+        assert!(took <= 2, "{setting}: {took} s");
+        assert!(matches!(cause, None | Some(StrandedCause::NoOtherNode)), "{setting}: {cause:?}");
+    }
+}
+
+#[test]
+fn draining_node_gives_up_on_agents_that_cannot_move() {
+    let pinned = drain("node-0", &["shape.client-only-nodes=1", "shape.accept-every=0s"], None);
+    assert!(matches!(pinned, (2..=4, Some(StrandedCause::SameNode))), "{pinned:?}");
+    let freeze =
+        Fault::Pause { who: "agents".into(), at: Span::millis(30_900), lasts: Span::secs(20) };
+    let frozen = drain("node-0", &[], Some(freeze));
+    assert!(matches!(frozen, (12..=16, Some(StrandedCause::NoProgress))), "{frozen:?}");
+    let late = drain("node-0", &["shape.grace-period=2s"], None);
+    assert!(matches!(late, (1..=3, Some(StrandedCause::GracePeriod))), "{late:?}");
+}
+
+#[test]
+fn node_that_restarts_last_regains_tunnels_behind_several_addresses() {
+    let run = until_heal(scenario("rolling-addresses", &[]));
+    for node in run.instances.alive().filter_map(|instance| run.node(instance)) {
+        let upstreams = node.routes().iter().flat_map(|(_, upstreams)| upstreams);
+        let held = upstreams.filter(|upstream| !upstream.place.is_remote()).count();
+        assert!((25..=65).contains(&held), "{held} of 150 tunnels");
+    }
+}
