@@ -498,6 +498,36 @@
   find: Lifecycle::Lingering(now + delay, last)
   replace: Lifecycle::Lingering(now, last)
   killed-by: { tests: [server::drain] }
+- name: drain-does-not-wait-for-agents
+  file: core/src/server/worker/drain.rs
+  find: "self.awaits_agents = waits;"
+  replace: "self.awaits_agents &= waits;"
+  killed-by: { tests: [simulator::fleet] }
+- name: drain-waits-although-all-nodes-stop
+  file: core/src/server/node/evacuation.rs
+  find: "(Duration::ZERO, StrandedCause::NoOtherNode)"
+  replace: "(STALL_TIMEOUT, StrandedCause::NoOtherNode)"
+  killed-by: { tests: [simulator::fleet] }
+- name: returning-agent-is-asked-to-move-forever
+  file: core/src/server/node/move_retries.rs
+  find: "*left -= 1"
+  replace: "*left = 1"
+  killed-by: { tests: [server::shed] }
+- name: silent-service-is-probed-without-a-ping
+  file: core/src/routing/outliers.rs
+  find: "history.silent = true;"
+  replace: "history.silent = false;"
+  killed-by: { tests: [server::health] }
+- name: accepted-and-reset-counts-as-a-success
+  file: core/src/server/worker/outcome.rs
+  find: "self.end(Verdict::Failure, End::Early)"
+  replace: "self.end(Verdict::Success, End::Early)"
+  killed-by: { tests: [server::early_ends] }
+- name: early-ends-attract-calls
+  file: core/src/routing/early_ends.rs
+  find: "or_insert(Rank::Limited)"
+  replace: "or_insert(Rank::Normal)"
+  killed-by: { tests: [server::early_ends] }
 - name: drain-does-not-notify-agents
   file: core/src/server/tunnel/agent.rs
   find: if self.admission.drain() {
