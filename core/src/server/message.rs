@@ -245,8 +245,13 @@ pub enum ToWorker {
     Busy(Place),
     /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
-    /// Ask the agent of this tunnel to reconnect, because it has returned instead of moving.
+    /// Ask the agent of this tunnel to reconnect elsewhere.
     AskToMove(ConnId),
+    /// Do not ask the current agents to move when the drain starts. The control plane asks them
+    /// gradually, and finally sends [`ToWorker::AskAllToMove`].
+    DeferMoves,
+    /// Ask all agents to reconnect elsewhere.
+    AskAllToMove,
     /// From the driver: shed some of the connections that have been active since this time.
     Overloaded(Instant),
     /// Grants a [`ToNode::MoveAgents`]: ask some agents that have been active since this time to

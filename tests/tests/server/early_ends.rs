@@ -31,11 +31,14 @@ fn share(request: &str, nodes: [usize; 2], replies: [&[Word]; 2]) -> usize {
     }
     let mut first = 0;
     for _ in 0..40 {
-        c.ask(0, 0, request);
+        let (_, client) = c.ask(0, 0, request);
         let agent = usize::from(c.idle(0));
         let (stream, _) = c.called(agent);
         for word in replies[agent] {
             c.say(agent, stream, word.clone());
+        }
+        if matches!(replies[agent].last(), Some(Word::Data { end: true, .. })) {
+            c.nodes[0].eof(client);
         }
         first += usize::from(agent == 0);
     }

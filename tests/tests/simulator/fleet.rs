@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 use pico_core::event::{Event, StrandedCause};
+use pico_core::note::Note;
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -43,6 +44,21 @@ fn draining_node_waits_for_a_slow_fleet() {
     let mut events = run.world.host_events().iter().map(|(_, _, event)| event);
     assert!(events.any(|event| matches!(event, Event::AwaitingAgents { endpoints: 24, .. })));
     assert!(events.any(|event| matches!(event, Event::AgentsMoved { endpoints: 24, .. })));
+}
+
+#[test]
+fn draining_node_asks_a_large_fleet_to_move_gradually() {
+    let settings = ["shape.agents=120", "shape.endpoints=120", "shape.accept-every=200ms"];
+    let mut case = scenario("slow-fleet", &settings);
+    (case.warm_up, case.heal, case.load.requests) = (Span::secs(5), Span::secs(30), 0);
+    case.faults =
+        vec![Fault::Stop { who: "node-0".into(), at: Span::secs(6), back: None, apart: None }];
+    let run = until_heal(case);
+    let moves = run.world.notes().iter().filter(|(_, _, note)| matches!(note, Note::Moving { .. }));
+    let times: Vec<_> = moves.map(|(at, ..)| *at).collect();
+    assert!(times[times.len() - 1] - times[0] >= Duration::from_millis(500), "{times:?}");
+    let mut events = run.world.host_events().iter();
+    assert!(events.any(|(_, _, event)| matches!(event, Event::AgentsMoved { .. })));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 //! endpoint.
 
 use super::balance::local;
+use super::move_pacer::MovePacer;
 use crate::event::{Event, Events, StrandedCause};
 use crate::id::Boot;
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, Routes, Upstream};
@@ -35,10 +36,19 @@ pub(super) struct Evacuation {
     pinned: usize,
     /// The latest end of the wait.
     limit: Instant,
+    /// Present until all agents have been asked to move, if there are many.
+    pacer: Option<MovePacer>,
     /// When the wait was last logged.
     logged: Option<Instant>,
     /// While the node waits, the time of the next review.
     due: Option<Instant>,
+}
+
+/// The agents that a draining node asks to move.
+pub(super) enum Move {
+    Endpoint(EndpointId),
+    /// All that have not been asked yet.
+    Rest,
 }
 
 /// The highest numbers of tunnels that an endpoint has had during the drain.
@@ -55,6 +65,7 @@ impl Evacuation {
         let mut evacuation = Self { progress: now, limit, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
         routes.iter().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
+        evacuation.pacer = MovePacer::new(&evacuation.dependent);
         evacuation
     }
 
@@ -90,6 +101,9 @@ impl Evacuation {
             is_progress |= self.dependent.insert(endpoint.clone());
         } else if self.dependent.remove(endpoint) {
             (is_progress, self.moved) = (true, self.moved + 1);
+            if let Some(pacer) = &mut self.pacer {
+                pacer.on_answer(now, endpoint);
+            }
         }
         if is_progress {
             self.record_progress(now);
@@ -105,13 +119,36 @@ impl Evacuation {
     }
 
     /// Records that this node has refused an agent of `endpoint` that tried to register again.
-    pub(super) fn on_agent_returned(&mut self, routes: &Routes, endpoint: EndpointId) {
+    pub(super) fn on_agent_returned(
+        &mut self,
+        now: Instant,
+        routes: &Routes,
+        endpoint: EndpointId,
+    ) {
+        if let Some(pacer) = &mut self.pacer {
+            pacer.on_answer(now, &endpoint);
+        }
         if self.dependent.contains(&endpoint) {
             let enough = local(routes.get(&endpoint)).saturating_mul(RETURNS_MAX);
             let returns = self.returns.entry(endpoint).or_default();
             *returns = returns.saturating_add(1);
             self.pinned += usize::from(*returns == enough);
         }
+    }
+
+    /// Returns `true` if agents must be asked to move only through [`next_move`](Self::next_move).
+    pub(super) const fn is_paced(&self) -> bool {
+        self.pacer.is_some()
+    }
+
+    /// Returns the agents that must be asked to move now.
+    pub(super) fn next_move(&mut self, now: Instant) -> Option<Move> {
+        let is_late = self.timeout().0 <= now + LAST_CALL;
+        let pacer = self.pacer.as_mut()?;
+        if let Some(endpoint) = pacer.next(now, &self.dependent) {
+            return Some(Move::Endpoint(endpoint));
+        }
+        self.pacer.take_if(|pacer| is_late || pacer.is_finished()).map(|_| Move::Rest)
     }
 
     /// Decides whether the node must keep serving. Returns the decision if it has changed.
@@ -124,6 +161,9 @@ impl Evacuation {
             events.push(Event::AwaitingAgents { endpoints, examples });
         }
         self.due = self.logged.filter(|_| waits).map(|logged| until.min(logged + LOG_INTERVAL));
+        if self.is_paced() {
+            self.due = self.due.min(Some(now + PACING_INTERVAL));
+        }
         (waits != waited).then_some(waits)
     }
 
@@ -179,6 +219,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(12);
 /// The additional wait per endpoint if a fleet stalls halfway. Attempts that have timed out can
 /// fill a load balancer's queue, which then needs time to recover.
 const STALL_PER_ENDPOINT: Duration = Duration::from_millis(250);
+/// How long before it gives up the node asks all remaining agents to move.
+const LAST_CALL: Duration = Duration::from_secs(6);
+/// The maximum interval between reviews while requests are paced.
+const PACING_INTERVAL: Duration = Duration::from_millis(500);
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of endpoints that a log line names.
 const EXAMPLES_MAX: usize = 5;

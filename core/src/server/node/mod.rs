@@ -10,6 +10,7 @@ mod guards;
 mod health;
 mod history;
 mod lifecycle;
+mod move_pacer;
 mod move_retries;
 mod peer_request;
 mod pending_calls;
@@ -49,7 +50,7 @@ use alloc::sync::Arc;
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
-use evacuation::Evacuation;
+use evacuation::{Evacuation, Move};
 use guards::Guards;
 use health::Health;
 use lifecycle::Lifecycle;
@@ -239,7 +240,7 @@ impl Node {
             }
             ToNode::AgentReturned(endpoint) => {
                 if let Some(evacuation) = &mut self.evacuation {
-                    evacuation.on_agent_returned(&self.routes, endpoint);
+                    evacuation.on_agent_returned(now, &self.routes, endpoint);
                 }
             }
             ToNode::Idle(worker) => {
@@ -489,13 +490,30 @@ impl Node {
             self.evacuation = self.cluster.as_ref().map(|cluster| {
                 Evacuation::new(self.clock.now(), &self.settings, &self.routes, &cluster.peers)
             });
+            if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
+                self.broadcast(&ToWorker::DeferMoves);
+            }
             self.review_evacuation();
             self.broadcast(&ToWorker::Drain);
         }
     }
 
-    /// Notifies the workers if a draining node starts or stops waiting for its agents.
+    /// Asks a draining node's next agents to move, and notifies the workers if the node starts or
+    /// stops waiting for agents.
     fn review_evacuation(&mut self) {
+        while let Some(next) =
+            self.evacuation.as_mut().and_then(|it| it.next_move(self.clock.now()))
+        {
+            let Move::Endpoint(endpoint) = next else {
+                self.broadcast(&ToWorker::AskAllToMove);
+                break;
+            };
+            for upstream in self.routes.get(&endpoint) {
+                if let Place::Tunnel { worker, conn } = upstream.place {
+                    self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
+                }
+            }
+        }
         if let Some(evacuation) = &mut self.evacuation
             && let Some(waits) = evacuation.review(self.clock.now(), &mut self.events)
         {

@@ -117,6 +117,14 @@ impl AgentConnection {
         }
     }
 
+    /// Marks a serving tunnel as draining in advance, so that the start of the drain does not ask
+    /// its agent to move.
+    pub(in crate::server) fn defer_move(&mut self) {
+        if self.can_move() {
+            self.admission.drain();
+        }
+    }
+
     /// Returns the tunnel's routing key if the tunnel has no calls in flight.
     pub(in crate::server) fn key_if_idle(&self) -> Option<&EndpointId> {
         let is_idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.calls() == 0);

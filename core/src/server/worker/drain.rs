@@ -126,6 +126,18 @@ impl Worker {
         }
     }
 
+    pub(super) fn ask_all_to_move(&mut self) {
+        for conn in self.conns.ids().collect::<Vec<_>>() {
+            self.ask_to_move(conn);
+        }
+    }
+
+    pub(super) fn defer_moves(&mut self) {
+        for conn in self.conns.ids().collect::<Vec<_>>() {
+            self.with_agent(conn, |agent, _| agent.defer_move());
+        }
+    }
+
     /// Starts the second shutdown step: clients and other nodes finish their calls in flight.
     fn drain(&mut self) {
         self.lifecycle = Lifecycle::Draining;

@@ -478,6 +478,8 @@ impl Worker {
             ToWorker::Trust(place) => self.loads.trust(place),
             ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
             ToWorker::Shed(count) => self.shed(count),
+            ToWorker::DeferMoves => self.defer_moves(),
+            ToWorker::AskAllToMove => self.ask_all_to_move(),
             ToWorker::AskToMove(conn) => self.ask_to_move(conn),
             ToWorker::Overloaded(since) => self.overloaded(since),
             ToWorker::MoveAgents(since) => self.move_agents(since),
