@@ -30,6 +30,7 @@ pico_sim::once!(
     stdio_reports_failures_only_on_standard_error,
     ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token,
     stdio_writes_the_data_that_precedes_a_reset,
+    stdio_fails_writes_after_a_reset_while_output_is_unread,
     local_port_listens_on_both_loopback_addresses,
     invalid_arguments_are_usage_errors,
 );
@@ -195,6 +196,22 @@ fn stdio_writes_the_data_that_precedes_a_reset(on: &'static Runtime) {
         let output = child.wait_with_output().unwrap();
         assert!(output.status.code() == Some(1) && output.stdout == b"FATAL", "{output:?}");
     }
+}
+
+fn stdio_fails_writes_after_a_reset_while_output_is_unread(on: &'static Runtime) {
+    let server = Server::start(on, &[]);
+    let (_agent, service) = agent(on, &server, "db");
+    let mut child = stdio(on, "db", server.proxy);
+    let (mut input, mut local) = (child.stdin.take().unwrap(), service.accept().unwrap().0);
+    // This is more than a pipe holds.
+    local.write_all(&vec![0; 100_000]).unwrap();
+    child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    reset(local);
+    let (sender, receiver) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(io::copy(&mut io::repeat(0), &mut input)));
+    let written = receiver.recv_timeout(PATIENCE);
+    assert_eq!(child.wait_with_output().unwrap().status.code(), Some(1));
+    assert!(matches!(written, Ok(Err(_))), "{written:?}");
 }
 
 fn ports_from_a_config_file_use_tls_an_http_proxy_and_a_reloaded_token(on: &'static Runtime) {

@@ -46,7 +46,10 @@ fn send_stdin(stream: &Stream) {
         }
         Err(Broken::Source) => stream.reset(),
         // The connection has failed, or `fill_stdout` has ended the input.
-        Err(Broken::Sink) => {}
+        Err(Broken::Sink) => {
+            #[cfg(unix)]
+            close_stdin();
+        }
     }
 }
 
@@ -95,6 +98,14 @@ fn copy(mut source: impl Read, mut sink: impl Write) -> Result<(), Broken> {
         };
         sink.write_all(&buffer[..count]).and_then(|()| sink.flush()).map_err(|_| Broken::Sink)?;
     }
+}
+
+/// Makes the client's writes fail. A client that is blocked in a write would otherwise never read
+/// the remaining output, for which the process waits.
+#[cfg(unix)]
+fn close_stdin() {
+    _ = socket2::SockRef::from(&io::stdin()).shutdown(std::net::Shutdown::Read);
+    _ = std::fs::File::open("/dev/null").map(rustix::stdio::dup2_stdin);
 }
 
 /// Signals the end of the output to its reader, while the process continues.
