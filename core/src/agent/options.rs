@@ -214,6 +214,9 @@ pub struct TcpOptions {
     pub proxy_protocol: Option<ProxyProtocol>,
     /// Whether only clients with a token of the agent's own user may connect.
     pub private: bool,
+    /// Whether the driver supports [`Host::is_half_open`](crate::host::Host::is_half_open).
+    #[doc(hidden)]
+    pub half_open: bool,
 }
 
 /// A version of the PROXY protocol.

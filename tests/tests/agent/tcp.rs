@@ -203,9 +203,9 @@ fn a_connection_is_held_while_the_service_restarts() {
 }
 
 fn checked(header: Option<ProxyProtocol>, half_open: bool) -> Rig {
-    let (mut options, mut check) = (options(header), HealthCheck::new(HealthProbe::Tcp));
-    check.half_open = half_open;
-    options.listeners[0].health_check = Some(check);
+    let mut options = options(header);
+    options.listeners[0].tcp.as_mut().unwrap().half_open = half_open;
+    options.listeners[0].health_check = Some(HealthCheck::new(HealthProbe::Tcp));
     let mut rig = Rig::new(options);
     rig.wait(Duration::ZERO);
     rig.online();
@@ -253,6 +253,23 @@ fn mysql_and_ssh_see_at_most_one_health_check() {
         greet(&mut rig, greeting);
         let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
         assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
+    }
+}
+
+#[test]
+fn service_does_not_see_the_check_that_follows_a_timeout() {
+    for header in [None, Some(ProxyProtocol::V2)] {
+        let mut options = options(header);
+        options.listeners[0].tcp.as_mut().unwrap().half_open = true;
+        let (mut rig, mut node) = online(options);
+        node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
+        rig.dialed(SERVICE);
+        rig.pass([&mut node], 6);
+        let conn = rig.dialed(SERVICE);
+        assert!(rig.agent.is_half_open(conn) && !node.tunnel.is_peer_healthy());
+        rig.connect(conn);
+        rig.pass([&mut node], 30);
+        assert!(node.tunnel.is_peer_healthy() && rig.dials.is_empty() && rig.finished.is_empty());
     }
 }
 

@@ -167,7 +167,7 @@ impl Health {
         let is_full = self.running >= self.limits.dials;
         let check = self.check(key);
         match check.phase {
-            Phase::Waiting if check.must_stop() => {
+            Phase::Waiting if check.must_stop(cx.listeners.get(key)) => {
                 let listener = cx.listeners.get(key);
                 let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
                 cx.io.events.push(Event::HealthCheckStopped { endpoint, service });
@@ -391,16 +391,16 @@ impl Health {
 
 impl Check {
     /// Returns whether the next check stays hidden from the service. A service that uses the PROXY
-    /// protocol receives that protocol's own form of a check, unless the service penalizes it.
+    /// protocol receives that protocol's own form of a configured check, unless it penalizes that.
     fn is_half_open(&self, listener: &Listener) -> bool {
-        let is_wanted =
-            listener.tcp.is_some_and(|tcp| tcp.proxy_protocol.is_none() || self.penalized);
-        is_wanted && self.options.half_open && self.options.probe == HealthProbe::Tcp
+        let Some(tcp) = listener.tcp else { return false };
+        let is_wanted = tcp.proxy_protocol.is_none() || self.penalized || self.temporary;
+        is_wanted && tcp.half_open && self.options.probe == HealthProbe::Tcp
     }
 
     /// Returns whether further checks would get the agent blocked by a healthy service.
-    const fn must_stop(&self) -> bool {
-        self.penalized && !self.options.half_open && matches!(self.state, State::Healthy(_))
+    fn must_stop(&self, listener: &Listener) -> bool {
+        self.penalized && !self.is_half_open(listener) && matches!(self.state, State::Healthy(_))
     }
 }
 

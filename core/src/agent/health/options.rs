@@ -19,9 +19,6 @@ pub struct HealthCheck {
     pub failures: usize,
     /// The number of consecutive passed checks that make an unhealthy service healthy.
     pub successes: usize,
-    /// Whether the driver supports [`Host::is_half_open`](crate::host::Host::is_half_open).
-    #[doc(hidden)]
-    pub half_open: bool,
 }
 
 impl HealthCheck {
@@ -32,7 +29,7 @@ impl HealthCheck {
     /// `HAProxy`.
     pub const fn new(probe: HealthProbe) -> Self {
         let (interval, timeout) = (Duration::from_secs(2), Duration::from_secs(2));
-        Self { probe, interval, timeout, failures: 3, successes: 2, half_open: false }
+        Self { probe, interval, timeout, failures: 3, successes: 2 }
     }
 }
 

@@ -4,7 +4,6 @@ use super::Agent;
 use crate::config::key::Key;
 use crate::config::listener_item::ListenerItem;
 use crate::config::value::{count, positive};
-use crate::sys::half_open;
 use pico_core::internal::agent::{HealthCheck, HealthProbe};
 
 /// The configured health check of a service. Its timing can be set while it is off, because a
@@ -83,9 +82,7 @@ impl Agent {
 
 impl Default for ServiceHealth {
     fn default() -> Self {
-        let mut check = HealthCheck::new(HealthProbe::Tcp);
-        check.half_open = half_open::IS_SUPPORTED;
-        Self { enabled: false, check }
+        Self { enabled: false, check: HealthCheck::new(HealthProbe::Tcp) }
     }
 }
 

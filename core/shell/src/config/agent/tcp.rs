@@ -136,6 +136,7 @@ impl Agent {
         options.private = std::mem::take(&mut access.private);
         let rule = access.rule(&listener.endpoint, &mut self.users)?;
         options.proxy_protocol = proxy_protocol;
+        options.half_open = crate::sys::half_open::IS_SUPPORTED;
         let Service { host, port } = listener.service.clone();
         self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
         self.settings.service_rules.push(rule);
