@@ -523,6 +523,11 @@
   find: "self.end(Verdict::Failure, End::Early)"
   replace: "self.end(Verdict::Success, End::Early)"
   killed-by: { tests: [server::early_ends] }
+- name: lost-link-ejects-a-tcp-replica
+  file: core/src/server/worker/outcome.rs
+  find: "self.end(Verdict::Unknown, End::Early)"
+  replace: "self.end(Verdict::Failure, End::Early)"
+  killed-by: { tests: [server::early_ends] }
 - name: early-ends-attract-calls
   file: core/src/routing/early_ends.rs
   find: "or_insert(Rank::Limited)"

@@ -6,6 +6,7 @@ use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;
 use pico_core::rpc::{Reset, Word};
+use std::time::Duration;
 
 const CONNECT: &str = "CONNECT a:22 HTTP/1.0\r\n\r\n";
 const RESET: Word = Word::Reset(Reset { reason: Reason::ConnectionLost, started: true });
@@ -56,6 +57,24 @@ fn tcp_replica_that_resets_or_closes_without_data_is_ejected() {
             assert!(count <= 10, "{nodes:?}, {end:?}: {count}");
         }
     }
+}
+
+#[test]
+fn lost_link_does_not_eject_a_tcp_replica() {
+    let mut c = Cluster::new(&[1, 1]);
+    c.online(1, 0, "a/tcp");
+    c.online(0, 0, "a/tcp");
+    c.route(0, "~tcp~a", 1);
+    c.asks(24, CONNECT);
+    let calls = std::mem::take(&mut c.agents[0].1.called);
+    assert!(calls.len() >= 5, "too few calls for an ejection");
+    for (stream, _) in calls {
+        c.say(0, stream, accepted(RESET).remove(0));
+    }
+    c.cut(0);
+    c.pass(Duration::from_secs(4));
+    c.asks(8, CONNECT);
+    assert!(!c.idle(0));
 }
 
 #[test]

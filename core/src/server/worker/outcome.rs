@@ -52,7 +52,12 @@ impl Stage {
             (_, Word::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
                 self.end(Verdict::Unknown, End::Other)
             }
-            (_, Word::Reset(_)) => self.end(Verdict::Failure, End::Early),
+            (_, Word::Reset(reset)) if reset.reason == Reason::ServiceReset => {
+                self.end(Verdict::Failure, End::Early)
+            }
+            // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
+            // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
+            (_, Word::Reset(_)) => self.end(Verdict::Unknown, End::Early),
             (Self::Accepted { client_ended }, Word::Data { bytes, .. }) if !bytes.is_empty() => {
                 *self = Self::Established;
                 let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
