@@ -106,7 +106,7 @@ fn silent_service_gets_no_request_until_it_responds_to_a_ping() {
         for responds in [false, true] {
             c.pass(Duration::from_secs(2));
             let [(stream, head)] = &first_gets(&mut c)[..] else { panic!("expected one ping") };
-            assert_eq!((head.method.as_str(), head.target()), ("OPTIONS", &b"*"[..]));
+            assert_eq!((head.method.as_str(), head.target()), ("OPTIONS", &b"/"[..]));
             if responds {
                 c.say(0, *stream, response(501, &[]));
             } else {

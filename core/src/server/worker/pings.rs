@@ -1,8 +1,8 @@
 //! Service pings: tests an ejected target that has stopped responding, without a client's request.
 //!
 //! A probe is a real request, which such a target would delay until a timeout. The worker therefore
-//! first sends `OPTIONS *`, which is HTTP's no-op (RFC 9110, section 9.3.7). Any response allows the
-//! probe, and only the probe can end the ejection.
+//! first sends `OPTIONS /`, which has no side effects (RFC 9110, section 9.2.1). Any response allows
+//! the probe, and only the probe can end the ejection.
 
 use super::Worker;
 use crate::head::{Fields, RequestHead};
@@ -60,7 +60,8 @@ impl Worker {
         self.pings.sent += 1;
         let due = self.clock.now() + TIMEOUT;
         self.pings.open.insert(call.serial, Ping { call, endpoint, place, due });
-        let head = RequestHead::new(Method::OPTIONS, b"*", fields);
+        // The target `*` crashes Node.js services that pass it to a URL parser.
+        let head = RequestHead::new(Method::OPTIONS, b"/", fields);
         self.send_to_callee(place, call, Word::Request { head, end: true });
     }
 

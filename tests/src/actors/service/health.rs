@@ -24,7 +24,7 @@ impl Service {
         let now = self.actor_clock.read(self.io.clock.now());
         let (status, body) = if self.sick.iter().any(|period| period.contains(&now)) {
             ("503 Service Unavailable", format!("{{\"code\":\"{SICK}\"}}"))
-        } else if head.target == HEALTH_PATH || head.target == "*" {
+        } else if head.target == HEALTH_PATH || head.method == "OPTIONS" {
             ("200 OK", "ok".to_owned())
         } else {
             return false;
