@@ -6,6 +6,7 @@
 
 mod app;
 mod notice;
+pub(crate) mod race;
 pub(crate) mod recipient;
 
 pub use crate::fault::Fault;

@@ -75,8 +75,9 @@ pub mod history {
     };
 }
 
-/// The parts of a driver that receive messages.
+/// Building blocks of hosts and their drivers.
 pub mod host {
+    pub use crate::host::race::{ATTEMPT_DELAY, Race};
     pub use crate::host::recipient::Recipient;
 }
 

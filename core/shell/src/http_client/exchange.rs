@@ -1,6 +1,5 @@
 //! Streaming HTTP exchanges with known addresses, on a thread of their own.
 
-use super::race::{ATTEMPT_DELAY, Race};
 use super::{Error, machine};
 use crate::driver::process::MachineThread;
 use crate::sys::platform::Platform;
@@ -11,6 +10,7 @@ use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, App, Fault, Input, Io, Wire};
 use pico_core::http1::client as http1;
 use pico_core::id::ConnId;
+use pico_core::internal::host::{ATTEMPT_DELAY, Race};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;

@@ -3,7 +3,6 @@
 
 pub(crate) mod exchange;
 pub(crate) mod machine;
-mod race;
 mod request;
 mod url;
 

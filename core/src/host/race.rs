@@ -1,13 +1,15 @@
-//! The connection attempts for one request (Happy Eyeballs, RFC 8305).
+//! Parallel attempts to connect to a host's addresses (Happy Eyeballs, RFC 8305).
 
-use pico_core::host::Fault;
-use pico_core::id::ConnId;
-use std::collections::VecDeque;
-use std::net::SocketAddr;
-use std::time::Duration;
+use crate::host::Fault;
+use crate::id::ConnId;
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
 
 /// The addresses that are being tried or remain to be tried.
-pub(super) struct Race {
+#[derive(Debug)]
+pub struct Race {
     untried: VecDeque<SocketAddr>,
     running: Vec<(ConnId, SocketAddr)>,
     /// The most informative failure so far.
@@ -16,7 +18,7 @@ pub(super) struct Race {
 
 impl Race {
     /// Alternates between the address families, starting with the resolver's first choice.
-    pub(super) fn new(addresses: &[SocketAddr]) -> Self {
+    pub fn new(addresses: &[SocketAddr]) -> Self {
         let family = addresses.first().map(SocketAddr::is_ipv4);
         let (preferred, mut others): (VecDeque<SocketAddr>, _) =
             addresses.iter().partition(|address| Some(address.is_ipv4()) == family);
@@ -27,11 +29,12 @@ impl Race {
     }
 
     /// Passes the next address to `dial`, if an address is left.
-    pub(super) fn start_next(&mut self, dial: impl FnOnce(SocketAddr) -> ConnId) {
+    pub fn start_next(&mut self, dial: impl FnOnce(SocketAddr) -> ConnId) {
         self.running.extend(self.untried.pop_front().map(|to| (dial(to), to)));
     }
 
-    pub(super) fn on_failure(&mut self, conn: ConnId, fault: Fault) {
+    /// Records the failure of an attempt.
+    pub fn on_failure(&mut self, conn: ConnId, fault: Fault) {
         self.running.retain(|(other, _)| *other != conn);
         // The proxy's other addresses would refuse the same request and credentials.
         if matches!(fault, Fault::Proxy(_)) {
@@ -52,7 +55,7 @@ impl Race {
 
     /// Returns the connections to close so that only `conn` continues. Their addresses are tried
     /// again if `conn` fails.
-    pub(super) fn cancel_others(&mut self, conn: ConnId) -> Vec<ConnId> {
+    pub fn cancel_others(&mut self, conn: ConnId) -> Vec<ConnId> {
         let (conns, addresses): (_, Vec<_>) =
             self.running.extract_if(.., |(other, _)| *other != conn).unzip();
         self.untried.extend(addresses);
@@ -60,10 +63,10 @@ impl Race {
     }
 
     /// Returns the error to report once all attempts have failed.
-    pub(super) fn failure(&self) -> Option<Fault> {
+    pub fn failure(&self) -> Option<Fault> {
         (self.running.is_empty() && self.untried.is_empty()).then_some(self.fault)
     }
 }
 
 /// The time that a TCP handshake gets before the next address is dialed (RFC 8305, section 5).
-pub(super) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+pub const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
