@@ -4,7 +4,8 @@ use super::Failure;
 use super::io::{Io, SessionId};
 use crate::agent::authority;
 use crate::head::Fields;
-use crate::host::{Action, Event, Fault};
+use crate::host::race::{ATTEMPT_DELAY, Race};
+use crate::host::{Action, Event, Fault, Wire};
 use crate::id::{AskId, ConnId};
 use crate::reason::Reason;
 use crate::tcp::{self, Stream};
@@ -12,30 +13,32 @@ use crate::time::Instant;
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::ws;
 use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-/// Tries the server's addresses in turn. Retrying is safe, because none of the client's data is
-/// sent before a handshake has succeeded.
+/// Races the server's addresses. Only one socket at a time carries an opening handshake, because
+/// each handshake opens a connection to the service. Retrying is safe, because none of the client's
+/// data is sent before a handshake has succeeded.
 #[derive(Debug)]
 pub(super) struct Dialer {
     session: SessionId,
     stage: Stage,
-    /// The deadline of the current stage.
+    /// The deadline of the current stage. Parallel attempts share the deadline of the latest one.
     due: Instant,
-    untried: VecDeque<SocketAddr>,
-    /// The most informative failure so far.
+    race: Race,
+    /// The latest failure of an opening handshake, which is more informative than a failed dial.
     failure: Option<Failure>,
 }
 
 #[derive(Debug)]
 enum Stage {
     Resolving,
-    /// The TCP connection, or its proxy or TLS handshake, is not complete.
-    Connecting(ConnId, SocketAddr),
+    /// No socket has completed its TCP, proxy and TLS handshakes.
+    Connecting {
+        next_attempt: Option<Instant>,
+    },
     Upgrading(ConnId, SocketAddr, Box<ClientHandshake>),
     /// No attempt is left.
     Failed,
@@ -50,7 +53,7 @@ impl Dialer {
         };
         io.actions.push_back(Action::Resolve { ask: AskId(session), host, port });
         let due = io.now() + io.limits.dial_timeout;
-        Self { session, stage: Stage::Resolving, due, untried: VecDeque::new(), failure: None }
+        Self { session, stage: Stage::Resolving, due, race: Race::new(&[]), failure: None }
     }
 
     pub(super) fn resolved(&mut self, io: &mut Io, result: Result<Vec<SocketAddr>, Fault>) {
@@ -58,19 +61,38 @@ impl Dialer {
             return;
         }
         match result {
+            Ok(addresses) if addresses.is_empty() => self.end(Fault::NoSuchHost),
             Ok(mut addresses) => {
                 addresses.sort_by_key(|address| Some(*address) != io.preferred);
-                addresses.truncate(ADDRESSES_MAX);
-                self.untried = addresses.into();
+                self.race = Race::new(&addresses);
+                self.race.truncate(ADDRESSES_MAX);
                 self.try_next(io);
             }
-            Err(fault) => self.fail(io, Failure::Unreachable(fault)),
+            Err(fault) => self.end(fault),
         }
     }
 
-    /// Sends the opening handshake once the socket can carry data.
-    pub(super) fn connected(&mut self, io: &mut Io) {
-        let Stage::Connecting(conn, to) = self.stage else { return };
+    /// Handles the end of a TCP handshake.
+    pub(super) fn connected(&mut self, io: &mut Io, conn: ConnId) {
+        let Stage::Connecting { next_attempt } = &mut self.stage else { return };
+        if io.wire() == Wire::Plain {
+            self.established(io, conn);
+        } else if io.options.proxy.is_some() {
+            // Repeating wrong credentials at another address could lock the account.
+            *next_attempt = None;
+            self.cancel_others(io, conn);
+        } else {
+            // The TLS handshake can still stall, for example if large packets are lost.
+            *next_attempt = Some(io.now() + io.limits.slow_dial);
+        }
+    }
+
+    /// Sends the opening handshake on the first socket that can carry data.
+    pub(super) fn established(&mut self, io: &mut Io, conn: ConnId) {
+        self.cancel_others(io, conn);
+        let (Stage::Connecting { .. }, &[(_, to)]) = (&self.stage, self.race.running()) else {
+            return;
+        };
         let (options, now) = (&io.options, io.now());
         let host = authority(&options.server.host, options.server.port, options.wire);
         let target = format!("{}{}{}", options.server.prefix, tcp::PATH, options.endpoint);
@@ -86,23 +108,27 @@ impl Dialer {
         self.due = now + io.limits.handshake_timeout;
     }
 
-    pub(super) fn event(&mut self, io: &mut Io, event: Event) {
+    pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match (&mut self.stage, event) {
-            (_, Event::Lost(fault)) => self.give_up(io, Failure::Unreachable(fault)),
+            (Stage::Connecting { .. }, Event::Lost(fault)) => {
+                self.race.on_failure(conn, fault);
+                self.try_next(io);
+            }
+            (Stage::Upgrading(..), Event::Lost(fault)) => {
+                self.give_up(io, Failure::Unreachable(fault));
+            }
             (Stage::Upgrading(_, _, handshake), event) => handshake.handle(io.now(), event.into()),
-            (Stage::Resolving | Stage::Connecting(..) | Stage::Failed, _) => {}
+            (Stage::Resolving | Stage::Connecting { .. } | Stage::Failed, _) => {}
         }
     }
 
     pub(super) fn tick(&mut self, io: &mut Io) {
-        if self.due <= io.now() {
-            let failure = match self.stage {
-                Stage::Upgrading(..) => Failure::NoResponse,
-                Stage::Resolving | Stage::Connecting(..) | Stage::Failed => {
-                    Failure::Unreachable(Fault::TimedOut)
-                }
-            };
-            self.give_up(io, failure);
+        match self.stage {
+            _ if io.now() < self.deadline() => {}
+            Stage::Connecting { .. } if io.now() < self.due => self.try_next(io),
+            Stage::Connecting { .. } => self.fail(io, Failure::Unreachable(Fault::TimedOut)),
+            Stage::Upgrading(..) => self.give_up(io, Failure::NoResponse),
+            Stage::Resolving | Stage::Failed => self.end(Fault::TimedOut),
         }
     }
 
@@ -120,20 +146,23 @@ impl Dialer {
                 }
             }
         }
-        let failure = || self.failure.take().unwrap_or(Failure::Unreachable(Fault::NoSuchHost));
-        matches!(self.stage, Stage::Failed).then(failure).map(Err)
+        self.failure.take_if(|_| matches!(self.stage, Stage::Failed)).map(Err)
     }
 
-    /// Closes the socket of the current attempt.
-    pub(super) fn cancel(&mut self, io: &mut Io) {
-        match core::mem::replace(&mut self.stage, Stage::Failed) {
-            Stage::Connecting(conn, _) | Stage::Upgrading(conn, ..) => io.close(conn, false),
-            Stage::Resolving | Stage::Failed => {}
+    /// Closes the sockets of all attempts in progress.
+    pub(super) fn cancel(&mut self, io: &mut Io, fault: Fault) {
+        while let Some(&(conn, _)) = self.race.running().first() {
+            io.close(conn, false);
+            self.race.on_failure(conn, fault);
         }
     }
 
-    pub(super) const fn deadline(&self) -> Instant {
-        self.due
+    pub(super) fn deadline(&self) -> Instant {
+        if let Stage::Connecting { next_attempt: Some(at) } = self.stage {
+            at.min(self.due)
+        } else {
+            self.due
+        }
     }
 
     pub(super) fn handshake(&self) -> Option<&ClientHandshake> {
@@ -171,31 +200,43 @@ impl Dialer {
         }
         // Other nodes would send the same response, unless this node is stopping or overloaded.
         if refusal.status != 503 {
-            self.untried.clear();
+            self.race.truncate(0);
         }
         self.fail(io, Failure::Refused { status: refusal.status, body: refusal.body.to_vec() });
     }
 
     fn fail(&mut self, io: &mut Io, failure: Failure) {
-        // The proxy's other addresses would refuse the same credentials, which can lock an account.
-        if matches!(failure, Failure::Unreachable(Fault::Proxy(_))) {
-            self.untried.clear();
-        }
-        // Any response from a server says more than an address that could not be reached.
-        let is_silence = matches!(failure, Failure::Unreachable(fault)
-            if !matches!(fault, Fault::Tls(_) | Fault::Proxy(_)));
-        if self.failure.is_none() || !is_silence {
+        if let Failure::Unreachable(fault) = failure {
+            self.cancel(io, fault);
+        } else {
+            self.cancel(io, Fault::Other);
             self.failure = Some(failure);
         }
         self.try_next(io);
     }
 
-    fn try_next(&mut self, io: &mut Io) {
-        self.cancel(io);
-        if let Some(to) = self.untried.pop_front() {
-            self.stage = Stage::Connecting(io.dial(self.session, to), to);
-            self.due = io.now() + io.limits.dial_timeout;
+    fn cancel_others(&mut self, io: &mut Io, conn: ConnId) {
+        for other in self.race.cancel_others(conn) {
+            io.close(other, false);
         }
+    }
+
+    fn try_next(&mut self, io: &mut Io) {
+        let mut next_attempt = None;
+        self.race.start_next(|to| {
+            next_attempt = Some(io.now() + ATTEMPT_DELAY);
+            self.due = io.now() + io.limits.dial_timeout;
+            io.dial(self.session, to)
+        });
+        match self.race.failure() {
+            Some(fault) => self.end(fault),
+            None => self.stage = Stage::Connecting { next_attempt },
+        }
+    }
+
+    fn end(&mut self, fault: Fault) {
+        self.failure.get_or_insert(Failure::Unreachable(fault));
+        self.stage = Stage::Failed;
     }
 }
 

@@ -1,9 +1,10 @@
 //! The forwarder's state machine, which routes inputs to its connections.
 
+use super::dialer::Dialer;
 use super::io::{Io, SessionId};
 use super::session::Session;
 use super::{Failure, Message, Options, Outcome, Report};
-use crate::host::{Action, Event, Host, Input, Port, Wire};
+use crate::host::{Action, Event, Host, Input, Port};
 use crate::id::{AskId, ConnId};
 use crate::limits::Limits;
 use crate::machine::{Machine, next_action};
@@ -75,13 +76,13 @@ impl Forwarder {
         self.io.reports.push_back(Report::Closed(outcome));
     }
 
-    fn connected(&mut self, conn: ConnId) {
+    fn with_dialer(&mut self, conn: ConnId, act: fn(&mut Dialer, &mut Io, ConnId)) {
         let Some(id) = self.io.session(conn) else { return };
         self.with(id, |session, io| {
             if !session.is_client(conn)
                 && let Some(dialer) = session.dialer()
             {
-                dialer.connected(io);
+                act(dialer, io, conn);
             }
         });
     }
@@ -153,8 +154,8 @@ impl Machine for Forwarder {
                     dialer.resolved(io, result);
                 }
             }),
-            Input::Connected { conn, .. } if self.io.wire() == Wire::Plain => self.connected(conn),
-            Input::Negotiated { conn, .. } => self.connected(conn),
+            Input::Connected { conn, .. } => self.with_dialer(conn, Dialer::connected),
+            Input::Negotiated { conn, .. } => self.with_dialer(conn, Dialer::established),
             Input::Received { conn, bytes } => self.event(conn, Event::Received(bytes)),
             Input::Sent { conn, count } => self.event(conn, Event::Sent(count)),
             Input::Eof { conn } => self.event(conn, Event::Eof),
@@ -170,10 +171,7 @@ impl Machine for Forwarder {
                 }
             }
             // A TCP connection cannot move to a new socket, so it stays on an expiring one.
-            Input::Expiring { .. }
-            | Input::Connected { .. }
-            | Input::Datagram { .. }
-            | Input::Wall(_) => {}
+            Input::Expiring { .. } | Input::Datagram { .. } | Input::Wall(_) => {}
         }
         self.continue_shutdown();
     }

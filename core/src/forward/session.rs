@@ -3,7 +3,7 @@
 use super::dialer::Dialer;
 use super::io::{Io, SessionId};
 use super::{Failure, Outcome, Report};
-use crate::host::Event;
+use crate::host::{Event, Fault};
 use crate::id::ConnId;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
@@ -49,7 +49,7 @@ impl Session {
         match (&mut self.client, &mut self.server) {
             (Some((own, stream)), _) if *own == conn => stream.event(io.now(), event),
             (_, Server::Open(_, stream)) => stream.event(io.now(), event),
-            (_, Server::Dialing(dialer)) => dialer.event(io, event),
+            (_, Server::Dialing(dialer)) => dialer.event(io, conn, event),
             (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
         }
     }
@@ -70,7 +70,7 @@ impl Session {
         self.client.iter_mut().for_each(|(_, stream)| end(stream, io.now(), Reason::Canceled));
         match &mut self.server {
             Server::Dialing(dialer) => {
-                dialer.cancel(io);
+                dialer.cancel(io, Fault::Other);
                 self.server = Server::Closed;
             }
             Server::Open(_, stream) => end(stream, io.now(), Reason::Canceled),

@@ -62,6 +62,16 @@ impl Race {
         conns
     }
 
+    /// Drops all but the next `count` of the addresses that remain to be tried.
+    pub(crate) fn truncate(&mut self, count: usize) {
+        self.untried.truncate(count);
+    }
+
+    /// Returns the attempts in progress.
+    pub(crate) fn running(&self) -> &[(ConnId, SocketAddr)] {
+        &self.running
+    }
+
     /// Returns the error to report once all attempts have failed.
     pub fn failure(&self) -> Option<Fault> {
         (self.running.is_empty() && self.untried.is_empty()).then_some(self.fault)

@@ -215,7 +215,8 @@ impl Subject for Forward {
     }
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
-        if self.nodes.len() + self.dials.len() > CONNECTIONS {
+        // A client can have a dial in progress for each of the two addresses.
+        if self.nodes.len() + self.dials.len().div_ceil(2) > CONNECTIONS {
             return Err(format!("more than {CONNECTIONS} connections to the node"));
         }
         // In the worst case, each byte of the window has its own frame with six more bytes.

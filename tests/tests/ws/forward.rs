@@ -7,6 +7,7 @@ use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::internal::agent::Token;
 use pico_core::internal::forward::{Failure, Forwarder, Message, Options, Report};
+use pico_core::internal::host::ATTEMPT_DELAY;
 use pico_core::note::ProxyError;
 use pico_core::{Instant, Limits, Machine as _, Reason, Seed};
 use pico_sim::laws::forward::{accept_handshake, options};
@@ -219,6 +220,36 @@ fn failed_server_address_falls_back_to_the_next_which_is_then_preferred() {
 }
 
 #[test]
+fn silent_ipv6_addresses_delay_ipv4_only_briefly() {
+    let mut rig = Rig::new(options());
+    let conn = rig.ids.issue();
+    rig.input(Input::Accepted { conn, port: Port::Proxy, peer: address(9) });
+    let Some(Action::Resolve { ask, .. }) = rig.actions.pop() else { panic!() };
+    let ipv6 = (1..=8).map(|last| SocketAddr::from(([0x2001, 0xdb8, 0, 0, 0, 0, 0, last], 80)));
+    rig.input(Input::Resolved { ask, result: Ok(ipv6.chain([address(1)]).collect()) });
+    let Some(Action::Dial { conn: silent, .. }) = rig.actions.pop() else { panic!() };
+    rig.wait(ATTEMPT_DELAY);
+    let node = rig.connect(1);
+    assert_eq!(rig.ends(silent), (false, true));
+    rig.upgrade(node);
+    assert_eq!(rig.machine.poll_report(), Some(Report::Opened(address(9))));
+}
+
+#[test]
+fn only_the_first_tls_connection_is_upgraded_and_the_other_address_remains_a_fallback() {
+    let mut rig = Rig::new(Options { wire: Wire::Profile(0), ..options() });
+    let (_, first) = (rig.accept("pico.example.com"), rig.connect(1));
+    rig.wait(Limits::default().slow_dial);
+    let second = rig.connect(2);
+    for conn in [first, second] {
+        rig.input(Input::Negotiated { conn, certificate: None });
+    }
+    assert!(rig.machine.outbox(second).is_none());
+    rig.refuse(first, 503, "draining");
+    rig.connect(2);
+}
+
+#[test]
 fn rejected_upgrade_resets_the_client_and_is_reported() {
     let mut rig = Rig::new(options());
     let (client, node) = (rig.accept("pico.example.com"), rig.connect(1));
@@ -251,6 +282,7 @@ fn a_proxy_is_dialed_instead_of_the_server_and_its_refusal_is_final() {
     let mut rig = Rig::new(Options { proxy: Some(proxy), ..options() });
     let (_, conn) = (rig.accept("proxy"), rig.connect(1));
     assert!(rig.machine.outbox(conn).is_none());
+    rig.wait(Limits::default().slow_dial);
     let fault = Fault::Proxy(ProxyError::Ended);
     rig.input(Input::Lost { conn, fault });
     assert_eq!(rig.failure(), Some(Failure::Unreachable(fault)));
