@@ -1220,6 +1220,11 @@
   find: "!attempts.fallback"
   replace: "false"
   killed-by: { tests: [simulator::acme_recovery] }
+- name: parked-order-loses-its-claim
+  file: core/src/acme/task.rs
+  find: "remaining.as_ref()"
+  replace: "remaining.as_ref().filter(|_| false)"
+  killed-by: { tests: [simulator::acme_recovery] }
 - name: accounts-are-created-without-limit
   file: core/src/acme/account.rs
   find: ">= ACCOUNTS_MAX"

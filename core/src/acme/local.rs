@@ -6,7 +6,7 @@ use super::options::Options;
 use super::peers::Peers;
 use super::schedule::Schedule;
 use super::session::Context;
-use super::store::{Change, Store};
+use super::store::{Change, Claim, Store};
 use crate::seed::Dice;
 use crate::time::{Instant, Monotonic};
 use crate::wall::Wall;
@@ -27,6 +27,8 @@ pub(super) struct Local {
     pub(super) store: Store,
     /// The other live nodes.
     pub(super) others: BTreeSet<String>,
+    /// The claim that remains between tasks while an order waits for a slow DNS command.
+    pub(super) parked_claim: Option<Claim>,
     pub(super) actions: VecDeque<Action>,
     /// The latest reading of the wall clock, and when it was received.
     reading: Option<(Wall, Instant)>,
@@ -44,6 +46,7 @@ impl Local {
             rng,
             clock: Monotonic::default(),
             others: BTreeSet::new(),
+            parked_claim: None,
             actions: VecDeque::new(),
             reading: None,
             started: Instant::ZERO,

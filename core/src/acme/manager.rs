@@ -5,6 +5,7 @@ use super::crypto::Crypto;
 use super::local::Local;
 use super::message::{Action, Challenge, Counters, Event, Input, RenewalState, Status};
 use super::options::{Options, Wanted};
+use super::parked::Parked;
 use super::store::{Certificate, Change, RenewalRequest};
 use super::task::{Outcome, Task};
 use crate::machine::Machine;
@@ -23,7 +24,7 @@ use core::time::Duration;
 const JOIN_WAIT: Duration = Duration::from_mins(5);
 
 /// Obtains and renews certificates together with the managers of the other nodes. It runs one
-/// order or check at a time.
+/// order or check at a time, besides one order that waits for a slow DNS command.
 pub struct Manager {
     local: Local,
     wanted: BTreeMap<String, Wanted>,
@@ -32,6 +33,7 @@ pub struct Manager {
     /// The end of the wait for other nodes after a failed join.
     postponed_until: Instant,
     task: Option<Task>,
+    parked: Option<Parked>,
     /// The most urgent due work, and since when no node has taken it.
     waiting: Option<(Work, Instant)>,
     backoffs: Backoffs,
@@ -56,6 +58,7 @@ impl Manager {
             has_records: false,
             postponed_until: Instant::ZERO,
             task: None,
+            parked: None,
             waiting: None,
             backoffs: Backoffs::default(),
             challenges: Vec::new(),
@@ -123,15 +126,25 @@ impl Manager {
 
     /// Does everything that the current state allows, and sets the deadline.
     fn advance(&mut self) {
+        let now = self.local.clock.now();
         let wake = loop {
             self.answer_challenges();
-            if let Some(task) = &mut self.task {
-                if !task.is_due(&self.local) {
-                    break Some(task.deadline());
+            if let Some(task) = &self.task {
+                let park_at = task.park_at().filter(|_| self.parked.is_none());
+                if task.is_due(&self.local) {
+                    self.with_task(Task::end_wait);
+                } else if park_at.is_some_and(|at| at <= now) {
+                    self.parked = self.task.take().map(|task| Parked::new(&mut self.local, task));
+                } else {
+                    break Some(park_at.unwrap_or(task.deadline()));
                 }
-                self.with_task(Task::end_wait);
+            } else if let Some(parked) = self.parked.take_if(|it| it.deadline() <= now) {
+                match parked.resume(&mut self.local) {
+                    (task, Some(outcome)) => self.conclude(&task, outcome),
+                    (task, None) => self.task = Some(task),
+                }
             } else if let Err(wake) = self.start_task() {
-                break wake;
+                break wake.into_iter().chain(self.parked.as_ref().map(Parked::deadline)).min();
             }
         };
         self.deadline = wake.into_iter().chain(self.local.peers().next_expiry()).min();
@@ -159,19 +172,22 @@ impl Manager {
         if !self.is_ready() {
             return Err(None);
         }
-        if self.local.peers().ordering().any(|(node, _)| node == self.local.options.node) {
+        let me = self.local.options.node.as_str();
+        if self.parked.is_none() && self.local.peers().ordering().any(|(node, _)| node == me) {
             // The claim is from before a restart.
             self.local.write(&Change::Claim(None));
             return Ok(());
         }
-        if self.local.peers().ordering().next().is_some() {
+        if self.local.peers().ordering().any(|(node, _)| node != me) {
             return Err(None);
         }
         let work = self.due_work()?;
         let now = self.local.clock.now();
         let since = waiting.filter(|(old, _)| *old == work).map_or(now, |(_, since)| since);
         let (Work::Order(wanted) | Work::Check(wanted)) = &work;
-        let start = self.earliest_start().max(since + self.local.peers().delay(&wanted.name));
+        // The claim of a parked order keeps the other nodes from taking the work.
+        let delay = self.parked.is_none().then(|| self.local.peers().delay(&wanted.name));
+        let start = self.earliest_start().max(since + delay.unwrap_or_default());
         if now < start {
             self.waiting = Some((work, since));
             return Err(Some(start));
@@ -186,7 +202,10 @@ impl Manager {
     /// Returns the most urgent work that is due, or else when the next work will be due.
     fn due_work(&self) -> Result<Work, Option<Instant>> {
         let schedule = self.local.schedule();
-        let orders = self.wanted.values().filter(|it| {
+        let is_blocked =
+            |it: &Wanted| self.parked.as_ref().is_some_and(|parked| parked.blocks(&self.local, it));
+        let names = self.wanted.values().filter(|it| !is_blocked(it));
+        let orders = names.clone().filter(|it| {
             schedule.order_at(it) <= schedule.now
                 && self.backoffs.name_until(&it.name) <= self.local.clock.now()
         });
@@ -194,7 +213,7 @@ impl Manager {
         // Orders that keep failing may always be due, and must not starve the checks.
         let is_urgent = order.is_some_and(|it| schedule.is_urgent(it));
         let is_due = |name: &str| schedule.check_at(name).is_some_and(|at| at <= schedule.now);
-        let check = self.wanted.values().find(|it| !is_urgent && is_due(&it.name));
+        let check = names.clone().find(|it| !is_urgent && is_due(&it.name));
         let check = check.cloned().map(Work::Check);
         if let Some(work) = check.or_else(|| order.cloned().map(Work::Order)) {
             return Ok(work);
@@ -204,7 +223,7 @@ impl Manager {
             let order = order.max(self.backoffs.name_until(&wanted.name));
             schedule.check_at(&wanted.name).map_or(order, |at| order.min(self.local.instant_of(at)))
         };
-        Err(self.wanted.values().map(due_at).min())
+        Err(names.map(due_at).min())
     }
 
     fn conclude(&mut self, task: &Task, outcome: Outcome) {
@@ -286,6 +305,9 @@ impl Machine for Manager {
                 self.with_task(|task, local| task.flushed(local, id, success));
             }
             Input::CommandDone { id, result } => {
+                if let Some(parked) = &mut self.parked {
+                    parked.command_done(id, &result);
+                }
                 self.with_task(|task, local| task.command_done(local, id, result));
             }
         }

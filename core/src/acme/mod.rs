@@ -21,6 +21,7 @@ mod name;
 mod objects;
 mod options;
 mod order;
+mod parked;
 mod peers;
 mod schedule;
 mod session;

@@ -23,6 +23,8 @@ const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// A command may wait until a DNS provider has published the record.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long other names wait for a command.
+const COMMAND_PATIENCE: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_mins(1);
 /// The uptime from which a node renews an expiring certificate that it cannot store. Let's Encrypt
 /// allows five certificates per name and week, or one in 34 hours.
@@ -48,7 +50,8 @@ pub(super) struct Task {
 enum Wait {
     Acknowledgments(u32),
     Response(u64),
-    Command(u64),
+    /// The command counts as slow from the given time.
+    Command(u64, Instant),
     /// The request follows when the records are on disk.
     Flush(u64, Request),
     Timer,
@@ -102,7 +105,7 @@ impl Task {
         id: u64,
         result: Result<(), String>,
     ) -> Option<Outcome> {
-        if self.wait != Wait::Command(id) {
+        if !self.awaits_command(id) {
             return None;
         }
         match (self.outcome.take(), result) {
@@ -142,7 +145,7 @@ impl Task {
             Wait::Acknowledgments(_) | Wait::Timer => self.proceed(local),
             Wait::Response(id) => self.response(local, id, Err("timed out".into())),
             Wait::Flush(id, _) => self.flushed(local, id, false),
-            Wait::Command(id) => self.command_done(local, id, Err("timed out".into())),
+            Wait::Command(id, _) => self.command_done(local, id, Err("timed out".into())),
         }
     }
 
@@ -150,6 +153,15 @@ impl Task {
     pub(super) fn is_due(&self, local: &Local) -> bool {
         local.clock.now() >= self.wait_until
             || matches!(self.wait, Wait::Acknowledgments(id) if local.peers().have_acknowledged(id))
+    }
+
+    pub(super) const fn awaits_command(&self, id: u64) -> bool {
+        matches!(self.wait, Wait::Command(awaited, _) if awaited == id)
+    }
+
+    /// Returns when to turn to other names, if the task waits for the DNS command.
+    pub(super) const fn park_at(&self) -> Option<Instant> {
+        if let Wait::Command(_, at) = self.wait { Some(at) } else { None }
     }
 
     pub(super) fn name(&self) -> &str {
@@ -360,7 +372,8 @@ impl Task {
             self.run_command(local, false, record);
             return None;
         }
-        local.write(&Change::Claim(None));
+        let remaining = local.parked_claim.clone();
+        local.write(&Change::Claim(remaining.as_ref()));
         Some(outcome)
     }
 
@@ -379,6 +392,10 @@ impl Task {
     fn run_command(&mut self, local: &mut Local, present: bool, (name, value): (String, String)) {
         let id = local.next_id();
         local.actions.push_back(Action::Command { id, present, name, value });
-        self.wait_for(local, Wait::Command(id), COMMAND_TIMEOUT);
+        self.wait_for(
+            local,
+            Wait::Command(id, local.clock.now() + COMMAND_PATIENCE),
+            COMMAND_TIMEOUT,
+        );
     }
 }

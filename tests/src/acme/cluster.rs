@@ -25,6 +25,8 @@ pub struct Cluster {
     pub misdirected: BTreeSet<String>,
     /// The TXT records that the DNS command has created.
     pub txt_records: BTreeSet<(String, String)>,
+    /// How long the DNS command runs.
+    pub command_time: u64,
     /// The percentage of the CA's responses that are lost.
     pub loss: u64,
     /// The log of all nodes.
@@ -80,6 +82,7 @@ impl Cluster {
             ca: Ca::default(),
             misdirected: BTreeSet::new(),
             txt_records: BTreeSet::new(),
+            command_time: 0,
             loss: 0,
             log: Vec::new(),
             rng: seed.fork("network").roll(),
@@ -367,7 +370,8 @@ impl Cluster {
                         self.txt_records.remove(&(name, value));
                     }
                     let input = Input::CommandDone { id, result };
-                    self.schedule_soon(Event::Deliver { node, run, input });
+                    let delay = Duration::from_secs(self.command_time) + self.latency();
+                    self.schedule(delay, Event::Deliver { node, run, input });
                 }
                 Action::Challenges(challenges) => self.nodes[node].challenges = challenges,
                 Action::CertificatesChanged => {}
@@ -397,8 +401,12 @@ impl Cluster {
     }
 
     fn schedule_soon(&mut self, event: Event) {
-        let delay = self.rng.span(Duration::from_millis(1), Duration::from_millis(200));
+        let delay = self.latency();
         self.schedule(delay, event);
+    }
+
+    fn latency(&mut self) -> Duration {
+        self.rng.span(Duration::from_millis(1), Duration::from_millis(200))
     }
 
     fn schedule(&mut self, delay: Duration, event: Event) {

@@ -22,6 +22,7 @@ pub fn run_with_faults(seed: u64, days: u64) -> Cluster {
     let policy =
         Policy { lifetime, has_ari: !seed.is_multiple_of(3), needs_binding: seed % 5 == 1 };
     let mut cluster = Cluster::new(seed, [3, 5][usize::from(seed % 7 > 4)], policy);
+    cluster.command_time = seed % 3 * 10;
     cluster.misdirected.insert(MISDIRECTED.into());
     for (name, method) in NAMES.into_iter().chain([(MISDIRECTED, Method::Http01)]) {
         if name.ends_with("example.com") {

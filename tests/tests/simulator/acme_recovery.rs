@@ -96,6 +96,37 @@ fn failing_dns_command_does_not_block_other_names() {
 }
 
 #[test]
+fn hanging_dns_command_does_not_block_other_names_on_any_node() {
+    let mut cluster = with_quirks(3, &[]);
+    cluster.command_time = DAY;
+    cluster.want_own("*.example.com", Method::Dns01Command, None);
+    for index in 0..12 {
+        let name = format!("{index}.example");
+        cluster.want(&name, Method::Http01);
+        assert_served_after(&mut cluster, 45, &name);
+        cluster.run(7 * MINUTE);
+    }
+    assert!(error(&cluster).contains("timed out"), "{:#?}", cluster.log);
+}
+
+#[test]
+fn slow_dns_commands_run_one_at_a_time_and_their_orders_complete() {
+    let mut cluster = with_quirks(3, &[]);
+    cluster.command_time = 30;
+    let wildcards = ["*.example.com", "*.example.net"];
+    for name in wildcards {
+        cluster.want_own(name, Method::Dns01Command, None);
+    }
+    (0..20).for_each(|index| cluster.want(&format!("{index}.example"), Method::Http01));
+    assert_served_after(&mut cluster, 25, "0.example");
+    assert_eq!(cluster.txt_records.len(), 1);
+    assert_served_after(&mut cluster, 25, wildcards[0]);
+    cluster.run(3 * MINUTE);
+    let orders = cluster.log.iter().filter(|line| line.contains("Ordering")).count();
+    assert_eq!((orders, cluster.ca.issued.len(), cluster.txt_records.len()), (22, 22, 0));
+}
+
+#[test]
 fn error_for_a_custom_domain_does_not_delay_own_names() {
     for problem in [(429, "rateLimited"), (500, "serverInternal")] {
         let mut cluster = with_quirks(1, &[]);
