@@ -132,8 +132,8 @@ impl Task {
             return self.perform(local, Ok(Next::Send(request)));
         }
         let text = format!(
-            "node {} cannot store its state, so a restart would lose the certificate; \
-             check that state-dir is writable and has free space",
+            "node {} cannot store its state, so a restart could lose the certificate; check that \
+             state-dir and any cluster.revocations-file are writable and have free space",
             local.options.node
         );
         self.fail(local, Failure::temporary(text))

@@ -72,7 +72,7 @@ pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
     }
     if health.storage_failing {
         let problem = Problem::error("storage_failing", "the node cannot store its state");
-        add(problem, "check the free space and the permissions of state-dir");
+        add(problem, CHECK_STORAGE);
     }
     if health.unusable_files > 0 {
         let message = "a changed file is invalid, so the previous settings remain in effect";
@@ -104,6 +104,8 @@ pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u
     }
 }
 
+const CHECK_STORAGE: &str = "check the free space and the permissions of state-dir and of any \
+    cluster.revocations-file; the node's log names the file";
 const CHECK_JOIN: &str = "check cluster.join, the cluster keys, and that the other nodes' gossip \
     ports are reachable over TCP and UDP";
 /// The number of different errors from the CA up to which each is a problem of its own.
