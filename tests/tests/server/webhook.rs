@@ -273,3 +273,17 @@ fn filters_select_whole_outages_by_endpoint_and_reason() {
         ["Endpoint `shop-a` is offline: the token expired.", "Endpoint `shop-a` is online again."];
     assert_eq!(bodies(&net), texts.map(|text| json!({ "text": text })));
 }
+
+#[test]
+fn an_ignored_shutdown_is_reported_once_the_restarted_agent_is_refused() {
+    let ignored_reasons = vec![Cause::Shutdown];
+    let mut net = node_with(WebhookOptions { ignored_reasons, ..WebhookOptions::default() });
+    go_offline(&mut net, "web", Cause::Shutdown);
+    net.pass(100);
+    assert_eq!(sent(&net), []);
+    for _ in 0..2 {
+        net.refuse(0, "web", agent("a", 2), true);
+        net.pass(100);
+        assert_eq!(sent(&net), [(0, "offline")]);
+    }
+}

@@ -285,6 +285,7 @@ impl Webhook {
             let outages = log.notice.map_or(0, |notice| notice.outages) + 1;
             let notice = lifetime.last_tunnel().map(|last| {
                 let (since, cause) = last.end.unwrap_or((changed, Cause::Unknown));
+                let cause = self.options.reason(&log, since, cause);
                 let id = outage_id(endpoint, [last.entry.node.0, last.entry.serial, outages]);
                 Notice { version, progress, author, created, outages, id, since, cause, back: None }
             });

@@ -1,7 +1,9 @@
 //! The settings that select and format the webhook's events.
 
 use crate::auth::EndpointPattern;
-use crate::history::Cause;
+use crate::history::entry::Kind;
+use crate::history::log::Log;
+use crate::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -22,6 +24,14 @@ pub struct WebhookOptions {
 }
 
 impl WebhookOptions {
+    /// Returns the reason to report for an outage. A later refusal replaces an ignored reason, so
+    /// that ignoring shutdowns does not hide an agent that cannot reconnect after a restart.
+    pub(super) fn reason(&self, log: &Log, since: Millis, cause: Cause) -> Cause {
+        let refusals = log.entries.iter().filter(|it| it.kind == Kind::Refused && it.last >= since);
+        let latest = refusals.max_by_key(|it| it.last).and_then(|it| it.cause);
+        latest.filter(|_| self.ignored_reasons.contains(&cause)).unwrap_or(cause)
+    }
+
     /// Returns whether an outage passes the filters.
     pub(super) fn reports(&self, endpoint: &EndpointId, cause: Cause) -> bool {
         let is_in = |patterns: &[EndpointPattern]| patterns.iter().any(|it| it.fits(endpoint));
