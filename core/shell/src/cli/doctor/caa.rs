@@ -1,8 +1,7 @@
 //! Checks whether CAA records (RFC 8659) allow the CA to issue a certificate.
 
-use super::Problem;
-use super::checks::list;
 use super::dns::Resolver;
+use super::{Problem, list};
 use simple_dns::rdata::CAA;
 use std::{fmt, io, iter};
 

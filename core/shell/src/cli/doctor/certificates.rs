@@ -1,10 +1,18 @@
-//! Interprets a node's `/status/certificates`.
+//! Interprets a node's `/status/certificates`, and failed TLS handshakes.
 
 use super::dns::Resolver;
-use super::{Problem, caa};
+use super::origin::Origin;
+use super::probe::ACCESS_DENIED;
+use super::subject::Subject;
+use super::{Problem, caa, list};
 use crate::cli::admin::Session;
+use crate::cli::local_node::CA_FILE_NAME;
+use crate::http_client::Error;
+use crate::log::tls::last_outbound_rejection;
 use crate::sys::clock::Clock;
+use pico_core::host::Fault;
 use pico_core::internal::certificates::{Page, Row};
+use pico_core::note::TlsError;
 
 /// Returns the node's certificates, or none if the admin port does not list them.
 pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
@@ -58,4 +66,37 @@ fn validation_fix(Row { name, challenge, .. }: &Row) -> String {
          to the internet, or that acme.dns.command creates its TXT record",
         name.trim_start_matches("*.")
     )
+}
+
+/// Explains a failed HTTPS request to `origin`.
+pub(super) fn handshake_problem(subject: &Subject, origin: &Origin, error: &Error) -> Problem {
+    let at = if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
+    let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
+    let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error else {
+        let fix = format!("check that Pico, not another program, has port {}", origin.port);
+        return Problem::new(what, subject.for_operator(&fix));
+    };
+    let fix = match (*error, subject.node()) {
+        (TlsError::UnknownIssuer, Some(node)) => format!(
+            "if a private CA issues the certificate, save its root certificate as {}",
+            node.path.with_file_name(CA_FILE_NAME).display()
+        ),
+        (TlsError::UnknownIssuer, None) => {
+            "if the server has a private CA, log in again with pico login --root-cas FILE".into()
+        }
+        (TlsError::Expired, _) => format!(
+            "check this machine's clock, which shows {}; if it is right, {}",
+            Clock::utc(Clock::unix_now()).unwrap_or_default(),
+            subject.for_operator("renew the certificate")
+        ),
+        (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED), _) => {
+            subject.for_operator(&format!(
+                "check that the DNS record is right, and that pico status certificates lists {}",
+                origin.name
+            ))
+        }
+        _ => last_outbound_rejection()
+            .unwrap_or_else(|| subject.for_operator("check the server's log")),
+    };
+    Problem::new(what, fix)
 }

@@ -1,29 +1,26 @@
 //! The checks of `pico doctor`. Each relies on the ones before it.
 
-use super::dns::{self, Delegation, Resolver};
+use super::dns::{self, Delegation, PROPAGATION, Resolver, resolver_failed};
 use super::domains::{Domains, LOOKUPS_MAX};
 use super::obstacles::Obstacles;
 use super::origin::Origin;
-use super::probe::{ACCESS_DENIED, connect};
+use super::probe::connect;
 use super::subject::Subject;
 use super::tunnel::{Open, TestTunnel};
-use super::{Outcome, Problem, caa, certificates, cluster};
+use super::{Outcome, Problem, caa, certificates, clock, cluster, list};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
 use crate::cli::endpoint_name;
-use crate::cli::local_node::{CA_FILE_NAME, LocalNode, reachable};
+use crate::cli::local_node::{LocalNode, reachable};
 use crate::config::Acme;
 use crate::http_client::{Client, Error, Request, Response, Url};
-use crate::log::tls::last_outbound_rejection;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl, variable};
 use http::Method;
-use pico_core::host::Fault;
 use pico_core::internal::certificates::Row;
 use pico_core::internal::passthrough;
-use pico_core::note::TlsError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
@@ -288,7 +285,7 @@ impl Checks {
             for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
                 let origin = Origin { addresses, ..origin.clone() };
                 self.get(&origin, &[]).map_err(|error| {
-                    self.handshake_problem(&origin, &error)
+                    certificates::handshake_problem(&self.subject, &origin, &error)
                         .caused_by(self.obstacles().of_request(&origin))
                 })?;
             }
@@ -310,40 +307,6 @@ impl Checks {
             || domains.any(|name| name.eq_ignore_ascii_case(&row.name))
     }
 
-    fn handshake_problem(&self, origin: &Origin, error: &Error) -> Problem {
-        let at =
-            if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
-        let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
-        let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error
-        else {
-            let fix = format!("check that Pico, not another program, has port {}", origin.port);
-            return Problem::new(what, self.subject.for_operator(&fix));
-        };
-        let fix = match (*error, self.subject.node()) {
-            (TlsError::UnknownIssuer, Some(node)) => format!(
-                "if a private CA issues the certificate, save its root certificate as {}",
-                node.path.with_file_name(CA_FILE_NAME).display()
-            ),
-            (TlsError::UnknownIssuer, None) => {
-                "if the server has a private CA, log in again with pico login --root-cas FILE".into()
-            }
-            (TlsError::Expired, _) => format!(
-                "check this machine's clock, which shows {}; if it is right, {}",
-                Clock::utc(Clock::unix_now()).unwrap_or_default(),
-                self.subject.for_operator("renew the certificate")
-            ),
-            (TlsError::WrongName | TlsError::Refused(ACCESS_DENIED), _) => {
-                self.subject.for_operator(&format!(
-                    "check that the DNS record is right, and that pico status certificates lists {}",
-                    origin.name
-                ))
-            }
-            _ => last_outbound_rejection()
-                .unwrap_or_else(|| self.subject.for_operator("check the server's log")),
-        };
-        Problem::new(what, fix)
-    }
-
     /// Compares this machine's clock with the `Date` header of the CA or of the server.
     pub(super) fn clock(&mut self) -> Result<Outcome, Problem> {
         let (peer, response) = match self.subject.node() {
@@ -357,22 +320,7 @@ impl Checks {
                 ("the server", response.map_err(|error| self.request_problem(&origin, &error))?)
             }
         };
-        let date = response.head.fields.get("date");
-        let date = date
-            .and_then(|date| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok());
-        let Some(theirs) = date.and_then(|date| u64::try_from(date.as_second()).ok()) else {
-            return Ok(Outcome::Skipped(format!("{peer} sends no Date header")));
-        };
-        let (ours, skew) = (Clock::unix_now(), Clock::unix_now().abs_diff(theirs));
-        if skew > SKEW_MAX {
-            let direction = if ours > theirs { "ahead of" } else { "behind" };
-            return Err(Problem::new(
-                format!("this machine's clock is {skew} s {direction} the clock of {peer}"),
-                "enable time synchronization on the machine whose clock is wrong, for example \
-                 with: timedatectl set-ntp true",
-            ));
-        }
-        Ok(Outcome::Passed(format!("within {} s of {peer}", skew + 1)))
+        clock::compare(peer, &response)
     }
 
     /// Fetches the ACME directory, as the node does.
@@ -547,20 +495,8 @@ impl Checks {
     }
 }
 
-pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
-    let fix = "check the network and the domain's name servers, or pass another --dns-server";
-    Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
-}
-
-pub(super) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
-    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
-}
-
 const DNS_ADDRESS: &str = "acme.dns.bind-addr";
 const RULES_FILE: &str = "upstream.auth.rules-file";
 const AUTHORIZATION: &str = "x-pico-authorization";
-pub(super) const PROPAGATION: &str = "wait until DNS caches expire";
-/// The largest accepted difference between clocks in seconds, which is what tokens tolerate.
-const SKEW_MAX: u64 = pico_core::internal::revocations::CLOCK_SKEW;
 const RETRIES: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);

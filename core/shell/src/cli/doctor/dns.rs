@@ -1,6 +1,6 @@
 //! The DNS queries of `pico doctor`.
 
-use super::caa;
+use super::{Problem, caa};
 use crate::driver::names::resolve_blocking;
 use crate::driver::srv;
 use crate::sys::platform::Platform;
@@ -136,6 +136,11 @@ pub(super) fn check_authority(zone: &str, server: SocketAddr) -> Result<(), Stri
     check("TCP", query.and_then(|(query, _)| srv::query_tcp(&query, server)))
 }
 
+pub(super) fn resolver_failed(name: &str, why: &io::Error) -> Problem {
+    let fix = "check the network and the domain's name servers, or pass another --dns-server";
+    Problem::new(format!("the DNS server cannot resolve {name}: {why}"), fix)
+}
+
 fn parse(bytes: &[u8]) -> io::Result<Packet<'_>> {
     Packet::parse(bytes).map_err(|_| io::Error::other("the response is invalid"))
 }
@@ -145,6 +150,7 @@ fn explain_timeout(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::WouldBlock { io::ErrorKind::TimedOut.into() } else { error }
 }
 
+pub(super) const PROPAGATION: &str = "wait until DNS caches expire";
 pub(super) const PORT: u16 = 53;
 /// Maximum number of a zone's name servers that are checked.
 const SERVERS_MAX: usize = 16;

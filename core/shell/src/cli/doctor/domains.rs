@@ -1,8 +1,7 @@
 //! The check of custom domains: the exact hosts of the endpoint rules.
 
-use super::checks::{list, resolver_failed};
-use super::dns::Resolver;
-use super::{Outcome, Problem, certificates};
+use super::dns::{Resolver, resolver_failed};
+use super::{Outcome, Problem, certificates, list};
 use pico_core::internal::certificates::Row;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

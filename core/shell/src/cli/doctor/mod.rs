@@ -4,6 +4,7 @@
 mod caa;
 mod certificates;
 mod checks;
+mod clock;
 mod cluster;
 mod dns;
 mod domains;
@@ -104,6 +105,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
 fn dns_server(text: &str) -> Result<SocketAddr, &'static str> {
     let parsed = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| (ip, dns::PORT).into()));
     parsed.map_err(|_| "expected an IP address, with a port if it is not 53")
+}
+
+fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 const DNS_SERVER: &str = "dns-server";

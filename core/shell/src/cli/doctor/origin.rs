@@ -1,8 +1,7 @@
 //! One of the URLs at which `pico doctor` expects the server.
 
-use super::Problem;
-use super::checks::{PROPAGATION, list, resolver_failed};
-use super::dns::Resolver;
+use super::dns::{PROPAGATION, Resolver, resolver_failed};
+use super::{Problem, list};
 use crate::config::Refusal;
 use crate::parse::address::{format_host_port, split_tls};
 use std::net::IpAddr;
