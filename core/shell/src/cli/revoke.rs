@@ -1,6 +1,7 @@
 //! `pico revoke` and `pico disconnect`: revoke tokens or close tunnels on all nodes.
 
 use super::admin::{self, Session};
+use super::cert::quoted;
 use super::option;
 use crate::admin::json::{Endpoint, Revocation};
 use crate::admin::receipt::{Ended, Extent, Removed};
@@ -166,6 +167,22 @@ impl<'a> Target<'a> {
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
 
+    /// Suggests what the user may have meant by a name that matches no tunnel.
+    fn suggestion(&self) -> String {
+        let user = self.name.split_once('@').map(|(user, _)| user);
+        let subject = quoted(Path::new(user.unwrap_or(&self.name)));
+        match (self.of, user) {
+            ("token", None) if self.name.contains(['.', '/']) => {
+                "no such file exists, so the argument was used as a token ID; check the path".into()
+            }
+            ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
+            ("subject", Some(_)) => {
+                format!("if that is the name of a profile, run pico revoke subject {subject}")
+            }
+            _ => "check the name with pico status tunnels".into(),
+        }
+    }
+
     /// Explains why the node has recorded the revocation without enforcing it, if that is the case.
     fn ineffective(&self, extent: Option<&Extent>) -> Option<&'static str> {
         let has_jti = |claims: &Claims| claims.get("jti").is_some_and(|id| *id == *self.name);
@@ -238,6 +255,10 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
          Expires: {until}; a token that outlasts the revocation becomes valid again.\n",
         describe(&revocation)
     ))?;
+    if tunnels == Some(0) && target.claims.is_none() {
+        let Target { of, name, .. } = target;
+        warn(&format!("no tunnel on this node matches the {of} {name}; {}", target.suggestion()));
+    }
     if u64::from(revocation.at) > Clock::unix_now() {
         let at = Clock::utc(revocation.at.into()).unwrap_or_default();
         warn(&format!("a clock is ahead, so tokens with an issue time up to {at} are revoked too"));

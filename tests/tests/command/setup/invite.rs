@@ -10,6 +10,7 @@ pico_sim::once!(
     tcp_and_forward_commands_use_the_login_profile,
     only_the_operator_and_admins_see_the_status,
     invite_contains_the_configured_url_and_ca_but_no_private_key,
+    revoking_an_unmatched_name_suggests_a_correction,
 );
 
 /// Waits until an agent is online, and returns its endpoint.
@@ -191,3 +192,15 @@ fn invite_contains_the_configured_url_and_ca_but_no_private_key(on: &'static Run
 }
 
 const KEY: &str = "proxy.bind-addr";
+
+fn revoking_an_unmatched_name_suggests_a_correction(on: &'static Runtime) {
+    let host = Machine::new(on, "unmatched-host");
+    let _server = host.serve("localhost", "");
+    until("the admin port", || host.run("status nodes").code == Some(0));
+    for (target, hint) in
+        [("token alice", "pico revoke subject alice"), ("token carol.invite", "no such file")]
+    {
+        let run = host.run(&format!("revoke {target}"));
+        assert!(run.code == Some(0) && run.err.contains(hint), "{run:?}");
+    }
+}
