@@ -107,6 +107,20 @@ fn single(protocol: &'static str, form: Form) -> Command {
         .args(options())
 }
 
+/// Explains a `flag` that `command` lacks because it belongs to the other protocol.
+pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static str> {
+    let has = |name: &str| command.get_arguments().any(|it| it.get_id() == name);
+    match flag.strip_prefix("--")? {
+        PRIVATE if has(BASIC_AUTH) => {
+            Some("--private applies only to TCP; for HTTP, use --basic-auth USER:PASSWORD")
+        }
+        BASIC_AUTH if has(PRIVATE) => Some(
+            "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
+        ),
+        _ => None,
+    }
+}
+
 /// Returns the flags of every command that starts an agent.
 fn options() -> Vec<Arg> {
     let mut all = vec![

@@ -223,6 +223,11 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
             let why = "expected a subcommand; did you mean pico agent start --config FILE?";
             return Refusal(why.into());
         }
+        if error.kind() == ErrorKind::UnknownArgument
+            && let Some(why) = expose::wrong_protocol(typed_command(argument, pico), argument)
+        {
+            return Refusal(why.into());
+        }
         let meant = flags_ending_in(argument, pico);
         if error.kind() == ErrorKind::UnknownArgument && !meant.is_empty() {
             let meant = alternatives(meant);

@@ -2,6 +2,7 @@
 //! value.
 
 use super::empty::Empty;
+use super::ignored::misnamed_variable;
 use super::key::{Key, Keys};
 use super::listener_item::ListenerItem;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
@@ -197,6 +198,8 @@ impl<S> Keys<S> {
         self.find_blank_guards(&sources.blank_variables, &mut layers);
         layers.empty.extend(sources.blank_variables);
         if let Some(selection) = &sources.profile {
+            let unset = self.rows().filter(|key| !layers.given.contains_key(key.name));
+            layers.doubtful.extend(unset.filter_map(|key| misnamed_variable(key.name)));
             self.apply_profile(settings, selection, &mut layers, errors);
         }
         self.warn_about_open_defaults(&mut layers);

@@ -13,6 +13,7 @@ pub(crate) mod endpoints;
 #[cfg(feature = "cli")]
 mod flags;
 mod forward;
+mod ignored;
 mod key;
 #[cfg(feature = "cli")]
 mod kind;

@@ -13,6 +13,7 @@ pico_sim::once!(
     empty_value_does_not_silently_select_the_current_profile,
     profile_token_is_sent_only_to_the_profile_url,
     corrupt_or_newer_profile_is_an_error_only_when_used,
+    settings_of_another_command_are_reported,
 );
 
 const SAMPLE: &str = "alice@example.com";
@@ -185,4 +186,16 @@ fn corrupt_or_newer_profile_is_an_error_only_when_used(on: &'static Runtime) {
         machine.run("config show agent --connect.url http://a:1").ok();
     }
     machine.run("logout").ok();
+}
+
+fn settings_of_another_command_are_reported(on: &'static Runtime) {
+    let machine = with_sample(on, "misnamed");
+    for (variable, meant) in
+        [("PICO_URL", "PICO_CONNECT_URL"), ("PICO_PRIVATE", "PICO_SERVICE_ACCESS_PRIVATE")]
+    {
+        let run = Run::of(machine.command("config show agent").env(variable, "true"), "");
+        assert!(run.code == Some(0) && run.err.contains(meant), "{run:?}");
+    }
+    machine.run("http 1 --private").refused("--basic-auth");
+    machine.run("tcp 1 --basic-auth a:b").refused("--private");
 }
