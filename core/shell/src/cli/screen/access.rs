@@ -33,9 +33,13 @@ fn describe(access: &ListenerAccess) -> String {
         format!("only clients {}", conditions.join(" and "))
     };
     let requests = if has(Restriction::Requests) { ", for some methods or paths" } else { "" };
-    format!("{clients}{requests}{}", if access.complete { "" } else { INCOMPLETE })
+    // Clients can also reach the name through the other agent, whose rules are unknown.
+    let scope = if access.shared && !access.restrictions.is_empty() { PARTIAL } else { "" };
+    format!("{scope}{clients}{requests}{}", if access.complete { "" } else { INCOMPLETE })
 }
 
-const SHARED: &str = "another agent also serves this name, with its own access rules";
+const PARTIAL: &str = "depends on the agent; this one admits ";
+const SHARED: &str = "another agent also serves this name, and may accept other clients or \
+    passwords; unless that is intended, stop it or choose another name";
 const INCOMPLETE: &str =
     "; this older server does not report its own rules, or who else serves this name";
