@@ -1,5 +1,6 @@
 //! `pico agent`: runs an agent that opens tunnels to a server.
 
+use super::cert::quoted;
 use super::pause::Pause;
 use super::screen::{Screen, Show, access_line};
 use super::token_hint::PresentedToken;
@@ -47,8 +48,12 @@ pub(super) fn run<P: Platform>(
             && let Some(tcp) = only.tcp
         {
             let (endpoint, url) = (&only.endpoint, &profile.proxy_url);
-            // With `--url`, `pico forward` would not use the profile's token.
-            let server = if tcp.private { String::new() } else { format!(" --url {url}") };
+            // With `--url`, `pico forward` uses neither the profile's token nor its CAs.
+            let server = match agent.root_cas().filter(|_| url.starts_with("https://")) {
+                _ if tcp.private => String::new(),
+                Some(file) => format!(" --url {url} --tls.root-cas {}", quoted(file)),
+                None => format!(" --url {url}"),
+            };
             screen.hint(&format!("Connect    pico forward {endpoint} LOCAL_PORT{server}"));
         }
     }

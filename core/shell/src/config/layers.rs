@@ -5,6 +5,7 @@ use super::empty::Empty;
 use super::ignored::misnamed_variable;
 use super::key::{Key, Keys};
 use super::listener_item::ListenerItem;
+use super::profile::unused_invite_ca;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
 use crate::parse::yaml::{self, Blank, Entry};
@@ -201,6 +202,8 @@ impl<S> Keys<S> {
             let unset = self.rows().filter(|key| !layers.given.contains_key(key.name));
             layers.doubtful.extend(unset.filter_map(|key| misnamed_variable(key.name)));
             self.apply_profile(settings, selection, &mut layers, errors);
+            let unused = self.profile_prefix().and_then(|prefix| unused_invite_ca(prefix, &layers));
+            layers.doubtful.extend(unused);
         }
         self.warn_about_open_defaults(&mut layers);
         layers

@@ -238,8 +238,8 @@ impl<S> Keys<S> {
     }
 }
 
-/// Returns the source and the URLs of an invite that was given as the token or in the token file.
-fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
+/// Returns the source and the fields of an invite that was given as the token or in the token file.
+fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields)> {
     let given = |key: &str| {
         layers.given.get(&*format!("{prefix}{key}"))?.texts.last().filter(|it| !it.is_empty())
     };
@@ -250,10 +250,26 @@ fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
         let file = Some(Path::new(given("token-file")?)).filter(|file| file.is_file())?;
         ("token-file", secret::read("", file).ok()?)
     };
-    let fields = invite::Fields::find(&text).ok()??;
+    Some((format!("invite in {prefix}{key}"), invite::Fields::find(&text).ok()??))
+}
+
+/// Returns a warning if the given invite has a private CA, and no source has set any CAs.
+pub(super) fn unused_invite_ca(prefix: &str, layers: &Layers) -> Option<String> {
+    let (from, invite::Fields(fields)) = given_invite(prefix, layers)?;
+    let key = format!("{prefix}tls.root-cas");
+    (!layers.is_given(&key) && fields.iter().any(|(tag, _)| *tag == invite::ROOT_CA)).then(|| {
+        format!(
+            "the private CA of the {from} is not used; pass the invite to pico login, or set {key}"
+        )
+    })
+}
+
+/// Returns the source and the URLs of the given invite.
+fn invited_server(prefix: &str, layers: &Layers) -> Option<(String, Profile)> {
+    let (from, fields) = given_invite(prefix, layers)?;
     let url = fields.text(invite::URL)?.to_owned();
     let proxy_url = fields.text(invite::PROXY_URL).map(str::to_owned);
-    Some((format!("invite in {prefix}{key}"), Profile { url, proxy_url, ..Profile::default() }))
+    Some((from, Profile { url, proxy_url, ..Profile::default() }))
 }
 
 /// Checks that `fallback` does not replace a server that is empty by mistake. Warns about the empty

@@ -173,6 +173,15 @@ fn authority(dir: &Path, output: &mut String) -> Result<Authority, Failure> {
         save(&issued, &cert, &key)?;
         return Ok(authority);
     }
+    if key.try_exists().is_ok_and(|exists| !exists) {
+        let why = format!(
+            "{} does not exist, so the CA in {} cannot sign here; request the certificate from \
+             that CA, or create a separate CA with another --dir",
+            key.display(),
+            cert.display()
+        );
+        return Err(io::Error::new(io::ErrorKind::NotFound, why).into());
+    }
     let read = |file: &Path| fs::read_to_string(file).map_err(|error| file_error(file, &error));
     Authority::read(&read(&cert)?, &read(&key)?, Clock::unix_now()).map_err(|wrong| {
         let (file, why) = match wrong {
