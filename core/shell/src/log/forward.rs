@@ -35,15 +35,21 @@ pub(crate) fn address_in_use(address: SocketAddr) {
     warn!(target: PROCESS, %address, hint, "address already in use");
 }
 
-/// Logs an event of the forwarder for `endpoint`, which connects to `server`.
-pub(crate) fn report(endpoint: &EndpointId, server: &str, report: &Report) {
+/// Logs an event of the forwarder for `endpoint`, which connects to `server`. `full_name` is as
+/// in [`name_hint`].
+pub(crate) fn report(
+    endpoint: &EndpointId,
+    full_name: Option<&str>,
+    server: &str,
+    report: &Report,
+) {
     match report {
         Report::Opened(peer) => info!(target: REQUEST, %endpoint, %peer, "connection opened"),
         Report::Closed(Outcome { peer, sent, received, failure: None }) => {
             info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
         }
         Report::Closed(Outcome { peer, sent, received, failure: Some(failure) }) => {
-            let why = describe(failure, server);
+            let why = describe(failure, server) + &name_hint(failure, full_name);
             if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
             } else {
@@ -83,6 +89,20 @@ pub(crate) fn describe(failure: &Failure, server: &str) -> String {
     }
 }
 
+/// Returns a suffix that suggests `full_name`, the endpoint's name with the user's prefix, if a
+/// wrong name can have caused the failure.
+pub(crate) fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
+    let (Failure::Refused { body, .. }, Some(name)) = (failure, full_name) else {
+        return String::new();
+    };
+    match serde_json::from_slice(body) {
+        Ok(ErrorBody { code, .. }) if code == "no_upstream" || code == "forbidden" => {
+            format!("; if you exposed it yourself with --name, its full name is {name}")
+        }
+        Ok(_) | Err(_) => String::new(),
+    }
+}
+
 fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
     let Ok(ErrorBody { error, code }) = serde_json::from_slice(body) else {
         return format!(
@@ -91,6 +111,10 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
         );
     };
     let hint = match status {
+        // Another user's valid token also gets this status.
+        401 if error.contains("is private") => {
+            "; connect with that user's profile or token, or ask for a public endpoint".into()
+        }
         401 => "; use a profile from pico login, or pass a valid token with --token-file".into(),
         // The upstream and admin ports do not have the path, and a TLS port rejects plain HTTP.
         400 | 404 => format!("; {WRONG_PORT}"),

@@ -5,7 +5,7 @@ mod stdio;
 
 pub(super) use ports::Ports;
 
-use super::flag;
+use super::{endpoint_name, flag};
 use crate::config::{FORWARD_KEYS, Forward, Refusal, Warning};
 use crate::config::{local_addresses, tcp_endpoint};
 use crate::driver::process;
@@ -13,6 +13,7 @@ use crate::log;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
+use pico_core::routing::EndpointId;
 
 /// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
 pub(super) fn command() -> Command {
@@ -55,6 +56,12 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     process::raise_descriptors();
     Ok(Ports::bind(config)?.run::<P>(true)?)
+}
+
+/// Returns the name that `pico tcp --name ENDPOINT` registers for this user, if it differs.
+fn full_name(config: &Forward, endpoint: &EndpointId) -> Option<String> {
+    let name = endpoint_name::chosen(config.token.as_deref(), endpoint.as_str()).ok();
+    name.filter(|name| name != endpoint.as_str())
 }
 
 const ENDPOINT: &str = "endpoint";

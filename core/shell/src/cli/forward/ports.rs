@@ -60,10 +60,11 @@ impl Ports {
                     bound.iter().map(TcpListener::local_addr).collect::<io::Result<_>>()?;
                 let mut driver = forwarder::<P>(&config, &endpoint, (&post, me), bound)?;
                 log::forward::listening(&endpoint, &addresses);
+                let full_name = super::full_name(&config, &endpoint);
                 tasks.push(Box::pin(poll_fn(move |cx| {
                     let result = Pin::new(&mut driver).poll(cx);
                     while let Some(report) = driver.host_mut().poll_report() {
-                        log::forward::report(&endpoint, server, &report);
+                        log::forward::report(&endpoint, full_name.as_deref(), server, &report);
                     }
                     log::flush();
                     result

@@ -32,7 +32,11 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     let why = match result {
         Ok(()) if is_written => return Ok(()),
         Ok(()) | Err(forward::Failure::Canceled) => "standard input or output failed".into(),
-        Err(failure) => log::forward::describe(&failure, &config.server_name()),
+        Err(failure) => {
+            let full_name = super::full_name(config, endpoint);
+            log::forward::describe(&failure, &config.server_name())
+                + &log::forward::name_hint(&failure, full_name.as_deref())
+        }
     };
     Err(io::Error::other(format!("{endpoint}: {}", log::escape(&why))).into())
 }
