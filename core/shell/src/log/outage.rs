@@ -110,7 +110,7 @@ type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
 static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
 
 /// The TLS `certificate_required` alert (RFC 8446, section 6.2).
-const CERTIFICATE_REQUIRED: u8 = 116;
+pub(crate) const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";

@@ -22,6 +22,7 @@ pico_sim::once!(
     a_broken_custom_domain_fails_after_all_other_checks,
     failed_cluster_join_postpones_acme_orders_and_is_reported,
     generated_config_passes_unless_acme_validation_fails,
+    tunnel_check_uses_the_client_certificate_or_is_skipped,
 );
 
 const A: u16 = 1;
@@ -318,4 +319,15 @@ fn generated_config_passes_unless_acme_validation_fails(on: &'static Runtime) {
             fails(&run, "Certificate", "port 53");
         }
     }
+}
+
+fn tunnel_check_uses_the_client_certificate_or_is_skipped(on: &'static Runtime) {
+    let host = Machine::new(on, "mtls-host");
+    let _server = host.serve("pico.test", "proxy.tls.client-ca: ca.pem");
+    host.run("cert client laptop").ok();
+    let command = format!("doctor --dns-server {}", dns(&[DOMAIN, WILDCARD]));
+    assert!(host.run(&command).ok().contains("--tls.cert"));
+    let run =
+        host.run(&format!("{command} --tls.cert laptop-client.pem --tls.key laptop-client.key"));
+    assert!(run.ok().contains("through a tunnel"));
 }

@@ -72,9 +72,10 @@ impl Machine {
         fs::write(self.path("tokens.keys"), self.run("keygen").ok()).unwrap();
         let [proxy, upstream, admin] = [(); 3].map(|()| reserved_address());
         let auth = "auth: { keys-file: tokens.keys }";
+        let plain = !more.contains("proxy.tls.client-ca");
         let configuration = format!(
             "proxy:\n  bind-addr: {proxy}\n  public-url: https://*.{domain}:{}\n  agents: true\n  \
-             tls: {{ cert: {domain}.pem, key: {domain}.key, accept-plain: true }}\n\
+             tls: {{ cert: {domain}.pem, key: {domain}.key, accept-plain: {plain} }}\n\
              upstream: {{ bind-addr: {upstream}, {auth} }}\n\
              admin: {{ bind-addr: {admin}, {auth} }}\n\
              gossip.bind-addr: 127.0.0.1:0\nworkers: 1\n{more}",

@@ -70,6 +70,11 @@ impl Policy {
         self.records.iter().any(|record| record.allows(identity, self.name.starts_with("*.")))
     }
 
+    fn forbids_every_ca(&self) -> bool {
+        let mut issuers = self.records.iter().filter_map(|it| it.value.split(';').next());
+        !issuers.any(|issuer| !issuer.trim().is_empty() && self.allows(issuer.trim()))
+    }
+
     fn fix(&self, identity: &str) -> String {
         let (domain, record @ Record { tag, .. }) = (&self.domain, &self.records[0]);
         if record.is_unknown_and_critical() {
@@ -99,6 +104,14 @@ pub(super) fn check<'a>(
     let Some(first) = policies.first() else { return Ok(None) };
     let identities = identities();
     let Some(identity) = identities.first() else {
+        if let Some(policy) = policies.iter().find(|policy| policy.forbids_every_ca()) {
+            return Ok(Some(format!(
+                "{policy} forbid every CA to issue a certificate for {}; unless the CA ignores \
+                 CAA, {}",
+                policy.name,
+                policy.fix("<the CA's domain>")
+            )));
+        }
         return Ok(Some(format!("cannot determine whether {first} allow the CA")));
     };
     let is_denied = |policy: &&Policy| !identities.iter().any(|it| policy.allows(it));

@@ -6,8 +6,10 @@ use super::probe::ACCESS_DENIED;
 use super::subject::Subject;
 use super::{Problem, caa, list};
 use crate::cli::admin::Session;
+use crate::cli::cert::quoted;
 use crate::cli::local_node::CA_FILE_NAME;
 use crate::http_client::Error;
+use crate::log::outage::CERTIFICATE_REQUIRED;
 use crate::log::tls::last_outbound_rejection;
 use crate::sys::clock::Clock;
 use pico_core::host::Fault;
@@ -29,17 +31,18 @@ pub(super) fn problem(row: &Row, resolver: &Resolver) -> Option<Problem> {
         (None, Some(at)) => format!("; the next attempt is at {at}"),
         (None, None) => String::new(),
     };
+    let retry = format!("Then run pico cert renew {}", quoted(name.as_ref()));
     Some(match (state.as_str(), &row.last_error) {
         ("valid", _) => return None,
         (_, Some(error)) if caa::is_cause_of(error) => Problem::new(
             format!("the CAA check for {name} failed at the CA: {error}{next}"),
-            caa::rejection_fix(name, resolver),
+            format!("{}. {retry}", caa::rejection_fix(name, resolver)),
         ),
         (_, Some(error)) => Problem::new(
             format!("ordering the certificate for {name} failed: {error}{next}"),
             format!(
                 "if validation failed, {}; if the CA is unreachable, check outbound HTTPS, \
-                 acme.directory and acme.root-cas. pico status certificates shows the progress",
+                 acme.directory and acme.root-cas. {retry}",
                 validation_fix(row)
             ),
         ),
@@ -68,13 +71,20 @@ fn validation_fix(Row { name, challenge, .. }: &Row) -> String {
     )
 }
 
+/// Returns whether the server requires a client certificate. It sends that alert only after the
+/// client has accepted the server's certificate.
+pub(super) const fn requires_mtls(error: &Error) -> bool {
+    let (Error::Connect(fault) | Error::Transport(fault)) = error else { return false };
+    matches!(fault, Fault::Tls(TlsError::Refused(CERTIFICATE_REQUIRED)))
+}
+
 /// Explains a failed HTTPS request to `origin`.
 pub(super) fn handshake_problem(subject: &Subject, origin: &Origin, error: &Error) -> Problem {
     let at = if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
     let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
     let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error else {
         let fix = format!("check that Pico, not another program, has port {}", origin.port);
-        return Problem::new(what, subject.for_operator(&fix));
+        return Problem::new(what, subject.connection_fix(origin.port, &fix));
     };
     let fix = match (*error, subject.node()) {
         (TlsError::UnknownIssuer, Some(node)) => format!(
@@ -96,7 +106,7 @@ pub(super) fn handshake_problem(subject: &Subject, origin: &Origin, error: &Erro
             ))
         }
         _ => last_outbound_rejection()
-            .unwrap_or_else(|| subject.for_operator("check the server's log")),
+            .unwrap_or_else(|| subject.connection_fix(origin.port, "check the server's log")),
     };
     Problem::new(what, fix)
 }

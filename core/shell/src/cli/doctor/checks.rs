@@ -42,6 +42,8 @@ pub(super) struct Checks {
     zones: Vec<(String, Vec<IpAddr>)>,
     custom: Domains,
     acme: Option<Acme>,
+    /// Whether a port requires a client certificate, and none was given.
+    lacks_certificate: bool,
     new_client: fn() -> Client,
     open_tunnel: Open,
 }
@@ -62,7 +64,7 @@ impl Checks {
         let mut client = Client::new::<P>();
         client.redirects_max = 0;
         client.use_proxy = resolver.is_system();
-        client.tls.root_cas.clone_from(&profile.root_cas);
+        client.tls.clone_from(&subject.tls);
         Ok(Self {
             subject,
             resolver,
@@ -73,6 +75,7 @@ impl Checks {
             zones: Vec::new(),
             custom: Domains::default(),
             acme: None,
+            lacks_certificate: false,
             new_client: Client::new::<P>,
             open_tunnel: TestTunnel::open::<P>,
         })
@@ -284,10 +287,12 @@ impl Checks {
             // Behind a proxy, the addresses are unknown.
             for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
                 let origin = Origin { addresses, ..origin.clone() };
-                self.get(&origin, &[]).map_err(|error| {
-                    certificates::handshake_problem(&self.subject, &origin, &error)
-                        .caused_by(self.obstacles().of_request(&origin))
-                })?;
+                let Err(error) = self.get(&origin, &[]) else { continue };
+                if self.subject.tls.cert.is_some() || !certificates::requires_mtls(&error) {
+                    let problem = certificates::handshake_problem(&self.subject, &origin, &error);
+                    return Err(problem.caused_by(self.obstacles().of_request(&origin)));
+                }
+                self.lacks_certificate = true;
             }
             names.insert(origin.name);
         }
@@ -317,6 +322,9 @@ impl Checks {
             None => {
                 let origin = self.origins[0].clone();
                 let response = self.get(&origin, &[]);
+                if response.is_err() && self.lacks_certificate {
+                    return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
+                }
                 ("the server", response.map_err(|error| self.request_problem(&origin, &error))?)
             }
         };
@@ -356,6 +364,9 @@ impl Checks {
 
     /// Registers a temporary endpoint, and sends a request to it through the public URL.
     pub(super) fn tunnel(&mut self) -> Result<Outcome, Problem> {
+        if self.lacks_certificate {
+            return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
+        }
         let Some(endpoint) = self.endpoint.clone() else {
             return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
         };
@@ -479,7 +490,7 @@ impl Checks {
 
     fn request_problem(&self, origin: &Origin, error: &Error) -> Problem {
         let what = format!("the request to {} failed: {error}", origin.url());
-        Problem::new(what, self.subject.for_operator("check the server's log"))
+        Problem::new(what, self.subject.connection_fix(origin.port, "check the server's log"))
     }
 
     /// Requests the root path of `origin` from its known addresses.
@@ -495,6 +506,7 @@ impl Checks {
     }
 }
 
+const NEEDS_MTLS: &str = "the server requires a client certificate; pass --tls.cert and --tls.key";
 const DNS_ADDRESS: &str = "acme.dns.bind-addr";
 const RULES_FILE: &str = "upstream.auth.rules-file";
 const AUTHORIZATION: &str = "x-pico-authorization";

@@ -14,7 +14,7 @@ mod probe;
 mod subject;
 mod tunnel;
 
-use super::{local_node, option};
+use super::{local_node, option, tls};
 use crate::config::Selection;
 use crate::log::{self, escape};
 use crate::run::Failure;
@@ -24,7 +24,7 @@ use clap::{ArgMatches, Command};
 use dns::Resolver;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use subject::Subject;
+use subject::{IDENTITY, Subject};
 
 /// The result of a check that found no problem.
 enum Outcome {
@@ -65,10 +65,11 @@ pub(super) fn command() -> Command {
             Selection::argument(),
             option(DNS_SERVER, "IP[:PORT]", help).value_parser(dns_server),
         ])
+        .args(tls::arguments().filter(|flag| IDENTITY.contains(&flag.get_id().as_str())))
 }
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
-    let subject = Subject::select(matches)?;
+    let subject = Subject::select(matches)?.with_tls(matches)?;
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
     let mut checks = Checks::new::<P>(subject, resolver)?;

@@ -6,6 +6,7 @@ use crate::cli::local_node::LocalNode;
 use crate::cli::token::issue_token;
 use crate::config::{Profile, Refusal, Selection};
 use crate::run::Failure;
+use crate::transport::tls::ClientTls;
 use clap::ArgMatches;
 use serde_json::json;
 use std::time::Duration;
@@ -15,6 +16,8 @@ pub(super) struct Subject {
     /// The URLs, token and CA with which the checks connect.
     pub(super) profile: Profile,
     pub(super) view: View,
+    /// The profile's CA, and the client certificate from the command line.
+    pub(super) tls: ClientTls,
 }
 
 /// Where the description of a [`Subject`] comes from.
@@ -42,7 +45,7 @@ impl Subject {
             other => other,
         };
         if let Some((name, profile)) = selection.load().map_err(Refusal)? {
-            return Ok(Self { profile, view: View::Profile(name) });
+            return Ok(Self { profile, view: View::Profile(name), tls: ClientTls::default() });
         }
         Self::of_node(found?.ok_or_else(|| Refusal(NOTHING.into()))?)
     }
@@ -66,7 +69,18 @@ impl Subject {
             profile.token = Some(issue_token(&key, claims, Duration::from_mins(10))?);
         }
         profile.root_cas = node.private_ca().or_else(|| node.get("acme.root-cas").map(Into::into));
-        Ok(Self { profile, view: View::Node(Box::new(node)) })
+        Ok(Self { profile, view: View::Node(Box::new(node)), tls: ClientTls::default() })
+    }
+
+    /// Sets the TLS settings, and checks the files of the client certificate.
+    pub(super) fn with_tls(mut self, matches: &ArgMatches) -> Result<Self, Refusal> {
+        let file = |flag| matches.get_one::<String>(flag).filter(|it| !it.is_empty());
+        [self.tls.cert, self.tls.key] = IDENTITY.map(|flag| file(flag).map(Into::into));
+        self.tls.root_cas.clone_from(&self.profile.root_cas);
+        if self.tls.cert.is_some() || self.tls.key.is_some() {
+            self.tls.open().map_err(|all| Refusal(format!("--tls.{}", all.join("\n--tls."))))?;
+        }
+        Ok(self)
     }
 
     pub(super) fn title(&self) -> String {
@@ -87,10 +101,43 @@ impl Subject {
 
     /// Returns the admin port, or `None` for a profile without admin access.
     pub(super) fn admin(&self) -> Result<Option<AdminTarget>, Refusal> {
-        match &self.view {
-            View::Node(node) => AdminTarget::of_node(node, false).map(Some),
-            View::Profile(name) => Ok(AdminTarget::of_profile(name, &self.profile)),
+        let mut target = match &self.view {
+            View::Node(node) => Some(AdminTarget::of_node(node, false)?),
+            View::Profile(name) => AdminTarget::of_profile(name, &self.profile),
+        };
+        if let Some(AdminTarget { tls, .. }) = &mut target {
+            tls.cert.clone_from(&self.tls.cert);
+            tls.key.clone_from(&self.tls.key);
         }
+        Ok(target)
+    }
+
+    /// Returns the fix for a connection to `port` that broke without an explanation, as it does
+    /// when a load balancer and a node disagree about the PROXY protocol. `other` is the
+    /// alternative.
+    pub(super) fn connection_fix(&self, port: u16, other: &str) -> String {
+        let Some(LocalNode { server, .. }) = self.node() else {
+            return self.for_operator(&format!(
+                "{other}, and to compare the PROXY protocol settings of the nodes and any load \
+                 balancer"
+            ));
+        };
+        let (key, is_enabled) = if port == server.upstream.port() {
+            ("upstream.proxy-protocol", server.proxy_protocol.upstream)
+        } else {
+            ("proxy.proxy-protocol", server.proxy_protocol.proxy)
+        };
+        if is_enabled {
+            return format!(
+                "{key} is true, so check that the load balancer sends the PROXY protocol and that \
+                 proxy.layer4-proxies has its address; the node logs the peer in \"connection \
+                 rejected\""
+            );
+        }
+        format!(
+            "if a load balancer sends the PROXY protocol (send-proxy in HAProxy), set {key} and \
+             proxy.layer4-proxies; otherwise {other}"
+        )
     }
 
     /// Phrases a fix that only the operator can apply.
@@ -106,5 +153,7 @@ fn is_https(url: &&str) -> bool {
     url.starts_with("https://")
 }
 
+/// The flags for the client certificate and its key.
+pub(super) const IDENTITY: [&str; 2] = ["tls.cert", "tls.key"];
 const NOTHING: &str = "found no pico.yaml here or in /etc/pico, and no profile; pass --config on \
     a server, or run pico login";

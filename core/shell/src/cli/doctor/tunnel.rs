@@ -86,6 +86,11 @@ impl TestTunnel {
         keys.extend(profile.token.clone().map(|token| ("connect.token", token)));
         let root_cas = profile.root_cas.as_ref().filter(|_| secure);
         keys.extend(root_cas.map(|file| ("connect.tls.root-cas", file.display().to_string())));
+        for (key, file) in
+            [("connect.tls.cert", &subject.tls.cert), ("connect.tls.key", &subject.tls.key)]
+        {
+            keys.extend(file.as_ref().filter(|_| secure).map(|it| (key, it.display().to_string())));
+        }
         if let Some(ip) = address {
             let (scheme, place) =
                 (if secure { "https" } else { "http" }, format_host_port(&ip.to_string(), port));
