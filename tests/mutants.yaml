@@ -1298,10 +1298,10 @@
 
 # Private endpoints and guards
 - name: open-agent-serves-beside-a-password
-  file: core/src/guard.rs
+  file: core/src/protection.rs
   find: Self::Unstated => other == Self::Exclusive,
   replace: Self::Unstated => false,
-  killed-by: { tests: [server::guard_precedence] }
+  killed-by: { tests: [server::precedence] }
 - name: private-endpoint-admits-any-user
   file: core/src/server/tunnel/registration.rs
   find: fields.get(rules::USER) == Some(lease.access().user().as_bytes())

@@ -314,7 +314,6 @@ mod fault;
 mod forward;
 #[doc(hidden)]
 pub mod gossip;
-mod guard;
 pub mod head;
 mod history;
 pub mod host;
@@ -327,6 +326,7 @@ pub mod limits;
 pub mod machine;
 pub mod note;
 pub mod outbox;
+mod protection;
 mod proxy_protocol;
 pub mod quotas;
 pub mod reason;

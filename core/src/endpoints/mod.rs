@@ -13,9 +13,9 @@ pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
 
 use crate::auth::EndpointPattern;
-use crate::guard::Restriction;
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
+use crate::protection::Restriction;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Hosts};
 use alloc::collections::BTreeSet;

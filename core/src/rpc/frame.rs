@@ -178,7 +178,7 @@ impl Kind {
         match self {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
-            Self::Access => (2, 2 + 8 * crate::guard::NODES_MAX),
+            Self::Access => (2, 2 + 8 * crate::protection::NODES_MAX),
             Self::Token => (1, TOKEN_MAX),
             Self::Paused | Self::Health => (1, 1),
             Self::Shortcut => (9, 9),

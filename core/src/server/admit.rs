@@ -15,7 +15,6 @@ use super::snapshot::Snapshot;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
 use crate::auth::Token;
-use crate::guard::{self, Guard};
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::history::Introduction;
 use crate::host::Port;
@@ -23,6 +22,7 @@ use crate::http1::framing;
 use crate::http1::server::Request;
 use crate::id::Boot;
 use crate::limits::Limits;
+use crate::protection::{self, Protection};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, HEADER};
 use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
@@ -144,19 +144,20 @@ impl Admission {
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
-        let wants_reports = shortcut.is_none() && request.head.fields.get(guard::REPORTS).is_some();
+        let wants_reports =
+            shortcut.is_none() && request.head.fields.get(protection::REPORTS).is_some();
         if wants_reports {
-            answer.fields.push(guard::REPORTS.as_bytes(), b"1");
+            answer.fields.push(protection::REPORTS.as_bytes(), b"1");
         }
         let origin = AgentOrigin {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
             private: is_private,
-            guard: match (is_private, key.tcp_name()) {
-                (true, _) => Guard::Exclusive,
-                (false, Some(_)) => Guard::Unstated,
-                (false, None) => Guard::read(&request.head.fields),
+            protection: match (is_private, key.tcp_name()) {
+                (true, _) => Protection::Exclusive,
+                (false, Some(_)) => Protection::Unstated,
+                (false, None) => Protection::read(&request.head.fields),
             },
             wants_reports,
         };

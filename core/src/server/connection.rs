@@ -13,7 +13,6 @@ use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
-use crate::guard::Guard;
 use crate::head::ResponseHead;
 use crate::history::Introduction;
 use crate::host::{self, Event, Interest, Port};
@@ -21,6 +20,7 @@ use crate::http1::server::Request;
 use crate::id::{Boot, ConnId};
 use crate::note::{Note, Why};
 use crate::outbox::Outbox;
+use crate::protection::Protection;
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId, Place};
 use crate::rpc::Word;
@@ -294,7 +294,7 @@ pub(super) struct AgentOrigin {
     pub(super) introduction: Introduction,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(super) private: bool,
-    pub(super) guard: Guard,
+    pub(super) protection: Protection,
     /// Whether the agent has requested access reports.
     pub(super) wants_reports: bool,
 }

@@ -10,12 +10,12 @@ use crate::auth::{Grant, Revocation, RevokedName, Token};
 use crate::endpoints::EndpointRules;
 use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::gossip::Ring;
-use crate::guard::{AccessReport, Guard};
 use crate::head::RequestHead;
 use crate::history::Delivery;
 use crate::host::recipient::Recipient;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
+use crate::protection::{AccessReport, Protection};
 use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
 use crate::records::{Batch, Record};
@@ -47,7 +47,7 @@ pub struct CallId {
 pub struct Declaration {
     /// The endpoint's routing key.
     pub(super) key: EndpointId,
-    pub(super) guard: Guard,
+    pub(super) protection: Protection,
     pub(super) instance: Option<u64>,
     /// Whether the agent has requested access reports.
     pub(super) wants_reports: bool,

@@ -17,12 +17,12 @@ pub use crate::compat::aliases::Shake;
 pub use crate::compat::aliases::Shaken;
 
 use self::send_budget::{BUDGET_MIN, SendBudget};
-use crate::guard::AccessReport;
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::Outbox;
+use crate::protection::AccessReport;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
 use crate::seed::Seed;

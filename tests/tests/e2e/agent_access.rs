@@ -1,4 +1,4 @@
-//! Who can reach an agent, and what the agent reports about that (`spec/guards.md`).
+//! Who can reach an agent, and what the agent reports about that (`spec/precedence.md`).
 
 use crate::cluster::node;
 use crate::tokens::Folder;

@@ -1,9 +1,9 @@
-//! Combines a listener's own restrictions with the reports of its nodes (`spec/guards.md`).
+//! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
 use crate::agent::listeners::Listener;
 use crate::event::ListenerAccess;
-use crate::guard::{AccessReport, Guard, NODES_MAX, Restriction};
 use crate::id::{Boot, ConnId};
+use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use alloc::vec::Vec;
 
 /// What the agent knows about who can reach one listener.
@@ -92,13 +92,13 @@ impl AccessView {
         (self.reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }
 
-    /// Returns the guard that the listener states in its handshakes.
-    pub(super) fn guard(&self, password_wins: bool) -> Guard {
+    /// Returns the protection that the listener states in its handshakes.
+    pub(super) fn protection(&self, password_wins: bool) -> Protection {
         match (self.own.contains(&Restriction::Password), password_wins) {
-            (true, true) => Guard::Exclusive,
-            (true, false) => Guard::Password,
-            (false, true) => Guard::Yield,
-            (false, false) => Guard::Unstated,
+            (true, true) => Protection::Exclusive,
+            (true, false) => Protection::Password,
+            (false, true) => Protection::Yield,
+            (false, false) => Protection::Unstated,
         }
     }
 }

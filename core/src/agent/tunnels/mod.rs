@@ -19,12 +19,12 @@ use super::settings::authority;
 use super::status::Status;
 use super::uplinks::{UplinkEvent, Uplinks};
 use crate::event::Event;
-use crate::guard::REPORTS;
 use crate::head::Fields;
 use crate::history::Introduction;
 use crate::host::Wire;
 use crate::id::ConnId;
 use crate::note::{Note, Why};
+use crate::protection::REPORTS;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc;
@@ -241,7 +241,7 @@ impl Tunnels {
     /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
     pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, mut more: Fields) {
         let Group { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
-        access.guard(self.password_wins).write(&mut more);
+        access.protection(self.password_wins).write(&mut more);
         if self.report_access {
             more.push(REPORTS.as_bytes(), b"1");
         }

@@ -6,7 +6,6 @@ use super::revocations::legacy;
 use super::seeds::{Seeds, WARN_MIN};
 use crate::auth::Revocation;
 use crate::gossip::{self, Machine as Gossip, State};
-use crate::guard::Guard;
 use crate::host::{Action, Fault, Input, Wire};
 use crate::http1::client;
 use crate::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side, WorkerId};
@@ -14,6 +13,7 @@ use crate::limits::Limits;
 use crate::machine::Machine as _;
 use crate::note::{Distrust, Gone, Missing, Note};
 use crate::outbox::Outbox;
+use crate::protection::Protection;
 use crate::reason::Reason;
 use crate::records::{self, Summary};
 use crate::routing::{
@@ -78,8 +78,8 @@ pub(super) struct Cluster {
 pub(super) enum Event {
     /// A route has changed.
     Route(Change),
-    /// The strongest guard among another node's agents of an endpoint has changed.
-    Guard(EndpointId, Boot, Option<Guard>),
+    /// The strongest protection among another node's agents of an endpoint has changed.
+    Protection(EndpointId, Boot, Option<Protection>),
     /// This many of another node's tunnels for an endpoint are available, or all if `None`.
     Available(AvailabilityKey, Place, Option<u32>),
     /// Another node advertises this revocation.
@@ -356,8 +356,8 @@ impl Cluster {
         if let Some(key) = AvailabilityKey::read(&op.endpoint) {
             return Some(Event::Available(key, place, u32::from(op.weight).checked_sub(1)));
         }
-        if let Some((key, guard)) = super::guards::read_entry(&op) {
-            return Some(Event::Guard(key, boot, guard));
+        if let Some((key, protection)) = super::precedence::read_entry(&op) {
+            return Some(Event::Protection(key, boot, protection));
         }
         if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
             return legacy::read(&op).map(Event::Revoked);

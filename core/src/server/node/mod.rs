@@ -6,7 +6,6 @@ mod balance;
 mod clocks;
 mod cluster;
 mod evacuation;
-mod guards;
 mod health;
 mod history;
 mod lifecycle;
@@ -14,6 +13,7 @@ mod move_pacer;
 mod move_retries;
 mod peer_request;
 mod pending_calls;
+mod precedence;
 mod quotas;
 mod replication;
 mod report;
@@ -51,11 +51,11 @@ use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
 use evacuation::{Evacuation, Move};
-use guards::Guards;
 use health::Health;
 use lifecycle::Lifecycle;
 use move_retries::MoveRetries;
 use pending_calls::PendingCalls;
+use precedence::Precedence;
 use quotas::Quotas;
 use revocations::{Input as RevocationsInput, Revocations};
 
@@ -84,7 +84,7 @@ pub struct Node {
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
     suspected: BTreeSet<Place>,
-    guards: Guards,
+    precedence: Precedence,
     health: Health,
     traffic: crate::traffic::Store,
     /// The latency from which a request is slow.
@@ -134,7 +134,7 @@ impl Node {
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
             suspected: BTreeSet::new(),
-            guards: Guards::default(),
+            precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::traffic::Store::default(),
             slow_request: assembly.options.slow_request(),
@@ -196,7 +196,7 @@ impl Node {
     fn receive(&mut self, now: Instant, message: ToNode) {
         match message {
             ToNode::Changed(change) => self.on_upstream(&change, Self::change),
-            ToNode::Declared(place, declaration) => self.guards.declare(place, declaration),
+            ToNode::Declared(place, declaration) => self.precedence.declare(place, declaration),
             ToNode::Shortcut { endpoint, place, holder } => {
                 self.forget_health(&endpoint, place);
                 self.routes.set_shortcut(endpoint.clone(), place, holder);
@@ -230,7 +230,7 @@ impl Node {
             ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.rules) => {}
             ToNode::Rules(rules) => {
                 self.publish(|snapshot| snapshot.rules = rules);
-                self.review_all_guards();
+                self.review_all_endpoints();
             }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
             ToNode::Drain => self.drain(),
@@ -386,7 +386,7 @@ impl Node {
             evacuation.update(self.clock.now(), &self.routes, key);
         }
         if let Change::Remove(endpoint, place) = change
-            && !self.guards.is_standby(endpoint, *place)
+            && !self.precedence.is_standby(endpoint, *place)
         {
             self.forget_health(endpoint, *place);
             self.traffic.on_upstream_removed(endpoint, &self.routes);
@@ -447,7 +447,9 @@ impl Node {
     fn handle_event(&mut self, event: Event) {
         match event {
             Event::Route(change) => self.on_upstream(&change, Self::change_elsewhere),
-            Event::Guard(key, node, guard) => self.on_guard_entry(&key, node, guard),
+            Event::Protection(key, node, protection) => {
+                self.on_protection_entry(&key, node, protection);
+            }
             Event::Available(key, place, count) => {
                 self.routes.set_available(key, place, count);
                 self.changed = true;

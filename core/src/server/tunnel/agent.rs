@@ -10,7 +10,6 @@ use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
 use super::streams::{Streams, decline};
 use crate::auth::{Revocation, Token};
-use crate::guard::{AccessReport, Guard};
 use crate::history::{Cause, TunnelChange};
 use crate::host::{Event, Fault, Port};
 use crate::http1::server as http1;
@@ -18,6 +17,7 @@ use crate::id::{Boot, WorkerId};
 use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
+use crate::protection::{AccessReport, Protection};
 use crate::quotas::Owner;
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId};
@@ -163,9 +163,9 @@ impl AgentConnection {
     /// Returns what the agent has stated in its handshake, if anything.
     pub(in crate::server) fn declaration(&self) -> Option<Declaration> {
         let Registration { key, origin, .. } = self.registration.as_deref()?;
-        (origin.wants_reports || origin.guard != Guard::Unstated).then(|| Declaration {
+        (origin.wants_reports || origin.protection != Protection::Unstated).then(|| Declaration {
             key: key.clone(),
-            guard: origin.guard,
+            protection: origin.protection,
             instance: origin.introduction.instance,
             wants_reports: origin.wants_reports,
         })

@@ -142,7 +142,7 @@ impl Worker {
         {
             let mut more = Fields::new();
             shortcut.push(&mut more);
-            origin.guard.write(&mut more);
+            origin.protection.write(&mut more);
             more.push(AGENT_ADDRESS.as_bytes(), peer.to_string().as_bytes());
             if let Some((token, _)) = token {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());

@@ -1,4 +1,4 @@
-//! What agents and nodes report to each other about who can reach an endpoint (`spec/guards.md`).
+//! What agents and nodes exchange about who can reach an endpoint (`spec/precedence.md`).
 
 use crate::head::Fields;
 use crate::id::Boot;
@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub(crate) enum Guard {
+pub(crate) enum Protection {
     /// The agent has no password, and yields to any agent that has one.
     Yield,
     /// The agent states nothing, as older agents do.
@@ -17,20 +17,20 @@ pub(crate) enum Guard {
     Exclusive,
 }
 
-impl Guard {
-    /// Reads the guard from the headers of a registration.
+impl Protection {
+    /// Reads the protection from the headers of a registration.
     pub(crate) fn read(fields: &Fields) -> Self {
-        let stated = NAMES.iter().find(|(_, name)| fields.get(GUARD) == Some(name.as_bytes()));
-        stated.map_or(Self::Unstated, |(guard, _)| *guard)
+        let stated = NAMES.iter().find(|(_, name)| fields.get(HEADER) == Some(name.as_bytes()));
+        stated.map_or(Self::Unstated, |(protection, _)| *protection)
     }
 
     pub(crate) fn write(self, fields: &mut Fields) {
-        if let Some((_, name)) = NAMES.iter().find(|(guard, _)| *guard == self) {
-            fields.push(GUARD.as_bytes(), name.as_bytes());
+        if let Some((_, name)) = NAMES.iter().find(|(protection, _)| *protection == self) {
+            fields.push(HEADER.as_bytes(), name.as_bytes());
         }
     }
 
-    /// Returns whether this agent must get no calls while an agent with the `other` guard serves.
+    /// Returns whether this agent must get no calls beside an agent with the `other` protection.
     pub(crate) fn yields_to(self, other: Self) -> bool {
         match self {
             Self::Yield => other >= Self::Password,
@@ -126,6 +126,9 @@ pub(crate) const REPORTS: &str = "x-pico-access";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const NODES_MAX: usize = 32;
 
-const GUARD: &str = "x-pico-guard";
-const NAMES: [(Guard, &str); 3] =
-    [(Guard::Yield, "yield"), (Guard::Password, "password"), (Guard::Exclusive, "exclusive")];
+const HEADER: &str = "x-pico-protection";
+const NAMES: [(Protection, &str); 3] = [
+    (Protection::Yield, "yield"),
+    (Protection::Password, "password"),
+    (Protection::Exclusive, "exclusive"),
+];

@@ -1,11 +1,17 @@
-//! Which agents of an endpoint get requests if only some have a password (`spec/guards.md`).
+//! Which agents of an endpoint get requests if only some have a password (`spec/precedence.md`).
 
 use crate::kit::words::GET;
 use crate::kit::{Agent, Cluster, Rig};
 use pico_core::host::Port;
 
-fn online(rig: &mut Rig, worker: usize, guard: &str) -> Agent {
-    Agent::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", Some(("X-Pico-Guard", guard)))
+fn online(rig: &mut Rig, worker: usize, protection: &str) -> Agent {
+    Agent::open(
+        rig,
+        worker,
+        Port::Upstream,
+        "/pico/v1/listener/a",
+        Some(("X-Pico-Protection", protection)),
+    )
 }
 
 fn gets_requests(rig: &mut Rig, agent: &mut Agent) -> bool {
@@ -17,7 +23,7 @@ fn gets_requests(rig: &mut Rig, agent: &mut Agent) -> bool {
 }
 
 #[test]
-fn an_agent_is_on_standby_only_while_a_stronger_guard_serves() {
+fn an_agent_is_on_standby_only_while_a_better_protected_agent_serves() {
     for (weak, strong, yields) in [
         ("yield", "exclusive", true),
         ("yield", "password", true),
@@ -27,15 +33,15 @@ fn an_agent_is_on_standby_only_while_a_stronger_guard_serves() {
         ("password", "exclusive", false),
     ] {
         let mut rig = Rig::new(2);
-        let mut agents = [weak, strong, weak].map(|guard| online(&mut rig, 1, guard));
+        let mut agents = [weak, strong, weak].map(|protection| online(&mut rig, 1, protection));
         for agent in &mut agents {
             agent.pump(&mut rig);
         }
-        let [mut before, guarded, mut after] = agents;
+        let [mut before, protected, mut after] = agents;
         assert_eq!(gets_requests(&mut rig, &mut before), !yields, "{weak} {strong}");
         assert_eq!(gets_requests(&mut rig, &mut after), !yields, "{weak} {strong}");
         rig.lose(before.at);
-        rig.lose(guarded.at);
+        rig.lose(protected.at);
         assert!(gets_requests(&mut rig, &mut after), "{weak} {strong}");
         rig.lose(after.at);
         assert!(rig.node.routes().is_empty());
@@ -43,13 +49,13 @@ fn an_agent_is_on_standby_only_while_a_stronger_guard_serves() {
 }
 
 #[test]
-fn a_node_that_states_no_guard_gets_no_requests_beside_an_exclusive_agent() {
+fn a_node_that_states_no_protection_gets_no_requests_beside_an_exclusive_agent() {
     let mut cluster = Cluster::new(&[1, 1]);
     cluster.route(0, "a", 1);
-    let guarded = online(&mut cluster.nodes[0], 0, "exclusive");
+    let protected = online(&mut cluster.nodes[0], 0, "exclusive");
     cluster.asks(8, GET);
     assert_eq!(cluster.dials, 0);
-    cluster.nodes[0].lose(guarded.at);
+    cluster.nodes[0].lose(protected.at);
     cluster.asks(1, GET);
     assert_eq!(cluster.dials, 1);
 }

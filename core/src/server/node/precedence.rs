@@ -1,27 +1,27 @@
 //! Keeps agents without a password out of the routes while an agent with one serves their endpoint,
-//! and reports to agents who can reach them (`spec/guards.md`).
+//! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::Node;
 use crate::endpoints::{Access, EndpointRule, passthrough};
 use crate::gossip;
-use crate::guard::{AccessReport, Guard, NODES_MAX, Restriction};
 use crate::host::Port;
 use crate::id::Boot;
+use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use crate::routing::{Change, EndpointId, Place, Routes, Upstream};
 use crate::server::message::{Declaration, ToWorker};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
-/// The guards of the cluster's agents, and the targets that are on standby because of them.
+/// The protection of the cluster's agents, and the targets that are on standby as a result.
 #[derive(Default, Debug)]
-pub(super) struct Guards {
+pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
     tunnels: BTreeMap<Place, (Declaration, Option<AccessReport>)>,
     /// The directory entries of the other nodes.
-    nodes: BTreeMap<(EndpointId, Boot), Guard>,
+    nodes: BTreeMap<(EndpointId, Boot), Protection>,
     /// This node's directory entries.
-    advertised: BTreeMap<EndpointId, Guard>,
+    advertised: BTreeMap<EndpointId, Protection>,
     standby: BTreeMap<EndpointId, BTreeMap<Place, Target>>,
 }
 
@@ -34,7 +34,7 @@ enum Target {
     Shortcut(Boot),
 }
 
-impl Guards {
+impl Precedence {
     pub(super) fn declare(&mut self, place: Place, declaration: Declaration) {
         self.tunnels.insert(place, (declaration, None));
     }
@@ -52,9 +52,9 @@ impl Guards {
         }
     }
 
-    fn guard(&self, key: &EndpointId, place: Place) -> Guard {
+    fn protection(&self, key: &EndpointId, place: Place) -> Protection {
         let stated = match place {
-            Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.guard),
+            Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
             Place::Node(boot) => self.nodes.get(&(key.clone(), boot)).copied(),
         };
         stated.unwrap_or_default()
@@ -87,79 +87,91 @@ impl Guards {
     }
 }
 
-/// Parses a directory entry about guards. The guard is `None` if the entry was removed.
-pub(super) fn read_entry(op: &gossip::directory::Op) -> Option<(EndpointId, Option<Guard>)> {
+/// Parses a directory entry about protection. The protection is `None` if the entry was removed.
+pub(super) fn read_entry(op: &gossip::directory::Op) -> Option<(EndpointId, Option<Protection>)> {
     let key = op.endpoint.as_str().strip_prefix(PREFIX)?.parse().ok()?;
-    Some((key, WEIGHTS.iter().find(|(_, weight)| *weight == op.weight).map(|(guard, _)| *guard)))
+    Some((
+        key,
+        WEIGHTS.iter().find(|(_, weight)| *weight == op.weight).map(|(protection, _)| *protection),
+    ))
 }
 
 impl Node {
     /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
     pub(super) fn on_upstream(&mut self, change: &Change, apply: fn(&mut Self, &Change)) {
         let (Change::Put(key, Upstream { place, .. }) | Change::Remove(key, place)) = change;
-        self.guards.end_standby(key, *place);
+        self.precedence.end_standby(key, *place);
         if let Change::Remove(..) = change {
-            self.guards.tunnels.remove(place);
+            self.precedence.tunnels.remove(place);
         }
         apply(self, change);
-        self.review_guards(key);
+        self.review_precedence(key);
     }
 
     /// Reviews an endpoint after one of its shortcuts has opened or closed.
     pub(super) fn review_shortcut(&mut self, key: &EndpointId, place: Place, is_open: bool) {
         if !is_open {
-            self.guards.end_standby(key, place);
-            self.guards.tunnels.remove(&place);
+            self.precedence.end_standby(key, place);
+            self.precedence.tunnels.remove(&place);
         }
-        self.review_guards(key);
+        self.review_precedence(key);
     }
 
     /// Handles a change of another node's directory entry.
-    pub(super) fn on_guard_entry(&mut self, key: &EndpointId, node: Boot, guard: Option<Guard>) {
-        match guard {
-            Some(guard) => self.guards.nodes.insert((key.clone(), node), guard),
-            None => self.guards.nodes.remove(&(key.clone(), node)),
+    pub(super) fn on_protection_entry(
+        &mut self,
+        key: &EndpointId,
+        node: Boot,
+        protection: Option<Protection>,
+    ) {
+        match protection {
+            Some(protection) => self.precedence.nodes.insert((key.clone(), node), protection),
+            None => self.precedence.nodes.remove(&(key.clone(), node)),
         };
-        self.review_guards(key);
+        self.review_precedence(key);
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
-    pub(super) fn review_all_guards(&mut self) {
-        let keys = self.guards.tunnels.values().map(|(agent, _)| agent.key.clone());
+    pub(super) fn review_all_endpoints(&mut self) {
+        let keys = self.precedence.tunnels.values().map(|(agent, _)| agent.key.clone());
         for key in keys.collect::<BTreeSet<_>>() {
-            self.review_guards(&key);
+            self.review_precedence(&key);
         }
     }
 
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
-    fn review_guards(&mut self, key: &EndpointId) {
-        let targets = self.guards.targets(key, &self.routes);
+    fn review_precedence(&mut self, key: &EndpointId) {
+        let targets = self.precedence.targets(key, &self.routes);
         let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
         let upstreams: Vec<_> = upstreams.map(|(place, _)| *place).collect();
-        let best = upstreams.iter().map(|at| self.guards.guard(key, *at)).max().unwrap_or_default();
+        let best = upstreams
+            .iter()
+            .map(|at| self.precedence.protection(key, *at))
+            .max()
+            .unwrap_or_default();
         // The entry precedes the removal of a route and outlasts its return, so that other nodes
         // never conclude that the agent on standby is gone.
-        if best >= Guard::Password {
-            self.advertise_guard(key, &upstreams, best);
+        if best >= Protection::Password {
+            self.advertise_protection(key, &upstreams, best);
         }
         for (place, target) in targets {
-            let yields = self.guards.guard(key, place).yields_to(best);
-            if yields != self.guards.is_standby(key, place) {
+            let yields = self.precedence.protection(key, place).yields_to(best);
+            if yields != self.precedence.is_standby(key, place) {
                 self.set_standby(key, place, target, yields);
             }
         }
-        self.advertise_guard(key, &upstreams, best);
-        if upstreams.iter().any(|place| self.guards.tunnels.contains_key(place)) {
+        self.advertise_protection(key, &upstreams, best);
+        if upstreams.iter().any(|place| self.precedence.tunnels.contains_key(place)) {
             self.report_access(key, &upstreams);
         }
     }
 
     fn set_standby(&mut self, key: &EndpointId, place: Place, target: Target, standby: bool) {
         if standby {
-            self.guards.standby.entry(key.clone()).or_default().insert(place, target);
+            self.precedence.standby.entry(key.clone()).or_default().insert(place, target);
         } else {
-            self.guards.end_standby(key, place);
+            self.precedence.end_standby(key, place);
         }
         let change = match target {
             Target::Upstream(_) if standby => Change::Remove(key.clone(), place),
@@ -176,33 +188,34 @@ impl Node {
         }
     }
 
-    fn advertise_guard(&mut self, key: &EndpointId, upstreams: &[Place], best: Guard) {
-        let entry = |place: &Place| match self.guards.guard(key, *place) {
-            guard @ (Guard::Password | Guard::Exclusive) => Some(guard),
-            guard @ (Guard::Yield | Guard::Unstated) => {
-                guard.yields_to(best).then_some(Guard::Unstated)
+    fn advertise_protection(&mut self, key: &EndpointId, upstreams: &[Place], best: Protection) {
+        let entry = |place: &Place| match self.precedence.protection(key, *place) {
+            protection @ (Protection::Password | Protection::Exclusive) => Some(protection),
+            protection @ (Protection::Yield | Protection::Unstated) => {
+                protection.yields_to(best).then_some(Protection::Unstated)
             }
         };
-        let guard = upstreams.iter().filter(|place| !place.is_remote()).filter_map(entry).max();
-        let before = match guard {
-            Some(guard) => self.guards.advertised.insert(key.clone(), guard),
-            None => self.guards.advertised.remove(key),
+        let protection =
+            upstreams.iter().filter(|place| !place.is_remote()).filter_map(entry).max();
+        let before = match protection {
+            Some(protection) => self.precedence.advertised.insert(key.clone(), protection),
+            None => self.precedence.advertised.remove(key),
         };
-        if guard != before
+        if protection != before
             && let Ok(endpoint) = format!("{PREFIX}{key}").parse()
         {
-            let weight = WEIGHTS.iter().find(|it| Some(it.0) == guard).map_or(0, |it| it.1);
+            let weight = WEIGHTS.iter().find(|it| Some(it.0) == protection).map_or(0, |it| it.1);
             self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams: weight.into() });
         }
     }
 
     fn report_access(&mut self, key: &EndpointId, upstreams: &[Place]) {
-        let mut report = self.guards.other_agents(key, upstreams);
+        let mut report = self.precedence.other_agents(key, upstreams);
         report.restrictions = self.restrictions(key);
         for &place in upstreams {
-            report.standby = self.guards.is_standby(key, place);
+            report.standby = self.precedence.is_standby(key, place);
             if let Place::Tunnel { worker, conn } = place
-                && let Some((agent, sent)) = self.guards.tunnels.get_mut(&place)
+                && let Some((agent, sent)) = self.precedence.tunnels.get_mut(&place)
                 && agent.wants_reports
                 && sent.as_ref() != Some(&report)
             {
@@ -234,8 +247,8 @@ impl Node {
     }
 }
 
-/// The start of the name of a directory entry about guards.
+/// The start of the name of a directory entry about protection.
 const PREFIX: &str = "~pw.";
 /// The weight of such an entry. The first stands for tunnels on standby.
-const WEIGHTS: [(Guard, u8); 3] =
-    [(Guard::Unstated, 1), (Guard::Password, 2), (Guard::Exclusive, 3)];
+const WEIGHTS: [(Protection, u8); 3] =
+    [(Protection::Unstated, 1), (Protection::Password, 2), (Protection::Exclusive, 3)];
