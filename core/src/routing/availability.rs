@@ -3,13 +3,11 @@
 //! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
 //! (`spec/routing.md`).
 
-use super::endpoint::{BYTES_MAX, EndpointId};
+use super::endpoint::EndpointId;
 use super::routes::{Place, Routes, Upstream, shard_of};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::sync::Arc;
-use blake2::{Blake2s256, Digest as _};
-use data_encoding::HEXLOWER;
 
 /// The state that an agent reports for a tunnel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -49,11 +47,7 @@ pub(crate) struct AvailabilityKey(EndpointId);
 impl AvailabilityKey {
     /// Returns the key for `endpoint`.
     pub(crate) fn of(endpoint: &EndpointId) -> Self {
-        if PREFIX.len() + endpoint.as_str().len() <= BYTES_MAX {
-            return Self(endpoint.clone());
-        }
-        let digest = HEXLOWER.encode(&Blake2s256::digest(endpoint.as_str()));
-        Self(format!("~{digest}").parse().expect("a digest is a valid ID"))
+        Self(endpoint.shortened_for(PREFIX))
     }
 
     /// Parses the name of a directory entry. Returns `None` for other kinds of entries.

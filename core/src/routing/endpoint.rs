@@ -5,8 +5,10 @@ use super::public_url::PublicUrl;
 use crate::head::{Fields, RequestHead, valid_authority};
 use crate::reason::Reason;
 use alloc::sync::Arc;
+use blake2::{Blake2s256, Digest as _};
 use core::borrow::Borrow;
 use core::net::Ipv4Addr;
+use data_encoding::HEXLOWER;
 
 /// The lowercase name of the header with which a client selects an endpoint.
 pub const HEADER: &str = "x-pico-endpoint";
@@ -60,6 +62,15 @@ impl EndpointId {
     #[doc(hidden)]
     pub fn tcp_name(&self) -> Option<&str> {
         self.0.strip_prefix(TCP_PREFIX)
+    }
+
+    /// Returns this ID, or `~` and its digest if the ID is too long to follow `prefix` in the name
+    /// of a directory entry.
+    pub(crate) fn shortened_for(&self, prefix: &str) -> Self {
+        if prefix.len() + self.0.len() <= BYTES_MAX {
+            return self.clone();
+        }
+        Self(["~", &HEXLOWER.encode(&Blake2s256::digest(self.as_str()))].concat().into())
     }
 
     /// Converts between the ID of an HTTP endpoint and the routing key of its TCP namesake.

@@ -2,6 +2,7 @@
 
 use crate::kit::words::GET;
 use crate::kit::{Agent, Cluster, Rig};
+use crate::mesh::Mesh;
 use pico_core::host::Port;
 
 fn online(rig: &mut Rig, worker: usize, protection: &str) -> Agent {
@@ -58,4 +59,32 @@ fn a_node_that_states_no_protection_gets_no_requests_beside_an_exclusive_agent()
     cluster.nodes[0].lose(protected.at);
     cluster.asks(1, GET);
     assert_eq!(cluster.dials, 1);
+}
+
+#[test]
+fn precedence_applies_across_nodes_to_ids_of_any_length() {
+    for length in [124, 125, 128] {
+        let (mut mesh, id) = (Mesh::new(&[0, 0]), "a".repeat(length));
+        let target = format!("/pico/v1/listener/{id}");
+        let mut agents = [(0, "yield"), (1, "password")].map(|(node, protection)| {
+            let header = Some(("X-Pico-Protection", protection));
+            Agent::open(&mut mesh.nodes[node], 0, Port::Upstream, &target, header)
+        });
+        let id = id.parse().unwrap();
+        for is_protected in [true, false] {
+            for _ in 0..3 {
+                mesh.pass(1);
+                let online = 1 + usize::from(is_protected);
+                for (agent, rig) in agents.iter_mut().zip(&mut mesh.nodes).take(online) {
+                    agent.pump(rig);
+                }
+            }
+            let upstreams = mesh.nodes[0].node.routes().get(&id).iter();
+            let are_remote: Vec<_> = upstreams.map(|it| it.place.is_remote()).collect();
+            assert_eq!(are_remote, [is_protected], "{length}");
+            if is_protected {
+                mesh.nodes[1].lose(agents[1].at);
+            }
+        }
+    }
 }

@@ -18,8 +18,10 @@ use alloc::vec::Vec;
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
     tunnels: BTreeMap<Place, (Declaration, Option<AccessReport>)>,
-    /// The directory entries of the other nodes.
+    /// The directory entries of the other nodes, by shortened routing key.
     nodes: BTreeMap<(EndpointId, Boot), Protection>,
+    /// The long routing keys that have targets, by the digests that replace them in entries.
+    long_keys: BTreeMap<EndpointId, EndpointId>,
     /// This node's directory entries.
     advertised: BTreeMap<EndpointId, Protection>,
     standby: BTreeMap<EndpointId, BTreeMap<Place, Target>>,
@@ -55,7 +57,7 @@ impl Precedence {
     fn protection(&self, key: &EndpointId, place: Place) -> Protection {
         let stated = match place {
             Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
-            Place::Node(boot) => self.nodes.get(&(key.clone(), boot)).copied(),
+            Place::Node(boot) => self.nodes.get(&(key.shortened_for(PREFIX), boot)).copied(),
         };
         stated.unwrap_or_default()
     }
@@ -70,7 +72,8 @@ impl Precedence {
 
     /// Returns the part of a report that describes the other agents of an endpoint.
     fn other_agents(&self, key: &EndpointId, upstreams: &[Place]) -> AccessReport {
-        let entries = self.nodes.range((key.clone(), Boot(0))..=(key.clone(), Boot(u64::MAX)));
+        let key = key.shortened_for(PREFIX);
+        let entries = self.nodes.range((key.clone(), Boot(0))..=(key, Boot(u64::MAX)));
         let mut nodes: BTreeSet<_> = entries.map(|((_, boot), _)| *boot).collect();
         let mut agents = BTreeSet::new();
         for place in upstreams {
@@ -128,7 +131,8 @@ impl Node {
             Some(protection) => self.precedence.nodes.insert((key.clone(), node), protection),
             None => self.precedence.nodes.remove(&(key.clone(), node)),
         };
-        self.review_precedence(key);
+        let key = self.precedence.long_keys.get(key).unwrap_or(key).clone();
+        self.review_precedence(&key);
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
@@ -143,6 +147,12 @@ impl Node {
     /// so they never see a new target that has to yield.
     fn review_precedence(&mut self, key: &EndpointId) {
         let targets = self.precedence.targets(key, &self.routes);
+        let shortened = key.shortened_for(PREFIX);
+        if targets.is_empty() {
+            self.precedence.long_keys.remove(&shortened);
+        } else if shortened != *key {
+            self.precedence.long_keys.insert(shortened, key.clone());
+        }
         let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
         let upstreams: Vec<_> = upstreams.map(|(place, _)| *place).collect();
         let best = upstreams
@@ -201,9 +211,9 @@ impl Node {
             Some(protection) => self.precedence.advertised.insert(key.clone(), protection),
             None => self.precedence.advertised.remove(key),
         };
-        if protection != before
-            && let Ok(endpoint) = format!("{PREFIX}{key}").parse()
-        {
+        if protection != before {
+            let name = format!("{PREFIX}{}", key.shortened_for(PREFIX));
+            let endpoint = name.parse().expect("a shortened key leaves room for the prefix");
             let weight = WEIGHTS.iter().find(|it| Some(it.0) == protection).map_or(0, |it| it.1);
             self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams: weight.into() });
         }
