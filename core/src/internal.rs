@@ -30,6 +30,7 @@ pub mod agent {
         ForwardedHost, ListenerOptions, Options, ProxyProtocol, TcpOptions,
     };
     pub use crate::agent::status::{Outcomes, Status};
+    pub use crate::protection::AccessReport;
 }
 
 /// The JSON responses of cluster-wide queries.

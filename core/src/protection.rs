@@ -88,6 +88,7 @@ impl Restriction {
 
 /// The content of an ACCESS frame: one node's view of a tunnel's endpoint.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
 pub struct AccessReport {
     /// The restrictions that the node enforces.
     pub restrictions: Vec<Restriction>,

@@ -383,13 +383,17 @@ impl<T: Copy> Machine<T> {
         self.peer_healthy
     }
 
-    pub(crate) fn send_access(&mut self, report: &AccessReport) {
+    /// Reports who can reach the endpoint. Older peers skip this frame.
+    #[doc(hidden)]
+    pub fn send_access(&mut self, report: &AccessReport) {
         if self.state != ConnectionState::Closed {
             self.sender.frame(Kind::Access, StreamId(0), &report.encode());
         }
     }
 
-    pub(crate) const fn take_access(&mut self) -> Option<Box<AccessReport>> {
+    /// Returns the peer's latest access report, once.
+    #[doc(hidden)]
+    pub const fn take_access(&mut self) -> Option<Box<AccessReport>> {
         self.access.take()
     }
 

@@ -168,7 +168,8 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Returns the peer's latest access report, once.
-    pub(crate) const fn take_access(&mut self) -> Option<Box<AccessReport>> {
+    #[doc(hidden)]
+    pub const fn take_access(&mut self) -> Option<Box<AccessReport>> {
         self.rpc.take_access()
     }
 

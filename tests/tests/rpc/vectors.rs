@@ -10,8 +10,10 @@ use crate::kit::{Tunnel, messages, millis, new, small};
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::auth::Token;
+use pico_core::event::Restriction;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::{Boot, StreamId};
+use pico_core::internal::agent::AccessReport;
 use pico_core::rpc::{Action, Input, Reset, Role, Word};
 use pico_core::{Limits, Machine as _, Reason};
 use std::collections::VecDeque;
@@ -79,6 +81,10 @@ impl Run {
                 self.machine = new(self.role, &limits);
             }
             "hello" => self.hello(),
+            "access" => {
+                self.settled();
+                self.machine.send_access(&access_report(rest));
+            }
             "recv" => self.receive(&bytes(rest), true),
             "part" => self.receive(&bytes(rest), false),
             "want" => {
@@ -199,6 +205,7 @@ impl Run {
             };
             self.actions.push_back(show(&action));
         }
+        self.actions.extend(self.machine.take_access().as_deref().map(show_access));
     }
 
     /// Asserts that the machine produced no action or output beyond what the vector expects.
@@ -305,4 +312,25 @@ fn hex(bytes: &[u8]) -> String {
         write!(all, "{byte:02x} ").unwrap();
         all
     })
+}
+
+fn access_report(words: &str) -> AccessReport {
+    let mut report = AccessReport::default();
+    for word in words.split_ascii_whitespace() {
+        match word {
+            "token" => report.restrictions.push(Restriction::Token),
+            "networks" => report.restrictions.push(Restriction::Networks),
+            "shared" => report.shared = true,
+            "standby" => report.standby = true,
+            instance => report.nodes.push(Boot(instance.parse().unwrap())),
+        }
+    }
+    report
+}
+
+fn show_access(report: &AccessReport) -> String {
+    let flags = [report.shared.then_some("shared"), report.standby.then_some("standby")];
+    let names = report.restrictions.iter().map(|it| it.name()).chain(flags.into_iter().flatten());
+    let words = names.map(String::from).chain(report.nodes.iter().map(|it| it.0.to_string()));
+    format!("access {}", words.collect::<Vec<_>>().join(" "))
 }
