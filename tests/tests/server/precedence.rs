@@ -88,3 +88,32 @@ fn precedence_applies_across_nodes_to_ids_of_any_length() {
         }
     }
 }
+
+#[test]
+fn each_agent_of_a_fleet_receives_only_the_reports_that_have_changed() {
+    let mut rig = Rig::new(1);
+    let join = |rig: &mut Rig, instance: u64, protection: &str| {
+        let instance = format!("{:016x}", 2 * instance);
+        let headers = [
+            ("X-Pico-Access", "1"),
+            ("X-Pico-Protection", protection),
+            ("X-Pico-Agent", &instance),
+        ];
+        Agent::open(rig, 0, Port::Upstream, "/pico/v1/listener/a", headers)
+    };
+    let report = |rig: &mut Rig, agent: &mut Agent| {
+        agent.pump(rig);
+        agent.tunnel.take_access().map(|it| (it.shared, it.standby))
+    };
+    let mut fleet = [1, 2, 3, 4].map(|instance| join(&mut rig, instance, "password"));
+    for agent in &mut fleet {
+        assert_eq!(report(&mut rig, agent), Some((true, false)));
+    }
+    let mut open = join(&mut rig, 5, "yield");
+    assert_eq!(report(&mut rig, &mut open), Some((true, true)));
+    for agent in fleet {
+        assert_eq!(report(&mut rig, &mut open), None);
+        rig.lose(agent.at);
+    }
+    assert_eq!(report(&mut rig, &mut open), Some((false, false)));
+}

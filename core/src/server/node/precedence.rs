@@ -62,6 +62,17 @@ impl Precedence {
         stated.unwrap_or_default()
     }
 
+    /// Returns `true` if two different agents already serve through this node with the same
+    /// protection as the tunnel `place`. That tunnel then changes nothing for the others, which
+    /// saves an endpoint with thousands of agents a review of all tunnels for each one.
+    fn is_replica(&self, key: &EndpointId, place: Place, routes: &Routes) -> bool {
+        let Some((this, _)) = self.tunnels.get(&place) else { return false };
+        let others = routes.get(key).iter().filter(|it| it.place != place);
+        let agents = others.filter_map(|it| self.tunnels.get(&it.place)).map(|(agent, _)| agent);
+        let mut peers = agents.filter(|agent| agent.protection == this.protection);
+        peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
+    }
+
     /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
     fn targets(&self, key: &EndpointId, routes: &Routes) -> Vec<(Place, Target)> {
         let standby = self.standby.get(key).into_iter().flatten().map(|(at, it)| (*at, *it));
@@ -104,11 +115,17 @@ impl Node {
     pub(super) fn on_upstream(&mut self, change: &Change, apply: fn(&mut Self, &Change)) {
         let (Change::Put(key, Upstream { place, .. }) | Change::Remove(key, place)) = change;
         self.precedence.end_standby(key, *place);
+        let is_replica = self.precedence.is_replica(key, *place, &self.routes);
         if let Change::Remove(..) = change {
             self.precedence.tunnels.remove(place);
         }
         apply(self, change);
-        self.review_precedence(key);
+        if is_replica {
+            let report = AccessReport { shared: true, ..AccessReport::default() };
+            self.report_access(key, &[*place], report);
+        } else {
+            self.review_precedence(key);
+        }
     }
 
     /// Reviews an endpoint after one of its shortcuts has opened or closed.
@@ -173,7 +190,8 @@ impl Node {
         }
         self.advertise_protection(key, &upstreams, best);
         if upstreams.iter().any(|place| self.precedence.tunnels.contains_key(place)) {
-            self.report_access(key, &upstreams);
+            let report = self.precedence.other_agents(key, &upstreams);
+            self.report_access(key, &upstreams, report);
         }
     }
 
@@ -219,8 +237,8 @@ impl Node {
         }
     }
 
-    fn report_access(&mut self, key: &EndpointId, upstreams: &[Place]) {
-        let mut report = self.precedence.other_agents(key, upstreams);
+    /// Completes `report` for each of the `upstreams`, and sends it if it has changed.
+    fn report_access(&mut self, key: &EndpointId, upstreams: &[Place], mut report: AccessReport) {
         report.restrictions = self.restrictions(key);
         for &place in upstreams {
             report.standby = self.precedence.is_standby(key, place);

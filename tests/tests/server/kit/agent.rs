@@ -49,19 +49,19 @@ impl Agent {
         Self::open(rig, worker, Port::Upstream, "/pico/v1/listener/a", field)
     }
 
-    /// Opens a tunnel at `target`, with an optional additional header.
-    pub fn open(
+    /// Opens a tunnel at `target`, with additional headers.
+    pub fn open<'a>(
         rig: &mut Rig,
         worker: usize,
         port: Port,
         target: &str,
-        field: Option<(&str, &str)>,
+        headers: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Self {
         let limits = Arc::new(Limits::default());
         let at = rig.accept(worker, port);
         let mut dice = Seed::from_u64(2).roll();
         let (mut head, key) = ws::handshake::request(&mut dice, "pico", target);
-        if let Some((name, value)) = field {
+        for (name, value) in headers {
             head.fields.push(name.as_bytes(), value.as_bytes());
         }
         let mut http = client::Machine::new(rig.now, Arc::clone(&limits));
