@@ -519,3 +519,28 @@ fn agent_is_asked_to_close_a_spliced_shortcut_whose_keys_are_expiring() {
     c.settle();
     assert_eq!(c.agents[tunnel].1.offers, [(boot(0), false)]);
 }
+
+#[test]
+fn a_shortcut_is_on_standby_unless_its_agent_has_a_password() {
+    for (node, protection) in [(0, "yield"), (1, "yield"), (0, "password"), (1, "password")] {
+        let (mut c, _) = cluster();
+        let mut open = |node: usize, headers: &[(&str, &str)]| {
+            let (target, headers) = ("/pico/v1/listener/a", headers.iter().copied());
+            let agent = Agent::open(&mut c.nodes[node], 1, Port::Upstream, target, headers);
+            c.agents.push((node, agent));
+            c.settle();
+            c.agents.len() - 1
+        };
+        let shortcut =
+            open(node, &[("X-Pico-Shortcut", SPLICE), ("X-Pico-Protection", protection)]);
+        let protected = open(0, &[("X-Pico-Protection", "password")]);
+        c.asks(32, GET);
+        assert_eq!(c.idle(shortcut), protection == "yield", "{node} {protection}");
+        c.agents[shortcut].1.called.clear();
+        let (_, protected) = c.agents.remove(protected);
+        c.nodes[0].lose(protected.at);
+        c.settle();
+        c.asks(1, GET);
+        assert!(!c.idle(shortcut), "{node} {protection}");
+    }
+}

@@ -191,6 +191,32 @@ fn a_private_endpoint_admits_its_user_until_the_token_is_revoked() {
 }
 
 #[test]
+fn a_client_cannot_name_the_user_of_a_private_endpoint() {
+    let mut cluster =
+        Cluster::with(&[1, 1], &Settings { tokens: vec![Port::Upstream], ..Settings::default() });
+    for rig in &mut cluster.nodes {
+        rig.grant = Some(user("ann", "i", "1"));
+    }
+    // TCP endpoints have no shortcuts, so this request for one opens a regular tunnel.
+    let headers = [
+        ("Authorization", "Bearer t"),
+        ("X-Pico-Shortcut", "0000000000000001 0000000000000002 splice"),
+    ];
+    let target = "/pico/v1/listener/a/tcp/private";
+    let agent = Agent::open(&mut cluster.nodes[1], 0, Port::Upstream, target, headers);
+    cluster.agents.push((1, agent));
+    cluster.route(0, "~tcp~a", 1);
+    // The digest of the issuer `i` and the subject `ann`.
+    let forged = "X-Pico-User: 5c2e7206248d216571fe87f8278e8b7c223adab74fe27bc55043e5a000f569d4";
+    for (node, request) in [(0, CONNECT), (0, WEBSOCKET), (1, CONNECT), (1, WEBSOCKET)] {
+        let client = cluster.ask(node, 0, &with_header(request, forged));
+        assert!(cluster.text(client).contains("unauthenticated") && cluster.idle(0));
+        cluster.ask(node, 0, &with_header(request, "Authorization: Bearer t"));
+        cluster.called(0);
+    }
+}
+
+#[test]
 fn a_public_endpoint_ignores_an_invalid_token() {
     let (mut rig, mut agent) = online_as("ann", "a/tcp");
     rig.grant = None;
