@@ -9,22 +9,27 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// The listeners that have been replaced, but that do not drain yet.
+/// The listeners that have been replaced, but that do not drain yet, by the ID of their successor.
+/// The successor can itself be replaced or removed meanwhile.
 #[derive(Default, Debug)]
-pub(super) struct Handovers(BTreeMap<ListenerKey, Handover>);
+pub(super) struct Handovers(BTreeMap<ListenerId, Vec<Handover>>);
 
 #[derive(Debug)]
 struct Handover {
-    /// The ID of the successor, which can itself be replaced or removed meanwhile.
-    successor: ListenerId,
+    old: ListenerKey,
     /// The latest time at which the listener starts draining.
     until: Instant,
 }
 
 impl Handovers {
     pub(super) fn begin(&mut self, io: &mut Io, old: ListenerKey, successor: ListenerId) {
-        self.0.insert(old, Handover { successor, until: io.now() + WAIT_MAX });
+        self.0.entry(successor).or_default().push(Handover { old, until: io.now() + WAIT_MAX });
         io.timers.want(Timer::Handovers, Some(io.now() + CHECK_INTERVAL));
+    }
+
+    /// Iterates over the listeners that still serve in place of the listener `id`.
+    pub(super) fn predecessors(&self, id: ListenerId) -> impl Iterator<Item = ListenerKey> {
+        self.0.get(&id).into_iter().flatten().map(|handover| handover.old)
     }
 
     /// Removes and returns the listeners that must start draining now.
@@ -34,15 +39,18 @@ impl Handovers {
         listeners: &Listeners,
         tunnels: &Tunnels,
     ) -> Vec<ListenerKey> {
-        let now = io.now();
-        let due = self.0.extract_if(.., |old, handover| {
-            let Some(successor) = listeners.key_of(handover.successor) else { return true };
+        let (now, mut due) = (io.now(), Vec::new());
+        let is_due = |successor, handover: &mut Handover| {
+            let Some(successor) = listeners.key_of(successor) else { return true };
             if tunnels.is_online(successor) {
                 handover.until = handover.until.min(now + OVERLAP);
             }
-            handover.until <= now || !tunnels.is_online(*old)
+            handover.until <= now || !tunnels.is_online(handover.old)
+        };
+        self.0.retain(|id, all| {
+            due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.old));
+            !all.is_empty()
         });
-        let due = due.map(|(old, _)| old).collect();
         io.timers.want(Timer::Handovers, (!self.0.is_empty()).then(|| now + CHECK_INTERVAL));
         due
     }
@@ -54,9 +62,9 @@ impl Handovers {
         listeners: &Listeners,
         tunnels: &Tunnels,
     ) -> impl Iterator<Item = ListenerKey> {
-        self.0.iter().map(|(old, handover)| {
-            let successor = listeners.key_of(handover.successor);
-            successor.filter(|key| !tunnels.is_online(*key)).unwrap_or(*old)
+        self.0.iter().flat_map(|(id, all)| {
+            let offline = listeners.key_of(*id).filter(|key| !tunnels.is_online(*key));
+            all.iter().map(move |handover| offline.unwrap_or(handover.old))
         })
     }
 }

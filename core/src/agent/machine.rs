@@ -203,6 +203,9 @@ impl Agent {
     }
 
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
+        for old in self.handovers.predecessors(id) {
+            self.listeners.adopt_rule(old, &options);
+        }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
             && (self.tunnels.is_online(key) || self.calls.any_of(key))

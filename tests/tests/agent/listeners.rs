@@ -169,10 +169,15 @@ fn a_replaced_listener_drains_if_its_successor_is_removed_or_never_comes_online(
 
 #[test]
 fn a_new_rule_for_the_same_service_applies_before_the_handover() {
-    for (host, is_denied) in [("127.0.0.1", true), ("127.0.0.2", false)] {
+    for (host, is_second_reload, is_denied) in
+        [("127.0.0.1", false, true), ("127.0.0.1", true, true), ("127.0.0.2", false, false)]
+    {
         let mut rig = empty();
         add(&mut rig, 0, "a", "127.0.0.1");
         let mut old = rig.online();
+        if is_second_reload {
+            replace(&mut rig, 0, options("a", "127.0.0.3"));
+        }
         let mut new = options("a", host);
         new.rule = Some(EndpointRule {
             endpoint: EndpointPattern::from(&new.endpoint),
