@@ -88,7 +88,7 @@ unset.
 3. A flag, such as `--proxy.bind-addr`.
 
 If no file is named, `pico server` and `pico config show server` read `pico.yaml` in the working \
-directory, unless its keys are those of another command. The file must belong to the user, to root \
+directory, unless it has only the keys of another command. The file must belong to the user, to root \
 or to the owner of the directory. `--config /dev/null` selects no file. An unused \
 `/etc/pico/pico.yaml` causes a warning.
 

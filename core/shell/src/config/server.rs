@@ -229,8 +229,7 @@ impl Server {
                 self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
         }
         self.open_error_page(errors);
-        self.options.proxy_requires_certificate = self.tls.proxy.client_ca.is_some()
-            && self.tls.proxy.client_auth != Some(crate::transport::tls::ClientAuth::Optional);
+        self.options.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
         if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
             errors.add(format!("proxy.tls.forward-client-cert: {why}"));

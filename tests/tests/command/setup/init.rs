@@ -120,6 +120,17 @@ fn server_reads_the_configuration_in_its_working_directory(on: &'static Runtime)
         setting(&shown, "upstream.auth.keys-file")[1] != "default"
     };
     assert!(requires_tokens("") && !requires_tokens("--config /dev/null"));
+    let written = fs::read_to_string(machine.path("pico.yaml")).unwrap();
+    for stray in ["listeners: [{endpoint: a, addr: 1}]", "token-file: t"] {
+        fs::write(machine.path("pico.yaml"), format!("{written}\n{stray}")).unwrap();
+        machine.run("config show server").refused("pico.yaml");
+    }
+    #[cfg(unix)]
+    {
+        let other = Machine::new(on, "init-link");
+        std::os::unix::fs::symlink("missing", other.path("pico.yaml")).unwrap();
+        other.run("config show server").refused("pico.yaml");
+    }
     fs::write(machine.path("pico.yaml"), "listeners: [{endpoint: a, addr: 1}]").unwrap();
     assert!(!requires_tokens(""));
     fs::write(machine.path("pico.yaml"), "upstream: [").unwrap();

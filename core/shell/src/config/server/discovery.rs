@@ -1,6 +1,7 @@
 //! Finds a node's configuration file if the command line names none.
 
-use crate::config::{Kind, Refusal, SERVER_KEYS, Sources};
+use crate::config::{AGENT_KEYS, FORWARD_KEYS, Kind, Refusal, SERVER_KEYS, Sources};
+use crate::parse::yaml;
 use clap::ArgMatches;
 use std::path::Path;
 
@@ -12,7 +13,9 @@ pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
         return Ok(sources);
     }
     let system = Path::new(SYSTEM_DIRECTORY).join(FILE_NAME);
-    if Path::new(FILE_NAME).is_file() && Kind::of(FILE_NAME) == Kind::Server {
+    // A broken link is an error, and not a reason to use the defaults.
+    let path = Path::new(FILE_NAME);
+    if path.is_file() && is_for_server() || path.is_symlink() && !path.exists() {
         #[cfg(unix)]
         check_owner()?;
         sources.file = Some(FILE_NAME.into());
@@ -22,6 +25,17 @@ pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
         sources.warnings.push(format!("{system} is not used; to use it, pass --config {system}"));
     }
     Ok(sources)
+}
+
+/// Returns `false` if the file is only for another command. A stray key, such as `listeners`, must
+/// not hide the keys that secure the node.
+fn is_for_server() -> bool {
+    let is_shared =
+        |name: &str| AGENT_KEYS.find(name).is_some() || FORWARD_KEYS.find(name).is_some();
+    let is_own = |name: &str| SERVER_KEYS.find(name).is_some() && !is_shared(name);
+    Kind::of(FILE_NAME) == Kind::Server
+        || yaml::read(Path::new(FILE_NAME))
+            .is_ok_and(|file| file.entries.iter().any(|it| is_own(&it.name)))
 }
 
 /// Rejects a file that another user has put into a shared directory such as `/tmp`, because a
