@@ -48,6 +48,12 @@ impl Shape {
         self.proxy_protocol && self.tcp && !(self.tls || self.balancer || self.acme)
     }
 
+    /// Returns whether an agent is private. Agent `n` is the first of endpoint `n`.
+    pub const fn is_private(&self, agent: usize) -> bool {
+        let is_first = agent < self.endpoints && agent < self.agents;
+        self.private && self.tcp && !self.token_lifetime.0.is_zero() && is_first
+    }
+
     /// Iterates over the quotas that are set, with their limits.
     pub fn quota_limits(&self) -> impl Iterator<Item = (Quota, u32)> {
         QUOTAS.into_iter().filter_map(|quota| Some((quota, *self.quotas.get(quota.key())?)))

@@ -58,6 +58,9 @@ pub struct Shape {
     /// Whether TCP clients act as trusted proxies, and send a PROXY protocol header to the fixed
     /// ports. Without TLS, ACME and a load balancer, they also send it to the proxy port.
     pub proxy_protocol: bool,
+    /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
+    /// agents on standby. This has no effect without tokens.
+    pub private: bool,
     /// The interval at which the nodes get a new version of their generated endpoint rules, from the
     /// end of the warm-up until `heal`. With 0, there are no rules.
     pub rules_every: Span,
@@ -148,6 +151,7 @@ impl Default for Shape {
             tcp: false,
             tcp_ways: BTreeSet::new(),
             proxy_protocol: false,
+            private: false,
             rules_every: Span::default(),
             quotas: BTreeMap::new(),
             acme: false,

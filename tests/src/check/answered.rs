@@ -128,10 +128,13 @@ pub(super) fn reachable(run: &Run, endpoint: usize) -> bool {
     let any = |role| run.instances.alive().any(|instance| instance.member.role == role);
     let front = !run.case.shape.balancer || any(Role::Balancer);
     let endpoints = run.case.shape.endpoints;
+    let owner = crate::case::Member { role: Role::Agent, at: endpoint };
+    let has_standby = run.case.shape.is_private(endpoint) && run.instances.current(owner).is_some();
     let serves = |instance: &Instance| {
         let service = crate::case::Member { role: Role::Service, at: instance.member.at };
         instance.member.role == Role::Agent
             && instance.member.at % endpoints == endpoint
+            && (!has_standby || instance.member == owner)
             && run.instances.current(service).is_some()
     };
     let surely = run.case.link.loss == Chance::NEVER;

@@ -1,7 +1,8 @@
 //! Invariant 25: the endpoint rules decide which requests reach a service.
 
-use super::{Invariant, InvariantChecker, Violation};
-use crate::case::{Fault, Role};
+use super::answered::reachable;
+use super::{Invariant, InvariantChecker, Violation, gossipers};
+use crate::case::{Fault, Member, Role};
 use crate::rules::{Denial, Visit};
 use crate::run::{Phase, Run};
 use crate::sometimes;
@@ -27,6 +28,7 @@ impl InvariantChecker for Checker {
         if run.phase != Phase::Idle || !(shape.has_rules() || shape.tcp) {
             return Ok(());
         }
+        check_private(run).map_err(|detail| self.violation(run, detail))?;
         let arrivals = arrivals(run);
         for visit in run.visits() {
             if let Err(detail) = judge(run, &visit, arrivals.get(&visit.id).copied()) {
@@ -39,6 +41,31 @@ impl InvariantChecker for Checker {
         }
         Ok(())
     }
+}
+
+/// Checks that a private agent serves only its user, and that its endpoint's other agents serve
+/// nobody while it must be online.
+fn check_private(run: &Run) -> Result<(), String> {
+    let shape = &run.case.shape;
+    for (service, peer) in run.tcp_peers(Role::Service) {
+        let owner = Member { role: Role::Agent, at: service.at % shape.endpoints };
+        for id in peer.records().iter().map(|it| it.id).filter(|_| shape.is_private(owner.at)) {
+            let has_healed = id >= run.case.load.requests
+                && run.instances.current(owner).is_some()
+                && reachable(run, owner.at)
+                && gossipers::is_one_cluster(run);
+            let is_online = has_healed || run.is_fault_free() && !run.has_short_warm_up();
+            if service.at == owner.at && run.is_stranger(id) {
+                return Err(format!("TCP connection {id} reached another user's private service"));
+            }
+            if service.at != owner.at && is_online {
+                return Err(format!(
+                    "TCP connection {id} reached an agent that must be on standby"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns when each request or connection was first known to have reached a service.
@@ -73,7 +100,11 @@ fn judge(run: &Run, visit: &Visit, arrived: Option<Instant>) -> Result<(), Strin
     let has_wrong_date = run.case.faults.iter().any(|it| matches!(it, Fault::WrongDate { .. }));
     let may_be_expired =
         has_wrong_date && matches!(status, 401 | 407) && visit.visitor.login.is_none();
-    if may_be_expired || denials.iter().any(|it| it.explains(status, visit.way.is_some())) {
+    let is_private = run.is_stranger(visit.id) && Denial::Credentials.explains(status, true);
+    if may_be_expired
+        || is_private
+        || denials.iter().any(|it| it.explains(status, visit.way.is_some()))
+    {
         return Ok(());
     }
     Err(format!("{what}was refused with status {status}, but the rules deny it for {denials:?}"))

@@ -6,7 +6,7 @@ use crate::actors::{Outcome, Record};
 use crate::case::{Fault, Kind, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use crate::kernel::{MachineId, Place, ProcessId};
-use crate::rules::{self, Rule, Visit};
+use crate::rules::{self, Denial, Rule, Visit};
 use core::time::Duration;
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
@@ -248,10 +248,13 @@ impl Run {
         let is_limited = shape.limits_clients() && (is_direct || visit.refusal == Some(429));
         // The agent that a quota has kept out needs time to replace a lost tunnel.
         let lacks_tunnel = shape.limits_tunnels() && !self.is_fault_free();
-        let denials = self.rules_in_force(visit, visit.decided);
-        let is_denied = denials.iter().filter_map(|rule| rule.denial(visit)).any(|denial| {
-            is_direct || visit.refusal.is_some_and(|it| denial.explains(it, visit.way.is_some()))
-        });
+        let rules = self.rules_in_force(visit, visit.decided);
+        let private = self.is_stranger(visit.id).then_some(Denial::Credentials);
+        let is_denied =
+            rules.iter().filter_map(|rule| rule.denial(visit)).chain(private).any(|denial| {
+                is_direct
+                    || visit.refusal.is_some_and(|it| denial.explains(it, visit.way.is_some()))
+            });
         is_denied || is_limited || lacks_tunnel && (is_direct || visit.refusal == Some(502))
     }
 }

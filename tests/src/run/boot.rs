@@ -115,7 +115,9 @@ impl Run {
             .map(|http| if self.case.shape.tcp { HealthProbe::Tcp } else { http })
             .map(HealthCheck::new);
         if self.case.shape.tcp {
-            (listener.tcp, listener.service.port) = (Some(TcpOptions::default()), TCP_SERVICE);
+            let mut tcp = TcpOptions::default();
+            tcp.private = self.case.shape.is_private(member.at);
+            (listener.tcp, listener.service.port) = (Some(tcp), TCP_SERVICE);
         }
         let port = PORTS[1].1;
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };

@@ -55,6 +55,16 @@ impl Run {
         }
     }
 
+    /// Returns whether a connection goes to a private endpoint without a token of its user.
+    pub fn is_stranger(&self, id: u64) -> bool {
+        self.case.shape.tcp
+            && self.case.shape.is_private(self.tcp_plans().of(id).endpoint)
+            && (id.is_multiple_of(3)
+                || self.tcp_way(id).is_direct()
+                || self.tcp_visitor(id).login.is_some()
+                || self.work.plan(id).is(Kind::Unauthorized))
+    }
+
     pub(super) fn add_tcp_service(&mut self, member: Member, process: ProcessId) {
         let (plans, started) = (self.tcp_plans(), self.world.now());
         let sick = self.sick_periods(member);
@@ -116,8 +126,11 @@ impl Run {
         }
         let endpoint = &self.work.endpoints[index];
         let host = host_name(endpoint, self.tcp_visitor(id).uses_domain);
-        let credentials =
-            self.work.plan(id).authorization(&self.credentials(&self.client_of(id).name()));
+        let mut tokens = self.credentials(&self.client_of(id).name());
+        if self.case.shape.is_private(index) && !self.is_stranger(id) {
+            tokens.valid = Some(self.owner_token(Member { role: Role::Agent, at: index }));
+        }
+        let credentials = self.work.plan(id).authorization(&tokens);
         bytes.extend(opening(way, endpoint, &host, credentials.as_deref()));
         Opening {
             id,

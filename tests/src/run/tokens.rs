@@ -77,14 +77,22 @@ impl Run {
         Credentials { valid: Some(valid), invalid }
     }
 
-    /// Signs a token issued now. A lifetime of zero produces an expired token.
-    fn token(&self, port: &str, subject: &str, endpoint: &str, lasts: Duration) -> String {
+    /// Issues a token for a client of a private agent's user. Like the token of an invite, it is
+    /// valid whether or not the endpoint's rule requires a token.
+    pub(super) fn owner_token(&self, agent: Member) -> String {
+        self.token("proxy upstream", &agent.name(), "endpoint-*", LONG)
+    }
+
+    /// Signs a token issued now, for the space-separated `ports`.
+    /// A lifetime of zero produces an expired token.
+    fn token(&self, ports: &str, subject: &str, endpoint: &str, lasts: Duration) -> String {
         let now = self.unix();
         let from = if lasts.is_zero() { now - 2 * LEEWAY } else { now };
+        let audience: Vec<_> = ports.split(' ').map(|port| format!("pico-{port}")).collect();
         // Timestamps have one-second resolution. Add a second to the issue time (`iat`), so that a
         // token issued just after a revocation is newer than the revocation.
         let claims = json!({
-            "aud": format!("pico-{port}"),
+            "aud": if let [only] = &audience[..] { json!(only) } else { json!(audience) },
             "sub": subject,
             "endpoints": [endpoint],
             "iat": from + 1,

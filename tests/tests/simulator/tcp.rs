@@ -48,3 +48,13 @@ fn connections_work_again_after_the_faults() {
     assert!(!late.is_empty());
     assert_eq!(count(&run, |id| late.contains(&id), &TcpOutcome::Complete), late.len());
 }
+
+#[test]
+fn a_private_agent_serves_only_its_user_and_displaces_public_agents() {
+    let mut case = scenario::find(Path::new("tcp-ways")).expect("a scenario");
+    (case.shape.private, case.shape.nodes, case.shape.tunnels) = (true, 3, 1);
+    let run = Run::play(case, Trace::default());
+    assert_eq!(run.violation(), None);
+    assert!(count(&run, |id| !run.is_stranger(id), &TcpOutcome::Complete) > 0);
+    assert_eq!(count(&run, |id| run.is_stranger(id), &TcpOutcome::Complete), 0);
+}

@@ -20,7 +20,8 @@ pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     let mut dice = root.fork("token-faults").roll();
     let mut begins = root.fork("token-begins").roll();
     let mut removals = root.fork("token-removals").roll();
-    let count = if is_shutdown_only(root) { 0 } else { dice.below(3) };
+    // Revoking a private agent's subject would also revoke its clients.
+    let count = if is_shutdown_only(root) || case.shape.private { 0 } else { dice.below(3) };
     let mut draw = || {
         let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
         let (who, removed) = (host(case, &["agent"], &mut dice), removals.chance(1, 2));

@@ -53,6 +53,12 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
         // An agent that is refused keeps retrying, so the history would never come to rest.
         shape.history &= !shape.limits_tunnels();
     }
+    // The model of the quotas assumes that each client has its own subject.
+    shape.private =
+        shape.tcp && shape.quotas.is_empty() && root.fork("private").roll().chance(1, 4);
+    if shape.private && shape.token_lifetime.0.is_zero() {
+        shape.token_lifetime = Span::secs(240);
+    }
 }
 
 /// Generates sick services, and partitions between nodes and the CA.
