@@ -80,6 +80,16 @@ impl Record {
         self.method == Some(Method::CONNECT)
     }
 
+    /// Returns the reason unless it is an ordinary end. Many TCP sessions, such as those of SSH and
+    /// PostgreSQL, end with a reset by the client or the service.
+    #[inline]
+    pub(super) fn failure(&self) -> Option<Reason> {
+        let reason = self.reason?;
+        let was_served = self.status == 101 && self.bytes_out > 0 && self.is_tcp();
+        (!(was_served && matches!(reason, Reason::Canceled | Reason::ServiceReset)))
+            .then_some(reason)
+    }
+
     /// Records the status code and start time of the final response.
     pub(crate) fn respond(&mut self, now: Instant, status: StatusCode) {
         self.status = status.as_u16();
@@ -88,7 +98,7 @@ impl Record {
 
     /// Returns the metrics of a call that finished at `now`.
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
-        let Self { status, reason, first, .. } = *self;
+        let (status, reason, first) = (self.status, self.failure(), self.first);
         let bytes = (self.bytes_in, self.bytes_out);
         Outcome { status, reason, first, whole: now - self.since, bytes, stalls }
     }

@@ -120,7 +120,7 @@ impl Call {
         let is_normal = |reason: &Reason| {
             matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
         };
-        let cause = Cause::Pico(self.record.reason.filter(|reason| !is_normal(reason))?);
+        let cause = Cause::Pico(self.record.failure().filter(|reason| !is_normal(reason))?);
         if cause == Cause::Pico(Reason::ServiceReset) {
             // After its FIN, a service's reset only shows that it has closed its socket.
             return (self.response < Response::Ended).then_some(Cause::StreamReset);

@@ -521,6 +521,21 @@ fn across(entry: usize) -> (Cluster, At, StreamId) {
 }
 
 #[test]
+fn reset_after_data_from_the_service_is_not_counted_as_a_failure() {
+    for reason in [Reason::ServiceReset, Reason::Canceled] {
+        let (mut c, client, stream) = across(0);
+        c.say(0, stream, data(b"bye", false));
+        if reason == Reason::ServiceReset {
+            c.say(0, stream, BY_SERVICE);
+        } else {
+            c.nodes[0].lose(client);
+        }
+        c.settle();
+        assert_eq!(c.nodes[0].workers[0].tally().requests.failed.get(reason), 0);
+    }
+}
+
+#[test]
 fn only_a_lost_tunnel_is_logged_as_a_lost_agent() {
     for entry in 0..2 {
         for reason in [Reason::ServiceReset, Reason::Canceled, Reason::UpstreamLost] {

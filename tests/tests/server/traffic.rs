@@ -263,7 +263,7 @@ fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
     site.say(stream, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
     let traffic = site.endpoint("db")["traffic"].take();
     let found = pick(&traffic, &["requests", "errors", "open", "bytes_out", "causes"]);
-    assert_eq!(found, json!([1, 0, 0, 15, {"stream_reset": 1}]));
+    assert_eq!(found, json!([1, 0, 0, 15, {}]));
     assert_eq!(get(&mut site.rig, "/status/traffic/endpoints/db?protocol=http").0, 404);
 }
 
