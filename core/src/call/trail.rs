@@ -121,11 +121,25 @@ impl Call {
             matches!(reason, Reason::Canceled | Reason::ConnectionLost | Reason::Closed)
         };
         let cause = Cause::Pico(self.record.failure().filter(|reason| !is_normal(reason))?);
+        if self.is_unserved_connection() {
+            return Some(Cause::Pico(Reason::BadResponse));
+        }
         if cause == Cause::Pico(Reason::ServiceReset) {
             // After its FIN, a service's reset only shows that it has closed its socket.
             return (self.response < Response::Ended).then_some(Cause::StreamReset);
         }
         Some(if self.is_upgraded() && cause.is_error() { Cause::StreamReset } else { cause })
+    }
+
+    /// Returns whether a TCP service has failed the TLS negotiation, or has reset a new connection.
+    #[cold]
+    fn is_unserved_connection(&self) -> bool {
+        let reset = self.trail.attempt.and_then(|attempt| attempt.reset);
+        let is_new =
+            reset.zip(self.trail.responded).is_some_and(|((at, _), opened)| at < opened + NEW_FOR);
+        let failure = self.record.failure().filter(|_| self.record.is_tcp());
+        failure == Some(Reason::BadResponse)
+            || failure == Some(Reason::ServiceReset) && is_new && self.response < Response::Ended
     }
 
     /// Returns how long the service took to respond. If it never did, returns how long the client
@@ -177,6 +191,8 @@ fn toggle(flag: &mut bool, value: bool) -> i8 {
     i8::from(value) - i8::from(core::mem::replace(flag, value))
 }
 
+/// How long a TCP connection counts as new. After that, its service may be one that only receives.
+const NEW_FOR: Duration = Duration::from_secs(5);
 /// The maximum number of attempts that a trace lists before the last one.
 const ATTEMPTS_MAX: usize = 7;
 /// The number of bytes of a method that a trace keeps.

@@ -78,8 +78,9 @@ impl Cause {
                 "Start the service, or correct the service address that the agent was given."
             }
             Reason::BadResponse => {
-                "Check that the service speaks HTTP, that the agent uses https:// only if the \
-                 service does, and that the service did not crash."
+                "Check that the service did not crash. For HTTP, check that the service speaks it, \
+                 and that the agent uses https:// only if the service does. For PostgreSQL with \
+                 passthrough, set ssl = on."
             }
             Reason::UpstreamTimeout => {
                 "Find out why the service hangs, or raise proxy.timeout.response."

@@ -5,6 +5,7 @@ use crate::kit::{Cluster, data};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;
+use pico_core::host::{ConnectionInfo, Port};
 use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 
@@ -57,6 +58,27 @@ fn tcp_replica_that_resets_or_closes_without_data_is_ejected() {
             assert!(count <= 10, "{nodes:?}, {end:?}: {count}");
         }
     }
+}
+
+#[test]
+fn postgres_replica_that_declines_tls_is_ejected() {
+    let mut c = Cluster::new(&[1]);
+    c.online(0, 0, "a/tcp");
+    c.online(0, 0, "a/tcp");
+    let mut declined = 0;
+    for _ in 0..40 {
+        let mut info = ConnectionInfo::default();
+        (info.endpoint, info.is_postgres) = ("a".parse().ok(), true);
+        c.nodes[0].accept_with(0, Port::Proxy, info);
+        c.settle();
+        let agent = usize::from(c.idle(0));
+        let (stream, _) = c.called(agent);
+        for word in accepted(data([b"N", b"S"][agent], false)) {
+            c.say(agent, stream, word);
+        }
+        declined += usize::from(agent == 0);
+    }
+    assert!(declined <= 10, "{declined}");
 }
 
 #[test]

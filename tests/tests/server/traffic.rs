@@ -245,6 +245,17 @@ fn slow_upload_or_long_download_does_not_mark_a_service_as_slow() {
 }
 
 #[test]
+fn tcp_service_that_accepts_and_resets_causes_an_error() {
+    let mut site = Site::new(&["db/tcp"]);
+    site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
+    let stream = site.called();
+    site.say(stream, head(101, false));
+    site.say(stream, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+    let traffic = site.endpoint("db")["traffic"].take();
+    assert_eq!(pick(&traffic, &["errors", "causes"]), json!([1, {"bad_response": 1}]));
+}
+
+#[test]
 fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
     let mut site = Site::new(&["db/tcp"]);
     site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");

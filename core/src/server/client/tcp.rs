@@ -199,6 +199,10 @@ impl TcpConnection {
             return self.stream.send(now, bytes, end);
         };
         let Some(credit) = negotiation.on_answer(&bytes, end) else {
+            // Outlier detection on each node of the route must not take this for a client's reset.
+            if let Some(call) = self.exchange.call_mut() {
+                call.cancel(Reason::BadResponse, &mut self.client.call_actions);
+            }
             return self.abort(Reason::BadResponse);
         };
         self.exchange.on_written(&mut self.client, bytes.len());

@@ -4,6 +4,7 @@ use crate::head::ResponseHead;
 use crate::reason::Reason;
 use crate::routing::Verdict;
 use crate::rpc::Word;
+use crate::tcp::postgres;
 use core::time::Duration;
 use http::StatusCode;
 
@@ -58,6 +59,12 @@ impl Stage {
             // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
             // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
             (_, Word::Reset(_)) => self.end(Verdict::Unknown, End::Early),
+            // PostgreSQL has declined TLS. Only the caller knows whether the session can continue.
+            (Self::Accepted { .. }, Word::Data { bytes, end: false })
+                if **bytes == *postgres::DECLINE =>
+            {
+                (None, None)
+            }
             (Self::Accepted { client_ended }, Word::Data { bytes, .. }) if !bytes.is_empty() => {
                 *self = Self::Established;
                 let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
@@ -87,6 +94,11 @@ impl Stage {
                 if reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN =>
             {
                 self.end(Verdict::Failure, End::Other)
+            }
+            (_, Word::Reset(reset))
+                if self.is_connection() && reset.reason == Reason::BadResponse =>
+            {
+                ((*self != Self::Established).then_some(Verdict::Failure), Some(End::Early))
             }
             (Self::Established, Word::Reset(_) | Word::Data { end: true, .. }) => {
                 (None, Some(End::Normal))
