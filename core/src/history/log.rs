@@ -50,6 +50,14 @@ impl Author {
 }
 
 impl Log {
+    /// Returns the time for a change of a tunnel. As with a Lamport clock, the change follows the
+    /// recorded disconnections even if this node's clock is late.
+    pub(super) fn postdate(&self, now: Millis) -> Millis {
+        let tunnels = self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
+        let ends = tunnels.filter_map(|entry| entry.end);
+        ends.filter(|end| SKEW.contains(&end.saturating_sub(now))).max().map_or(now, |end| end + 1)
+    }
+
     /// Starts a period, unless the agent already has an open one of this kind on this node. A
     /// period that follows two short ones with the same cause is counted as a repetition of the
     /// latest, so that flapping needs little space.
@@ -221,3 +229,6 @@ impl Entry {
 
 /// Periods that are shorter than this, and follow each other within this time, count as flapping.
 const FLAP: Millis = 60_000;
+/// The clock skew that [`Log::postdate`] covers. Closer clocks agree (`spec/clocks.md`), and the
+/// upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
+const SKEW: core::ops::Range<Millis> = 5_000..3_600_000;

@@ -180,6 +180,7 @@ impl History {
             Observation::Tunnel(endpoint, place, change) => {
                 let is_renewal = matches!(change, TunnelChange::Renewed(..));
                 let mut log = self.store.get(&endpoint).unwrap_or_default();
+                let by = Author { now: log.postdate(by.now), ..by };
                 if self.apply(by, &mut log, (&endpoint, place), change).is_some() {
                     self.put(&endpoint, log, is_renewal);
                 }

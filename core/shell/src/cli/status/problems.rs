@@ -59,9 +59,12 @@ fn headline(problem: &Problem, now: u64) -> String {
         _ => String::new(),
     };
     let time = match problem.time_ms.map(|ms| ms / 1_000) {
-        Some(at) if at > now => format!(" (in {})", span(at - now)),
-        Some(at) => format!(" ({} ago)", span(now - at)),
-        None => String::new(),
+        Some(at) if at <= now => format!(" ({} ago)", span(now - at)),
+        // A past event has a future time only because of clock skew.
+        Some(at) if !matches!(&**kind, "offline" | "refused") => {
+            format!(" (in {})", span(at - now))
+        }
+        Some(_) | None => String::new(),
     };
     format!("  {names}{more}{state}: {message}{time}")
 }
