@@ -257,11 +257,20 @@ pub enum HealthFailure {
     #[error("no response within the timeout")]
     Timeout,
     /// The service closed the connection or sent something other than an HTTP response.
-    #[error("no valid HTTP response: {0}")]
+    #[error("no valid HTTP response: {}", response_detail(*.0))]
     Response(Reason),
     /// The service responded with this status, which is not from 200 to 399.
     #[error("HTTP status {0}")]
     Status(u16),
+}
+
+/// Describes `reason` for the agent's log, to which the usual text of `BadResponse` refers.
+fn response_detail(reason: Reason) -> String {
+    if reason == Reason::BadResponse {
+        "check that the service speaks HTTP on this port".into()
+    } else {
+        alloc::format!("{reason}")
+    }
 }
 
 /// An additional tunnel from an agent to an entry node, which bypasses the node that owns the

@@ -118,7 +118,7 @@ fn health_check_classifies_each_response_and_closes_its_connection() {
         (b"HTTP/1.1 404 No\r\nContent-Length: 9\r\n\r\n", "HTTP status 404"),
         (b"HTTP/1.1 103 Hints\r\n\r\n", "no response within"),
         (b"HTTP/1.1 200 OK\r\n", "no response within"),
-        (b"SSH-2.0-OpenSSH\r\n\r\n", "no valid HTTP response"),
+        (b"220 mail ESMTP\r\n\r\n", "no valid HTTP response"),
     ];
     for (response, expected) in cases {
         let (mut rig, _) = online(http());
@@ -137,9 +137,22 @@ fn a_tcp_check_sends_nothing_and_fails_if_no_connection_is_established() {
     let conn = accept(&mut rig);
     assert!(rig.text(conn).is_empty() && rig.finished.contains(&conn));
     assert_eq!(changes(&mut rig), [None]);
+    rig.input(Input::Eof { conn });
     // The service's machine is off, so three dials get no response.
     rig.wait(INTERVAL * 6);
     assert_eq!(changes(&mut rig), [Some(HealthFailure::Timeout)]);
+}
+
+#[test]
+fn http_listener_stops_checking_mysql() {
+    for options in [http(), checked(HealthProbe::Tcp)] {
+        let (mut rig, _) = online(options);
+        let conn = accept(&mut rig);
+        rig.receive(conn, b"\x4a\0\0\0\x0a8.4.0\0");
+        rig.wait(INTERVAL * 3);
+        let last = std::iter::from_fn(|| rig.agent.poll_event()).last();
+        assert!(rig.dials.is_empty() && matches!(last, Some(Event::HealthCheckStopped { .. })));
+    }
 }
 
 #[test]

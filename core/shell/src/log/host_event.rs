@@ -105,8 +105,8 @@ pub fn agent_event(event: &Event) {
         // Log a recovery at the level of the failure, so that a log that has one has both.
         warn!(target: PROCESS, %endpoint, service, "service healthy again");
     } else if let Event::HealthCheckStopped { endpoint, service, .. } = event {
-        let hint = "MySQL and OpenSSH block hosts that connect without logging in; set \
-            health-check to off for this listener";
+        let hint = "MySQL and OpenSSH block hosts that connect without logging in; expose \
+            them with a TCP listener and, except on Linux, set its health-check to off";
         warn!(target: PROCESS, %endpoint, service, hint, "health check stopped");
     } else if let Event::ServiceUnhealthy { endpoint, service, failure, .. } = event {
         warn!(target: PROCESS, %endpoint, service, reason = %failure, "service unhealthy");

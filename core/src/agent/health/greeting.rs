@@ -13,8 +13,6 @@ use core::net::SocketAddr;
 #[derive(Debug)]
 pub(super) struct Greeting {
     pub(super) outbox: Outbox,
-    /// The first [`PREFIX_BYTES`] that the service has sent.
-    prefix: Vec<u8>,
     /// The number of bytes that may still be read.
     pub(super) room: usize,
 }
@@ -28,16 +26,13 @@ impl Greeting {
             Some(ProxyProtocol::V2) => outbox.put(&encode_local()),
             None => {}
         }
-        Self { outbox, prefix: Vec::new(), room: GREETING_MAX_BYTES }
+        Self { outbox, room: GREETING_MAX_BYTES }
     }
 
     pub(super) fn feed(&mut self, event: Event) {
         match event {
             Event::Sent(count) => self.outbox.advance(count.min(self.outbox.len())),
-            Event::Received(bytes) => {
-                self.prefix.extend(bytes.iter().take(PREFIX_BYTES - self.prefix.len()));
-                self.room = self.room.saturating_sub(bytes.len());
-            }
+            Event::Received(bytes) => self.room = self.room.saturating_sub(bytes.len()),
             Event::Eof | Event::Truncated | Event::Lost(_) => self.room = 0,
         }
     }
@@ -45,12 +40,24 @@ impl Greeting {
     pub(super) fn is_done(&self) -> bool {
         self.room == 0 && self.outbox.is_empty()
     }
+}
+
+/// The first [`PREFIX_BYTES`] that a service has sent.
+#[derive(Debug)]
+pub(super) struct Prefix(Vec<u8>);
+
+impl Prefix {
+    pub(super) const EMPTY: Self = Self(Vec::new());
+
+    pub(super) fn extend(&mut self, bytes: &[u8]) {
+        self.0.extend(bytes.iter().take(PREFIX_BYTES - self.0.len()));
+    }
 
     /// Returns whether the service is known to block hosts that connect without logging in.
     pub(super) fn penalizes_checks(&self) -> bool {
         // A short MySQL packet with sequence number 0: a version 10 handshake, or an error.
-        let is_mysql = matches!(self.prefix.as_slice(), [_, 0, 0, 0, 10 | 0xff]);
-        is_mysql || self.prefix.starts_with(b"SSH-")
+        let is_mysql = matches!(self.0.as_slice(), [_, 0, 0, 0, 10 | 0xff]);
+        is_mysql || self.0.starts_with(b"SSH-")
     }
 }
 

@@ -305,12 +305,14 @@ impl Health {
 
     /// Passes a TCP check whose dial has succeeded.
     fn pass_tcp(&mut self, cx: &mut Context<'_>, conn: ConnId, key: ListenerKey) {
+        let tcp = cx.listeners.get(key).tcp;
+        // An HTTP listener may point at MySQL or SSH by mistake. Only repeated checks matter.
+        let greets = tcp.is_some() || !self.check(key).temporary;
         let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
-        let tcp = cx.listeners.get(key).tcp.filter(|_| !probe.half_open);
-        let Some((tcp, service)) = tcp.zip(cx.io.peer(conn)) else {
+        let Some(service) = cx.io.peer(conn).filter(|_| greets && !probe.half_open) else {
             return self.finish(cx, key, Ok(()));
         };
-        probe.greet(Greeting::new(tcp.proxy_protocol, service));
+        probe.greet(Greeting::new(tcp.and_then(|tcp| tcp.proxy_protocol), service));
         cx.io.settle(conn, Some(&*probe));
         cx.io.push(Action::Finish(conn));
         self.record(cx, key, Ok(()));
@@ -375,8 +377,8 @@ impl Health {
     /// Closes a probe's connection, if it is still open.
     fn close(&mut self, io: &mut Io, conn: ConnId) {
         let Some(probe) = self.probes.remove(conn) else { return };
+        self.check(probe.listener).penalized |= probe.prefix.penalizes_checks();
         if let Some(greeting) = probe.greeting() {
-            self.check(probe.listener).penalized |= greeting.penalizes_checks();
             io.close(conn, false, !greeting.outbox.is_empty());
         } else {
             // A FIN would complete the handshake of a half-open connection.
@@ -398,9 +400,11 @@ impl Check {
         is_wanted && tcp.half_open && self.options.probe == HealthProbe::Tcp
     }
 
-    /// Returns whether further checks would get the agent blocked by a healthy service.
+    /// Returns whether further checks would get the agent blocked by a running service.
     fn must_stop(&self, listener: &Listener) -> bool {
-        self.penalized && !self.is_half_open(listener) && matches!(self.state, State::Healthy(_))
+        // Such a service never passes an HTTP check.
+        let is_settled = listener.tcp.is_none() || matches!(self.state, State::Healthy(_));
+        self.penalized && !self.is_half_open(listener) && is_settled
     }
 }
 

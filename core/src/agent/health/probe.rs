@@ -1,6 +1,6 @@
 //! The connection of one health check.
 
-use super::greeting::Greeting;
+use super::greeting::{Greeting, Prefix};
 use crate::agent::io::{Connection, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::event::HealthFailure;
@@ -23,6 +23,7 @@ pub(super) struct Probe {
     pub(super) listener: ListenerKey,
     /// Whether the TCP handshake is left incomplete.
     pub(super) half_open: bool,
+    pub(super) prefix: Prefix,
     stage: Stage,
 }
 
@@ -46,7 +47,7 @@ pub(super) enum Progress {
 
 impl Probe {
     pub(super) const fn new(listener: ListenerKey, half_open: bool) -> Self {
-        Self { listener, half_open, stage: Stage::Dialing }
+        Self { listener, half_open, prefix: Prefix::EMPTY, stage: Stage::Dialing }
     }
 
     /// Records that the connection is established.
@@ -135,6 +136,9 @@ fn judge(status: StatusCode) -> Option<Progress> {
 
 impl Connection for Probe {
     fn feed(&mut self, now: Instant, event: Event) {
+        if let Event::Received(bytes) = &event {
+            self.prefix.extend(bytes);
+        }
         match &mut self.stage {
             Stage::Dialing | Stage::Connected => {}
             Stage::Greeting(greeting) => greeting.feed(event),
