@@ -12,13 +12,16 @@ macro_rules! log_event {
         match $event {
             Event::ShortcutOpened { shortcut: Shortcut { endpoint, node, kind, .. }, .. } => {
                 let (node, kind) = (node.as_str(), kind.name());
-                info!(target: $part.name(), %endpoint, node, kind, "shortcut opened");
+                info!(
+                    target: $part.name(), endpoint = %name(endpoint), node, kind,
+                    "shortcut opened"
+                );
             }
             Event::ShortcutClosed { shortcut, reason, .. } => {
                 let Shortcut { endpoint, node, kind, .. } = shortcut;
                 let (node, kind, code) = (node.as_str(), kind.name(), reason.told().code);
                 info!(
-                    target: $part.name(), %endpoint, node, kind, code, %reason,
+                    target: $part.name(), endpoint = %name(endpoint), node, kind, code, %reason,
                     "shortcut closed"
                 );
             }
@@ -49,17 +52,29 @@ pub fn node_event(event: &Event) {
     } else if let Event::AgentStateChanged { endpoint, upstream, state, .. } = event {
         let (is_unhealthy, state) = (*state == AgentState::Unhealthy, state.name());
         if is_unhealthy {
-            warn!(target: UPSTREAM, %endpoint, upstream, state, "upstream state changed");
+            warn!(
+                target: UPSTREAM, endpoint = %name(endpoint), upstream, state,
+                "upstream state changed"
+            );
         } else {
-            info!(target: UPSTREAM, %endpoint, upstream, state, "upstream state changed");
+            info!(
+                target: UPSTREAM, endpoint = %name(endpoint), upstream, state,
+                "upstream state changed"
+            );
         }
     } else if let Event::TokenEnded { endpoint, peer, subject, revoked, .. } = event {
         let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
         if *revoked {
-            info!(target: UPSTREAM, %endpoint, %peer, subject, "tunnel closed: token revoked");
+            info!(
+                target: UPSTREAM, endpoint = %name(endpoint), %peer, subject,
+                "tunnel closed: token revoked"
+            );
         } else {
             let hint = "give the agent a new token";
-            warn!(target: UPSTREAM, %endpoint, %peer, subject, hint, "tunnel closed: token expired");
+            warn!(
+                target: UPSTREAM, endpoint = %name(endpoint), %peer, subject, hint,
+                "tunnel closed: token expired"
+            );
         }
     } else if let Event::HistoryFull { endpoint, suppressed, .. } = event {
         let suppressed = Some(*suppressed).filter(|count| *count > 0);
@@ -75,9 +90,12 @@ pub fn node_event(event: &Event) {
     } else if let Event::AgentsStranded { endpoints, examples, cause, .. } = event {
         stranded(*endpoints, &list(examples), *cause);
     } else if let Event::UpstreamEjected { endpoint, upstream, cause, .. } = event {
-        warn!(target: UPSTREAM, %endpoint, upstream, cause = cause.name(), "upstream ejected");
+        warn!(
+            target: UPSTREAM, endpoint = %name(endpoint), upstream, cause = cause.name(),
+            "upstream ejected"
+        );
     } else if let Event::UpstreamRestored { endpoint, upstream, .. } = event {
-        info!(target: UPSTREAM, %endpoint, upstream, "upstream restored");
+        info!(target: UPSTREAM, endpoint = %name(endpoint), upstream, "upstream restored");
     } else {
         log_event!(Part::Upstream, event);
     }
@@ -131,8 +149,13 @@ fn stranded(endpoints: usize, examples: &str, why: StrandedCause) {
     warn!(target: PROCESS, endpoints, examples, cause, hint, "agents did not move");
 }
 
+/// Returns the name that users know for a routing key.
+fn name(key: &EndpointId) -> &str {
+    key.tcp_name().unwrap_or(key.as_str())
+}
+
 fn list(endpoints: &[EndpointId]) -> String {
-    endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    endpoints.iter().map(name).collect::<Vec<_>>().join(",")
 }
 
 const CLUSTER: &str = Part::Cluster.name();
