@@ -327,8 +327,8 @@ pub enum Missing {
     Stranger(String),
     /// The address responded, but not as a node of this cluster.
     #[error(
-        "the peer is not a node of this cluster; \
-         check that cluster.keys and cluster.name match"
+        "the peer is not a node of this cluster; check that this is its cluster port \
+         (8004 by default), and that cluster.keys and cluster.name match"
     )]
     Other,
     /// The seed address is this node's own address.
@@ -360,7 +360,9 @@ pub enum Distrust {
     #[error("cannot decrypt the peer's datagram; check that cluster.keys and cluster.name match")]
     Datagram,
     /// The peer sent plaintext instead of an encrypted message.
-    #[error("the peer sent unencrypted data; check that it has cluster.keys set")]
+    #[error(
+        "the peer sent unencrypted data; check the port, and that the peer has cluster.keys set"
+    )]
     Clear,
     /// The peer's first handshake message failed to decrypt.
     #[error("cannot decrypt the peer's handshake; check that cluster.keys and cluster.name match")]
@@ -369,7 +371,10 @@ pub enum Distrust {
     #[error("the handshake timed out")]
     Late,
     /// The peer closed the connection during the handshake.
-    #[error("the peer aborted the handshake; check that cluster.keys and cluster.name match")]
+    #[error(
+        "the peer aborted the handshake; check the port, and that \
+         cluster.keys and cluster.name match"
+    )]
     Cut,
     /// Data received after the handshake failed to decrypt.
     #[error("the peer's data was modified in transit")]

@@ -131,7 +131,7 @@ impl Activity {
     pub(crate) fn diagnose(&self, state: State, slow: Duration) -> Option<Diagnosis> {
         let latest = self.latest.counts();
         let minutes = self.age.saturating_mul(STEP_SECONDS) / 60;
-        let when = if minutes > 0 { format!(", {minutes} min ago") } else { String::new() };
+        let when = if minutes > 0 { format!(", {minutes}m ago") } else { String::new() };
         let mut diagnosis = match state {
             State::Idle | State::Ok => return None,
             State::Offline => Diagnosis::of(Cause::Pico(Reason::NoUpstream)),

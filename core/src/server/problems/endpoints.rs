@@ -49,9 +49,19 @@ pub(super) fn find(list: &mut List, node: &Node, now: Instant, traffic: &Part) -
             protocol: Some(protocol(key).into()),
             ..Affected::new("endpoint", name(key))
         });
-        list.add_all(problem.reason(cause).hint(remedy), keys.len(), affected);
+        let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.reason(cause) };
+        list.add_all(problem, keys.len(), affected);
     }
     count
+}
+
+/// Converts the sentences of a remedy to lowercase clauses, which is the style of all other hints.
+fn as_hint(remedy: &str) -> String {
+    let clause = |sentence: &str| {
+        let (first, rest) = sentence.split_at_checked(1).unwrap_or(("", sentence));
+        [&first.to_ascii_lowercase(), rest].concat()
+    };
+    remedy.trim_end_matches('.').split(". ").map(clause).collect::<Vec<_>>().join("; ")
 }
 
 fn add_losses(list: &mut List, losses: &mut [Loss<'_>]) {

@@ -112,7 +112,8 @@ const UNKNOWN_NAME: Rejection = Rejection {
 const PLAINTEXT: Rejection = Rejection {
     port: "proxy",
     why: "a PostgreSQL client sent a startup or cancel request without TLS",
-    hint: "passthrough needs a TLS server name; use sslmode=require, pico forward or a fixed port",
+    hint: "passthrough needs a TLS server name; connect with sslmode=require, and cancel queries \
+           with pg_cancel_backend, or use pico forward or a fixed port",
 };
 const EARLY_DATA: Rejection = Rejection {
     port: "proxy",
