@@ -34,7 +34,8 @@ impl Collector for Scrape {
         page.gauge("pico_agent_tunnels", help, to_u64(status.tunnels))?;
         let help = "Listeners whose last attempt to connect to the service failed.";
         page.gauge("pico_agent_services_unreachable", help, to_u64(status.unreachable))?;
-        let help = "Listeners whose service has a health check and is not healthy.";
+        let help = "Listeners whose service has a health check and is not healthy, or does not \
+                    answer connection attempts.";
         page.gauge("pico_agent_services_unhealthy", help, to_u64(status.unhealthy))?;
 
         let outcomes = &status.outcomes;
