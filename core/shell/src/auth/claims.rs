@@ -101,15 +101,6 @@ impl Template {
         matches!(&self.0[..], [_, .., Piece::Text(last)] if last.ends_with(".*"))
     }
 
-    /// Returns the claims in the last label whose values have a dot, and so choose the parent name.
-    pub(super) fn claims_with_parent(&self, claims: &Claims) -> impl Iterator<Item = &Claim> {
-        let is_last = |piece: &&Piece| !matches!(piece, Piece::Text(text) if text.contains('.'));
-        self.0.iter().rev().take_while(is_last).filter_map(move |piece| match piece {
-            Piece::Claim(claim) => claim.is("*.*", claims).then_some(claim),
-            Piece::Text(_) => None,
-        })
-    }
-
     /// Substitutes claim values for the placeholders. Returns `None` unless each value is a valid
     /// endpoint ID, which prevents a claim from injecting a `*`.
     pub(super) fn fill(&self, claims: &Claims) -> Option<EndpointPattern> {

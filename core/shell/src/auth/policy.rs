@@ -33,14 +33,12 @@ pub(super) struct Occasion {
     /// Whether the token is already in use. Its expiry is then no reason for refusal, so that changes
     /// to keys and rules also apply to the calls that have outlasted it.
     pub(super) again: bool,
-    /// Whether an endpoint ID with dots is a subdomain of its last label.
-    pub(super) subdomains: bool,
 }
 
 impl Occasion {
     /// Returns the occasion of a token that is presented at `now`.
     pub(super) const fn first(now: u64) -> Self {
-        Self { now, again: false, subdomains: false }
+        Self { now, again: false }
     }
 }
 
@@ -281,11 +279,7 @@ impl Rule {
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
-        // With `{user}`, the user `x.bob` would get a subdomain of the user `bob`.
-        let templates = self.endpoints.iter().filter(|template| {
-            !occasion.subdomains || template.claims_with_parent(claims).all(|it| self.fixes(it))
-        });
-        let endpoints = templates.filter_map(|template| template.fill(claims));
+        let endpoints = self.endpoints.iter().filter_map(|template| template.fill(claims));
         Ok(Grant { endpoints: endpoints.collect(), ..grant })
     }
 }
@@ -312,10 +306,7 @@ pub(crate) fn has_audience(claims: &Claims, audience: &str) -> bool {
 
 /// Checks the token's validity period (`exp`, `nbf` and `iat`). Returns a `Grant` with the token's
 /// subject and remaining lifetime.
-fn check_validity(
-    claims: &Claims,
-    Occasion { now, again, .. }: Occasion,
-) -> Result<Grant, Refusal> {
+fn check_validity(claims: &Claims, Occasion { now, again }: Occasion) -> Result<Grant, Refusal> {
     let (subject, id) = (identifier(claims, "sub")?, identifier(claims, "jti")?);
     let name: String = subject.iter().flat_map(|name| name.chars()).take(NAME_MAX).collect();
     let expired = || Refusal::Expired(name.clone());

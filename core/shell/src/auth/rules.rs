@@ -32,13 +32,6 @@ pub(super) struct Rule {
     pub(super) endpoints: Vec<Template>,
 }
 
-impl Rule {
-    /// Returns whether the rule requires a single value of `claim`.
-    pub(super) fn fixes(&self, claim: &Claim) -> bool {
-        self.claims.iter().any(|(matched, value)| matched == claim && !value.contains('*'))
-    }
-}
-
 /// What a port's rules must state about endpoints.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Endpoints {
@@ -118,7 +111,9 @@ pub(super) fn parse(
 
 /// Warns about each endpoint pattern with which one token can reach another's endpoints.
 fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
-    let is_fixed = |claim: &Claim| rule.fixes(claim);
+    let is_fixed = |claim: &Claim| {
+        rule.claims.iter().any(|(matched, value)| matched == claim && !value.contains('*'))
+    };
     for template in rule.endpoints.iter().filter(|template| template.overlaps(is_fixed)) {
         let why = format!(
             "endpoints: {:?} lets different claim values reach the same endpoint, because one value \

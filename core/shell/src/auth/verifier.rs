@@ -26,8 +26,6 @@ pub struct Verifier {
     known: Vec<Arc<Policy>>,
     workers: u16,
     fetch: Fetch,
-    /// Whether an endpoint ID with dots is a subdomain of its last label.
-    subdomains: bool,
     /// The wall-clock time, in Unix seconds.
     wall: u64,
     /// The difference between the wall clock and the monotonic clock, in seconds. If it changes,
@@ -86,7 +84,6 @@ impl Verifier {
             known,
             workers,
             fetch,
-            subdomains: false,
             wall,
             wall_offset,
             waiting,
@@ -99,11 +96,6 @@ impl Verifier {
     /// Creates a verifier that fetches no keys.
     pub fn offline(now: Instant, ports: Vec<Arc<AuthPort>>, workers: u16) -> Self {
         Self::new(now, ports, workers, Arc::new(|_| ()))
-    }
-
-    /// Sets whether endpoint IDs with dots are subdomains, as they are under a public URL.
-    pub(crate) fn with_subdomains(self, subdomains: bool) -> Self {
-        Self { subdomains, ..self }
     }
 
     fn receive(&mut self, message: ToVerifier) {
@@ -163,8 +155,7 @@ impl Verifier {
     fn evaluate(&self, request: &VerifyRequest) -> Result<Grant, Refusal> {
         let port = self.ports.iter().find(|port| port.port == request.port);
         port.map_or(Err(Refusal::Unknown), |port| {
-            let occasion =
-                Occasion { now: self.wall, again: request.again, subdomains: self.subdomains };
+            let occasion = Occasion { now: self.wall, again: request.again };
             let token = token_for(port.port, &request.token);
             port.policy.get().verify(&token, occasion, &self.revocations)
         })
@@ -194,7 +185,7 @@ impl Verifier {
         let expired = matches!(why, Refusal::Expired(_)).then_some(Cause::TokenExpired);
         let cause = expired.or(matches!(why, Refusal::Revoked(_)).then_some(Cause::TokenRevoked))?;
         let policy = self.ports.iter().find(|port| port.port == Port::Upstream)?.policy.get();
-        let occasion = Occasion { now: self.wall, again: true, subdomains: self.subdomains };
+        let occasion = Occasion { now: self.wall, again: true };
         let token = token_for(Port::Upstream, token);
         Some((cause, policy.verify(&token, occasion, &Index::default()).ok()?))
     }

@@ -310,10 +310,7 @@ impl Plan {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
-            let subdomains = self.server.node.public_url.is_some();
-            let make = move || {
-                Verifier::new(clock.now(), ports, workers, fetch).with_subdomains(subdomains)
-            };
+            let make = move || Verifier::new(clock.now(), ports, workers, fetch);
             threads.spawn::<P, _>("pico-tokens", wiring, make, |_| ())?;
         }
         Ok(threads)

@@ -12,7 +12,7 @@ use std::path::Path;
 
 const KEY: Key = Key::new([7; 32]);
 const NOW: u64 = 1_800_000_000;
-const AGAIN: Occasion = Occasion { again: true, ..Occasion::first(NOW) };
+const AGAIN: Occasion = Occasion { now: NOW, again: true };
 
 /// Returns a token of the issuer `a`, with additional or replaced claims.
 fn token(more: &Value) -> Token {
