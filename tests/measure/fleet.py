@@ -134,7 +134,11 @@ class Fleet:
 def send_requests(fleet: Fleet, statuses: list[int], done: threading.Event) -> None:
     while not done.wait(0.1):
         endpoint = f"customer-{random.randrange(fleet.args.endpoints)}"
-        statuses.append(get(random.choice(fleet.ready), "proxy", "/", endpoint)[0])
+        host = random.choice(fleet.ready)
+        status, body = get(host, "proxy", "/", endpoint)
+        if status != 200 and statuses.count(status) < 3:
+            print(f"{endpoint} through {host}: {status} {body.decode().strip()}", flush=True)
+        statuses.append(status)
 
 
 def main(fleet: Fleet) -> None:
@@ -159,6 +163,7 @@ def main(fleet: Fleet) -> None:
         threading.Thread(target=send_requests, args=(fleet, statuses, done), daemon=True).start()
     for host in HOSTS:
         fleet.restart_node(host)
+        time.sleep(5)  # As docs/cluster.md advises.
     done.set()
     fleet.report_idle("after the restart")
     print(f"requests during the restart, by status: {dict(collections.Counter(statuses))}")
