@@ -43,12 +43,13 @@ const TESTED_ELSEWHERE: [&str; 16] = [
 
 /// Returns the ways in of a port. A new port or kind of TCP client does not compile without a name.
 fn ways_of(port: Port) -> Vec<&'static str> {
-    let tcp = TcpWay::ALL.map(|way| match way {
+    let mut tcp = Vec::from(TcpWay::ALL.map(|way| match way {
         TcpWay::Connect => "connect",
         TcpWay::Websocket => "websocket",
         TcpWay::FixedPort => "fixed",
         TcpWay::Passthrough | TcpWay::Postgres => "passthrough",
-    });
+    }));
+    tcp.dedup();
     match port {
         Port::Proxy => [&["http1", "http2", "agents"][..], &tcp].concat(),
         Port::Redirect => vec!["redirect"],
