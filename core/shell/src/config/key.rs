@@ -173,6 +173,8 @@ mod tests {
             "NETWORK..." => vec!["10.0.0.0/8"],
             "METHOD..." => vec!["put"],
             "PATH..." => vec!["/other"],
+            "PATTERN..." => vec!["shop-*"],
+            "REASON..." => vec!["shutdown"],
             "NAME" | "NAME..." | "DIR" | "FILE" | "FILE..." | "TOKEN" => vec!["other"],
             "KEY..." => vec!["c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U="],
             "EMAIL" => vec!["me@example.com"],
