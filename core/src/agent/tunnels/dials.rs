@@ -155,5 +155,6 @@ impl Dials {
 /// Caps the exponential backoff while an outbound HTTP proxy rejects the credentials: the retry
 /// delay is multiplied by four at most this many times.
 const REFUSALS_MAX: u32 = 3;
-/// How long an accepted slow attempt shows that the queue at its address is advancing.
+/// How long pending attempts to an address are exempt from their timeout after a slow attempt to
+/// that address has succeeded. The success shows that the accept queue is advancing.
 const BACKLOG_LIFETIME: Duration = Duration::from_secs(2);

@@ -127,7 +127,7 @@ impl Seeds {
         self.failures(me).map(|(seed, why)| Note::Alone { seed, why }).collect()
     }
 
-    /// Iterates over the seeds, each with the reason why no other node was found there.
+    /// Iterates over the entries of `cluster.join`, each with the reason why joining it failed.
     pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, Missing)> {
         self.names.iter().map(move |name| {
             let Name { host, port, .. } = name;

@@ -170,7 +170,7 @@ impl Health {
             && let Some(attempt) = self.attempts.get_mut(&key)
         {
             if matches!(word, Word::Data { .. }) {
-                // A service is not late while the upload makes progress.
+                // Restart the response timer, so that upload time does not count as latency.
                 attempt.sent = now;
             }
             let outcome = attempt.stage.on_caller_event(word, now.since(attempt.sent));
