@@ -84,6 +84,13 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns `true` if `conn` is being dialed to a server. The driver should then watch the route
+    /// to that address, and report [`Notice::NetworkChanged`].
+    #[doc(hidden)]
+    fn watches_route(&self, _conn: ConnId) -> bool {
+        false
+    }
+
     /// Returns `true` if the outbox of `conn` begins with the first byte of an HTTP/1 request.
     #[doc(hidden)]
     fn begins_request(&self, _conn: ConnId) -> bool {

@@ -31,6 +31,9 @@ pub enum Notice {
     },
     /// The TLS handshake of an accepted connection has failed. The host never sees the connection.
     HandshakeFailed(Box<HandshakeFailure>),
+    /// The machine has woken from sleep, or its route to a server has changed. Connections may be
+    /// dead without an error, and a server that was unreachable may be reachable now.
+    NetworkChanged,
 }
 
 /// A TLS handshake that failed on a listening port.

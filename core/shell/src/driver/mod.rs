@@ -18,6 +18,7 @@ mod departures;
 pub(crate) mod in_process;
 pub(crate) mod mail;
 pub(crate) mod names;
+mod network_watch;
 pub(crate) mod process;
 mod read_buffer;
 pub(crate) mod ready;

@@ -18,6 +18,7 @@ use super::departures::Departures;
 use super::in_process::DriverEnd;
 use super::mail::Post;
 use super::names::Resolver;
+use super::network_watch::NetworkWatch;
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
 use crate::log;
@@ -53,6 +54,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     freed: Vec<ConnId>,
     connections: ConnMap<Connection<P>>,
     departures: Departures,
+    network: NetworkWatch,
     resets: DelayedResets<P::Stream>,
     wires: Wires,
     handshakes: PendingHandshakes,
@@ -93,6 +95,7 @@ impl<P: Platform, L> Sockets<P, L> {
             freed: Vec::new(),
             connections: ConnMap::new(),
             departures: Departures::default(),
+            network: NetworkWatch::default(),
             resets: DelayedResets::new(),
             wires,
             handshakes: PendingHandshakes::default(),
@@ -128,6 +131,12 @@ impl<P: Platform, L> Sockets<P, L> {
         if self.departures.deadline().is_some_and(|due| due <= now) {
             self.report_departures();
         }
+        if self.network.deadline().is_some_and(|due| due <= now)
+            && self.network.poll(now)
+            && let Some(letter) = host.notice(Notice::NetworkChanged)
+        {
+            self.scheduler.push(Input::Letter(letter));
+        }
         if let Some(since) = self.listeners.begin(now, &mut self.scheduler)
             && let Some(letter) = host.notice(Notice::Overloaded { since })
         {
@@ -143,6 +152,7 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let retries = self.listeners.deadline().into_iter().chain(self.receive_after);
         let polls = self.departures.deadline().into_iter().chain(self.resets.deadline());
+        let polls = polls.chain(self.network.deadline());
         retries.chain(self.handshakes.deadline()).chain(polls).min()
     }
 
@@ -369,6 +379,9 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         match action {
             Action::Dial { conn, to, wire } => {
+                if host.watches_route(conn) {
+                    self.network.watch(self.now, to.ip());
+                }
                 let (socket, wire) = match InProcess::index_of(wire) {
                     Some(index) => (Socket::Pipe(self.messages.post.dial(index, to)), Wire::Plain),
                     None if host.is_half_open(conn) => {

@@ -621,6 +621,7 @@ impl Host for Worker {
             Notice::Overloaded { since } => ToWorker::Overloaded(since),
             Notice::HandshakeFailed(failure) => ToWorker::HandshakeFailed(failure),
             Notice::Accepting { conn, info } => ToWorker::Accepting(conn, info),
+            Notice::NetworkChanged => return None,
         }))
     }
 }
