@@ -2,6 +2,7 @@
 //! no code with the implementation under test.
 
 use super::PATIENCE;
+use socket2::{Domain, Socket, Type};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
@@ -290,7 +291,12 @@ fn until_closed(from: &mut impl Read, sent: &str) -> Vec<u8> {
 
 /// Connects to `address`, with timeouts for connecting, reading and writing.
 fn connect(address: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE).expect("cannot connect");
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None).expect("no socket");
+    // A server can reset a connection before `connect` returns. The stream then reads as closed.
+    if let Err(error) = socket.connect_timeout(&address.into(), PATIENCE) {
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionReset, "cannot connect: {error}");
+    }
+    let stream = socket.into();
     set_timeouts(&stream);
     stream
 }

@@ -61,7 +61,10 @@ fn fixed_port_forwards_to_its_endpoint_and_stops_listening_on_drain(on: &Runtime
     assert!(status.contains(&db.to_string()) && !status.contains(&other.to_string()), "{status}");
 
     server.process.terminate();
-    until("the ports close", || TcpStream::connect(other).is_err());
+    until("the ports close", || {
+        TcpStream::connect(other)
+            .is_err_and(|it| it.kind() == std::io::ErrorKind::ConnectionRefused)
+    });
     client.send("still open").unwrap();
     client.finish();
     assert_eq!(served.until_closed(), b"still open");
