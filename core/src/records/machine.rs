@@ -4,14 +4,16 @@ use super::pulls::Pulls;
 use super::record::{Kind, Record, VERSION_END};
 use super::set::{Merged, Set};
 use super::storage::{Batch, Storage};
-use super::wire::{Page, Request, Summary};
+use super::wire::{Page, Push, Request, Summary};
 use crate::id::Boot;
 use crate::time::{Instant, Monotonic};
 use crate::wall::Wall;
 use alloc::collections::VecDeque;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::ops::Bound;
 use thiserror::Error;
 
 /// The settings of a [`Machine`].
@@ -26,12 +28,15 @@ pub struct Options {
     /// The limit on the total [cost](Record::cost) of one kind, for writes on this node. Records of
     /// other nodes are accepted up to twice the limit, so that concurrent writes still converge.
     pub kind_bytes: usize,
+    /// Given the later and the earlier version of a record, returns a value that replaces both, or
+    /// `None` if the later version wins.
+    pub reconcile: fn(&Record, &Record) -> Option<Vec<u8>>,
 }
 
 impl Options {
     /// Returns the default settings for the instance `boot`.
     pub const fn new(boot: Boot) -> Self {
-        Self { boot, share_secrets: false, kind_bytes: 64 << 20 }
+        Self { boot, share_secrets: false, kind_bytes: 64 << 20, reconcile: |_, _| None }
     }
 }
 
@@ -46,6 +51,8 @@ pub enum Input {
     PeerGone(Boot),
     /// The response body for an [`Action::Pull`] to this peer, or `None` if the request failed.
     Pulled(Boot, Option<Bytes>),
+    /// Records that a peer has sent unasked.
+    Pushed(Push),
     /// The records of an earlier run, in the order in which they were stored.
     Restore(Vec<Record>),
     /// Whether the batch of the last [`Action::Store`] is now durable.
@@ -155,8 +162,40 @@ impl Machine {
 
     /// Iterates over the records of one kind, sorted by key, including tombstones and expired
     /// records.
-    pub fn iter(&self, kind: Kind) -> impl Iterator<Item = &Record> {
-        self.set.of_kind(kind)
+    pub fn iter(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Record> {
+        self.set.of_kind(kind, Bound::Unbounded)
+    }
+
+    /// Like [`Self::iter`], but only over the keys that follow `key`.
+    pub(crate) fn after<'a>(
+        &'a self,
+        kind: Kind,
+        key: &[u8],
+    ) -> impl Iterator<Item = &'a Record> + use<'a> {
+        self.set.of_kind(kind, Bound::Excluded(key))
+    }
+
+    /// Like [`Self::iter`], but only over the keys that start with `prefix` and follow `after`.
+    pub(crate) fn with_prefix<'a>(
+        &'a self,
+        kind: Kind,
+        prefix: String,
+        after: &str,
+    ) -> impl Iterator<Item = &'a Record> + use<'a> {
+        let start =
+            if after < &*prefix { Bound::Included(&*prefix) } else { Bound::Excluded(after) };
+        let all = self.set.of_kind(kind, start.map(str::as_bytes));
+        all.take_while(move |record| record.key.starts_with(prefix.as_bytes()))
+    }
+
+    /// Returns a record, even if it is a tombstone or has expired.
+    pub fn record(&self, kind: Kind, key: &[u8]) -> Option<&Record> {
+        self.set.get(kind, key)
+    }
+
+    /// Returns whether records of secret kinds are replicated.
+    pub(crate) const fn shares_secrets(&self) -> bool {
+        self.options.share_secrets
     }
 
     /// Returns the latest wall-clock time that the machine has received.
@@ -222,7 +261,31 @@ impl Machine {
         }
         let record = Record { kind, key: key.into(), version, expires, value };
         self.has_written = true;
-        self.merge_local(record, self.options.kind_bytes)
+        // A full kind must not prevent a change that removes access.
+        let is_change = kind.is_object() && next > 0;
+        self.merge_local(
+            record,
+            if is_change { self.replica_limit() } else { self.options.kind_bytes },
+        )
+    }
+
+    /// Merges a record from a backup, as if another node had sent it.
+    pub fn adopt(&mut self, record: Record) -> Result<u64, WriteError> {
+        self.has_written = true;
+        self.merge_local(self.reconciled(record), self.replica_limit())
+    }
+
+    /// Returns `record`, or a new version that replaces both `record` and this node's version.
+    fn reconciled(&self, record: Record) -> Record {
+        let own = self.set.get(record.kind, &record.key).filter(|own| own.value != record.value);
+        let merged = own.and_then(|own| {
+            let (later, earlier) =
+                if record.supersedes(own) { (&record, own) } else { (own, &record) };
+            let value = Some((self.options.reconcile)(later, earlier)?.into());
+            let (version, expires) = (later.version + 1, later.expires.max(earlier.expires));
+            Some(Record { version, expires, value, ..later.clone() })
+        });
+        merged.filter(|it| it.version < VERSION_END && it.has_valid_size()).unwrap_or(record)
     }
 
     /// Adds a record that exists outside of replication, as version 0. Every write or deletion of
@@ -295,9 +358,13 @@ impl Machine {
     fn receive_page(&mut self, now: Instant, peer: Boot, body: Option<&[u8]>) {
         let page = body.and_then(|body| Page::decode(body).ok());
         let valid = self.pulls.complete(now, peer, page.as_ref());
-        for record in page.filter(|_| valid).into_iter().flat_map(|page| page.records) {
+        self.receive(now, page.filter(|_| valid).map(|page| page.records).unwrap_or_default());
+    }
+
+    fn receive(&mut self, now: Instant, records: Vec<Record>) {
+        for record in records {
             if self.set.is_shared(record.kind)
-                && self.merge(record, self.replica_limit()) == Merged::Full
+                && self.merge(self.reconciled(record), self.replica_limit()) == Merged::Full
             {
                 self.pulls.restart_later(now);
             }
@@ -347,6 +414,7 @@ impl crate::Machine for Machine {
             Input::Advertised(peer, summary) => self.pulls.update_peer(peer, summary),
             Input::PeerGone(peer) => self.pulls.remove_peer(peer),
             Input::Pulled(peer, body) => self.receive_page(now, peer, body.as_deref()),
+            Input::Pushed(Push(records)) => self.receive(now, records),
             Input::Restore(records) => self.restore(records),
             Input::Stored(success) => {
                 debug_assert!(self.storage.is_some(), "storage is not enabled");

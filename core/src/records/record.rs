@@ -21,6 +21,18 @@ impl Kind {
     pub const NODE_HISTORY: Self = Self(3);
     /// The ACME account, certificates and orders.
     pub const ACME: Self = Self(8);
+    /// Tenants.
+    pub const TENANT: Self = Self(9);
+    /// The credentials of tenants.
+    pub const CREDENTIAL: Self = Self(10);
+    /// The access rules of the management API.
+    pub const RULE: Self = Self(11);
+    /// The custom domains of the management API.
+    pub const DOMAIN: Self = Self(12);
+    /// The audit log.
+    pub const AUDIT: Self = Self(13);
+    /// The usage of tenants and credentials.
+    pub const USAGE: Self = Self(14);
 
     /// Returns the kind with this number, or `None` if the number is 16 or more.
     pub const fn new(number: u8) -> Option<Self> {
@@ -30,6 +42,20 @@ impl Kind {
     /// Returns whether records of this kind are history, which can be large and is not urgent.
     pub const fn is_history(self) -> bool {
         matches!(self.0, 1..=3)
+    }
+
+    /// Returns whether records of this kind are managed objects.
+    pub const fn is_object(self) -> bool {
+        matches!(self.0, 9..=12)
+    }
+
+    /// Returns the size limit of this kind, given the usual limit.
+    pub(super) const fn limit(self, usual: usize) -> usize {
+        match self {
+            Self::AUDIT => usual / 8,
+            Self(9..=12) | Self::USAGE => usual.saturating_mul(8),
+            _ => usual,
+        }
     }
 
     /// Returns whether records of this kind are replicated only in a cluster with keys.
@@ -86,6 +112,11 @@ impl Record {
         let record = Self { kind, key, version, expires: Wall::from_unix(expires), value };
         let valid = record.has_valid_size() && version < VERSION_END && expires <= NEVER.as_unix();
         if valid { Ok(record) } else { Err(Malformed) }
+    }
+
+    /// Returns the key as text, or an empty string if the key is not UTF-8.
+    pub fn key_text(&self) -> &str {
+        core::str::from_utf8(&self.key).unwrap_or_default()
     }
 
     pub(super) fn has_valid_size(&self) -> bool {

@@ -56,10 +56,15 @@ impl Set {
         self.log.get(self.kinds.get(&kind)?.by_key.get(key)?)
     }
 
-    /// Iterates over the records of one kind, sorted by key.
-    pub(super) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Record> {
-        let sequences = self.kinds.get(&kind).into_iter().flat_map(|index| index.by_key.values());
-        sequences.filter_map(|sequence| self.log.get(sequence))
+    /// Iterates over the records of one kind from the key `start` on, sorted by key.
+    pub(super) fn of_kind<'a>(
+        &'a self,
+        kind: Kind,
+        start: Bound<&[u8]>,
+    ) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
+        let index = self.kinds.get(&kind);
+        let range = index.map(|index| index.by_key.range::<[u8], _>((start, Bound::Unbounded)));
+        range.unwrap_or_default().filter_map(|(_, sequence)| self.log.get(sequence))
     }
 
     /// Iterates over the records that changed after `sequence`, with their sequence numbers.
@@ -77,7 +82,7 @@ impl Set {
     }
 
     /// Stores `record` if it supersedes the current version, unless the cost of its kind would grow
-    /// beyond `limit`.
+    /// beyond its [multiple](Kind::limit) of `limit`.
     pub(super) fn merge(&mut self, record: &Record, wall: Wall, limit: usize) -> Merged {
         let (kind, key) = (record.kind, &record.key);
         if self.get(kind, key).is_some_and(|old| !record.supersedes(old)) {
@@ -87,7 +92,7 @@ impl Set {
             |set: &Self| record.cost().saturating_sub(set.get(kind, key).map_or(0, Record::cost));
         // Evict only when space is needed, so that a wrong clock normally loses nothing. All nodes
         // evict in the same order, so their digests still match.
-        while self.cost(kind) + growth(self) > self.kind_bytes {
+        while self.cost(kind) + growth(self) > kind.limit(self.kind_bytes) {
             let first = self.kinds.get(&kind).and_then(|index| index.by_expiry.first());
             let expired = first.filter(|(expires, _)| *expires <= wall).cloned();
             let is_next =
@@ -98,7 +103,7 @@ impl Set {
             let Some((_, expired)) = expired else { break };
             self.remove(kind, &expired);
         }
-        if growth(self) > limit.saturating_sub(self.cost(kind)) {
+        if growth(self) > kind.limit(limit).saturating_sub(self.cost(kind)) {
             return Merged::Full;
         }
         self.remove(kind, key);

@@ -102,6 +102,29 @@ impl Page {
     }
 }
 
+/// Records that a node sends to another node immediately after writing them.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Push(pub Vec<Record>);
+
+impl Push {
+    /// Returns whether the body of a sync request is a push.
+    pub fn matches(body: &[u8]) -> bool {
+        body.first() == Some(&PUSH_TAG)
+    }
+
+    /// Encodes the push as the body of a sync request. An empty push is the response.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::from([PUSH_TAG]);
+        self.0.iter().for_each(|record| record.encode(&mut out));
+        out.into()
+    }
+
+    /// Decodes the body of a sync request.
+    pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
+        Record::decode_all(body.strip_prefix(&[PUSH_TAG]).ok_or(Malformed)?).map(Self)
+    }
+}
+
 fn encode_header(instance: Boot, sequence: u64) -> Vec<u8> {
     let mut out = Vec::from([TAG]);
     out.extend(instance.0.to_be_bytes());
@@ -116,6 +139,8 @@ fn decode_header(body: &[u8]) -> Result<(Boot, u64, Cursor<'_>), Malformed> {
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.
 const TAG: u8 = 3;
+/// The first byte of a push.
+const PUSH_TAG: u8 = 4;
 /// The optional last byte of a request.
 const SKIPS_HISTORY: u8 = 0xff;
 /// The prefix that marks a gossip directory entry as a summary.
