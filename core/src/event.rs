@@ -188,6 +188,22 @@ pub enum Event {
         /// The name of the node.
         node: String,
     },
+    /// A request to this node's admin API has changed something.
+    #[non_exhaustive]
+    Changed {
+        /// Who sent the request: `operator` or `tenant`.
+        role: String,
+        /// The subject of the request's token.
+        actor: String,
+        /// The ID of that token.
+        token_id: String,
+        /// The kind of change, such as `create`, `update` or `delete`.
+        action: String,
+        /// The type and name of the object, such as `tenant acme`.
+        object: String,
+        /// The fields that an update has changed.
+        fields: Vec<String>,
+    },
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {

@@ -35,7 +35,9 @@ pub mod agent {
 
 /// The JSON responses of cluster-wide queries.
 pub mod api {
-    pub use crate::api::{Absence, Envelope, Error, MissingNode, Text, history, problems, traffic};
+    pub use crate::api::{
+        Absence, Envelope, Error, MissingNode, Text, history, management, problems, traffic,
+    };
 }
 
 /// A node's certificates, and its ACME client.
@@ -85,6 +87,22 @@ pub mod host {
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};
+}
+
+/// The objects that are managed at run time.
+pub mod management {
+    pub use crate::management::{
+        AccessMode, ActiveCredential, ActiveRule, Credential, Domain, Index, Registry, Rule, Scope,
+        Tenant, TenantLimits, TenantState, owner, reconcile, tenant_name,
+    };
+    pub use crate::server::management::Command;
+    pub use crate::server::management::backup::decode_page;
+    pub use crate::shared_map::SharedMap;
+}
+
+/// The values of access rules.
+pub mod rule_values {
+    pub use crate::endpoints::values::{add_method, network, path};
 }
 
 /// The endpoint rules that enable TLS passthrough.
@@ -146,7 +164,7 @@ pub mod revocations {
 /// Replicated records.
 pub mod records {
     pub use crate::records::{
-        Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Record,
-        Request, Summary, VALUE_MAX, WriteError,
+        Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push,
+        Record, Request, Summary, VALUE_MAX, WriteError,
     };
 }

@@ -324,6 +324,7 @@ pub mod id;
 pub mod internal;
 pub mod limits;
 pub mod machine;
+mod management;
 pub mod note;
 pub mod outbox;
 mod protection;
@@ -335,6 +336,7 @@ pub mod routing;
 pub mod rpc;
 pub mod seed;
 pub mod server;
+mod shared_map;
 mod stream_map;
 mod tcp;
 #[doc(hidden)]

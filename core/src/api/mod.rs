@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "the OpenAPI description documents the fields")]
 
 pub mod history;
+pub mod management;
 pub mod problems;
 pub mod traffic;
 

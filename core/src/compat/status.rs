@@ -136,6 +136,7 @@ pub(super) fn from_node(
     let part = match response {
         Response::Json(status, json) => Part::Other(status, json),
         Response::Error(reason) => Part::Refused(reason),
+        Response::Http(_) => Part::Refused(Reason::NotFound),
         Response::Report(report) => match report.0 {
             Report::Metrics(all, _) => Part::Node(NodePart::Numbers(all.numbers.into()), workers),
             Report::Nodes(list) => Part::Node(NodePart::Nodes(list), workers),

@@ -6,6 +6,7 @@ pub(crate) mod passthrough;
 pub(crate) mod passwords;
 mod paths;
 pub(crate) mod users;
+pub(crate) mod values;
 
 pub use paths::PathPattern;
 pub(crate) use paths::unescaped;
@@ -84,6 +85,11 @@ impl EndpointRules {
     /// Returns the first rule that matches `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&EndpointRule> {
         self.rules.get(self.index.first(endpoint.as_str())?)
+    }
+
+    /// Returns whether one rule matches all endpoints that an ID or pattern matches.
+    pub(crate) fn covers(&self, pattern: &str) -> bool {
+        self.index.first(pattern).is_some()
     }
 }
 

@@ -18,7 +18,7 @@ use core::{fmt, mem};
 
 /// A digest of secret data. Its `Debug` output omits the value, which would allow fast guessing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Digest([u8; 32]);
+pub(super) struct Digest(pub(super) [u8; 32]);
 
 impl Digest {
     pub(super) fn of(parts: &[&[u8]]) -> Self {

@@ -6,6 +6,7 @@ use crate::auth::{EndpointPattern, credentials};
 use crate::head::Fields;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -119,6 +120,34 @@ pub fn add_user(users: &mut Users, line: &str) -> Result<(), InvalidUser> {
         }
         Some((_, Err(error))) => return Err(error),
     }
+    entries.count += 1;
+    Ok(())
+}
+
+/// Returns the form in which a record stores a password: the hash if the password is one, and
+/// otherwise the digest by which [`look_up`] finds it.
+pub(crate) fn stored_password(name: &str, password: &str) -> Result<String, InvalidUser> {
+    match Password::parse(password)? {
+        Password::Hashed(hash) => Ok((*hash.text).into()),
+        Password::Plain(plain) if name.len() + plain.len() < CREDENTIALS_MAX => {
+            Ok(BASE64.encode(&Digest::of(&[[name, plain].join(":").as_bytes()]).0))
+        }
+        Password::Plain(_) => Err(InvalidUser::TooLong),
+    }
+}
+
+/// Adds a user with a password from [`stored_password`].
+pub(crate) fn add_stored_user(
+    users: &mut Users,
+    name: &str,
+    stored: &str,
+) -> Result<(), InvalidUser> {
+    if matches!(Password::parse(stored), Ok(Password::Hashed(_))) {
+        return add_user(users, &[name, stored].join(":"));
+    }
+    let digest = BASE64.decode(stored.as_bytes()).ok().and_then(|bytes| bytes.try_into().ok());
+    let entries = Arc::make_mut(&mut users.0);
+    entries.plain.insert(Digest(digest.ok_or(InvalidUser::Malformed)?));
     entries.count += 1;
     Ok(())
 }

@@ -324,8 +324,9 @@ fn content_length(request: &http1::Request) -> Option<u64> {
 /// The maximum size of a request body. Only callers with a valid token can send one.
 const BODY_MAX_BYTES: usize = 1 << 20;
 
-/// The error message for a POST or DELETE request to an admin port without authentication.
-const NO_TOKENS: &str = "cannot revoke, disconnect or renew because the admin port has no \
+/// The error message for a request that would change something, on
+/// an admin port without authentication.
+const NO_TOKENS: &str = "cannot make changes because the admin port has no \
     authentication: set admin.auth.keys-file or admin.auth.rules-file";
 
 /// The error message for a request to a host name that the admin port does not accept.

@@ -10,6 +10,7 @@ use super::worker::Worker;
 use crate::auth::Revocation;
 use crate::history;
 use crate::id::WorkerId;
+use crate::management::Registry;
 use crate::records::Record;
 use crate::seed::Seed;
 use crate::time::Instant;
@@ -35,6 +36,8 @@ pub struct Assembly {
     pub storage: Option<Stored>,
     /// Whether the driver runs an [`AcmeClient`](super::acme_client::AcmeClient).
     pub acme: bool,
+    /// Whether the node enforces managed objects, for which the driver must deliver all messages.
+    pub management: bool,
     /// The certificates from files, at startup.
     pub certificate_files: Arc<Vec<Row>>,
     /// The settings of the history, if the node keeps one.
@@ -67,6 +70,7 @@ impl Assembly {
             membership: None,
             storage: None,
             acme: false,
+            management: false,
             certificate_files: Arc::default(),
             history: None,
             endpoint_metrics: 0,
@@ -84,10 +88,18 @@ impl Assembly {
         Worker::new(now, id, self, seed)
     }
 
+    /// Returns whether the node restores managed objects, which workers must wait for.
+    pub(super) fn has_stored_objects(&self) -> bool {
+        let mut records = self.storage.iter().flat_map(|stored| &stored.records);
+        self.management && records.any(|record| record.kind.is_object())
+    }
+
     /// Returns the snapshot with which all parts of the node start.
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
+        let is_pending = self.has_stored_objects();
         Arc::new(Snapshot {
             rules: Arc::clone(&self.settings.endpoints),
+            registry: Arc::new(Registry { is_pending, ..Registry::default() }),
             challenges: None,
             certificate_files: Arc::clone(&self.certificate_files),
             error_page: self.options.error_page.clone(),

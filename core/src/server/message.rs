@@ -151,6 +151,8 @@ pub enum ToNode {
     Certificates(CertificateUpdate),
     /// This worker enforces all revocation updates up to this serial number.
     Enforced(WorkerId, u64),
+    /// This worker enforces the registry with this serial number.
+    RegistryEnforced(WorkerId, u64),
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<RevokedName>),
     /// The new endpoint rules for the proxy port.

@@ -24,6 +24,7 @@ pub(crate) mod cluster_query;
 mod connection;
 mod counts;
 pub(crate) mod error_page;
+pub(crate) mod management;
 pub(crate) mod message;
 pub(crate) mod node;
 pub(crate) mod options;

@@ -4,6 +4,7 @@ use super::certificates::Row;
 use super::error_page::ErrorPage;
 use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
+use crate::management::Registry;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -17,6 +18,8 @@ use alloc::vec::Vec;
 pub struct Snapshot {
     /// The endpoint rules for the proxy port.
     pub rules: Arc<EndpointRules>,
+    /// The tenants, credentials, rules and domains of the management API.
+    pub registry: Arc<Registry>,
     /// The names with automatic certificates and their pending HTTP challenges, if the node has an
     /// ACME client.
     pub challenges: Option<Arc<HttpChallenges>>,
@@ -29,8 +32,9 @@ pub struct Snapshot {
 impl Snapshot {
     /// Returns whether workers handle all requests in the same way with either snapshot.
     pub(super) fn serves_like(&self, other: &Self) -> bool {
-        let Self { rules, challenges, error_page, certificate_files: _ } = self;
+        let Self { rules, registry, challenges, error_page, certificate_files: _ } = self;
         Arc::ptr_eq(rules, &other.rules)
+            && registry.serial == other.registry.serial
             && *challenges == other.challenges
             && *error_page == other.error_page
     }

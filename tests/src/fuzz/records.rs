@@ -1,6 +1,6 @@
 //! Fuzzes the codec of replicated records.
 
-use pico_core::internal::records::{Page, Record, Request, Summary};
+use pico_core::internal::records::{Page, Push, Record, Request, Summary};
 use pico_core::routing::EndpointId;
 
 /// Checks that each message has only one encoding, on which the digest of the records depends.
@@ -10,6 +10,9 @@ pub(super) fn packets(data: &[u8]) {
     }
     if let Ok(page) = Page::decode(data) {
         assert_eq!(page.encode(), data);
+    }
+    if let Ok(push) = Push::decode(data) {
+        assert_eq!(push.encode(), data);
     }
     if let Ok(records) = Record::decode_all(data) {
         let mut encoded = Vec::new();

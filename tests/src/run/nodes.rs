@@ -62,6 +62,7 @@ impl Run {
             acme: shape.acme && !foreign,
             certificate_files: Arc::default(),
             history: shape.history.then(super::history::options),
+            management: true,
             endpoint_metrics: usize::MAX,
             render: Renderer::Detailed(pico_shell::admin::render),
         };

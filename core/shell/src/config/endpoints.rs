@@ -11,11 +11,11 @@ use crate::parse::suggest::one_of;
 use crate::parse::text::read_reloadable;
 use crate::sys::reload::{Change, Reloaded};
 use crate::sys::thread::lock;
-use http::Method;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
+use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
 use pico_core::internal::index::PatternIndex;
 use pico_core::internal::passthrough;
+use pico_core::internal::rule_values::{add_method, path};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::Deserialize;
 use serde::de::value::MapDeserializer;
@@ -313,25 +313,6 @@ impl RawRule {
 pub(crate) fn unrestricted(endpoint: EndpointPattern) -> EndpointRule {
     let (methods, paths, networks) = (Vec::new(), Vec::new(), Vec::new());
     EndpointRule { endpoint, access: Access::Public, methods, paths, networks }
-}
-
-/// Adds a method to an allowlist. Allowing GET also allows HEAD.
-pub(crate) fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), String> {
-    let method = Method::from_bytes(text.to_ascii_uppercase().as_bytes());
-    let method = method.map_err(|_| format!("expected a method such as GET, not {text:?}"))?;
-    let head = (method == Method::GET).then_some(Method::HEAD);
-    for method in [method].into_iter().chain(head) {
-        if !methods.contains(&method) {
-            methods.push(method);
-        }
-    }
-    Ok(())
-}
-
-/// Parses an exact path or a path prefix that ends in `*`.
-pub(crate) fn path(text: &str) -> Result<PathPattern, String> {
-    let path = PathPattern::parse(text);
-    path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }
 
 /// Parses each item of an optional list. The list may be absent, but not empty.

@@ -1,7 +1,8 @@
 //! Parsers for configuration values: durations, sizes, numbers and addresses.
 
 use crate::driver::srv;
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
+use pico_core::internal::rule_values::network;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
@@ -228,20 +229,6 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
 /// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
 /// are converted to IPv4, as peer addresses are.
 pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
-    let network = |text: &str| {
-        let whole = |address: IpAddr| IpNet::from(address);
-        let found = text.parse().or_else(|_| text.parse().map(whole)).map_err(|_| {
-            format!("expected a network like 10.0.0.0/8, fd00::/8 or an address, not {text:?}")
-        })?;
-        if found.trunc() != found {
-            return Err(format!("{text} has host bits set; did you mean {}?", found.trunc()));
-        }
-        let mapped = match (found.addr().to_canonical(), found.prefix_len().checked_sub(96)) {
-            (IpAddr::V4(address), Some(prefix)) => Ipv4Net::new(address, prefix).ok(),
-            (IpAddr::V4(_) | IpAddr::V6(_), _) => None,
-        };
-        Ok(mapped.map_or(found, IpNet::V4))
-    };
     items(text).map(network).collect()
 }
 

@@ -34,6 +34,9 @@ macro_rules! log_event {
 pub fn node_event(event: &Event) {
     if let Event::RevocationRemoved { what, name, .. } = event {
         info!(target: PROCESS, what, name, "revocation removed");
+    } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
+        let changed = (!fields.is_empty()).then(|| fields.join(","));
+        info!(target: PROCESS, action, object, changed, role, actor, token_id, "audit");
     } else if let Event::MalformedRequest { peer, cause, header, suppressed, .. } = event {
         let (header, suppressed) =
             (header.as_deref(), Some(*suppressed).filter(|count| *count > 0));

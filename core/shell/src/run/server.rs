@@ -288,6 +288,7 @@ impl Plan {
             acme: self.acme.is_some(),
             certificate_files: Arc::new(node_files::file_rows(&server.tls_ports)),
             history: server.history.options(),
+            management: true,
             endpoint_metrics: server.endpoint_metrics,
             render: Renderer::Detailed(admin::render),
         };

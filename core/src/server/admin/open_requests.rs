@@ -78,6 +78,7 @@ impl Renderer {
     pub(in crate::server) fn response(self, node: &str, response: &Response) -> Reply {
         match response {
             Response::Json(status, json) => answer::json(*status, json),
+            Response::Http(reply) => (**reply).clone(),
             Response::Report(report) => self.page(Page::Report(node, &report.0), Some(&report.1)),
             Response::Error(reason) => answer::error_response(*reason, ""),
         }

@@ -3,7 +3,9 @@
 use crate::auth::Grant;
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
+use crate::server::answer::Reply;
 use crate::server::cluster_query::Job;
+use crate::server::management::Command;
 use crate::server::node::revocations::Edit;
 use crate::server::status::Report;
 use crate::server::status::details::Details;
@@ -38,6 +40,8 @@ pub struct Request {
 pub enum Caller {
     /// A client of the admin port, with the grant of its token if the port requires one.
     Operator(Option<Arc<Grant>>),
+    /// A tenant, with the grant of a credential whose scope is `manage`.
+    Tenant(Arc<Grant>),
     /// Another node, which receives only this node's data.
     Peer,
 }
@@ -51,6 +55,8 @@ pub enum Operation {
     Revocations(Edit),
     /// Renew the automatic certificate with this name now.
     Renew(String),
+    /// Read or change managed objects.
+    Manage(Box<Command>),
 }
 
 /// The control plane's response to a [`Request`].
@@ -58,10 +64,19 @@ pub enum Operation {
 pub enum Response {
     /// An HTTP status code and a JSON body.
     Json(u16, Bytes),
+    /// A response with headers of its own.
+    Http(Box<Reply>),
     /// A result that the worker renders.
     Report(Box<(Report, Details)>),
     /// The standard error response for this reason.
     Error(Reason),
+}
+
+impl Caller {
+    /// Returns the caller's name, if the caller is a tenant.
+    pub fn tenant(&self) -> Option<&str> {
+        if let Self::Tenant(grant) = self { Some(&grant.name) } else { None }
+    }
 }
 
 impl Request {

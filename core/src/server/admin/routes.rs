@@ -12,7 +12,9 @@ use crate::routing::EndpointId;
 use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
+    percent_decoded,
 };
+use crate::server::management::{Command, Handler, audit, backup, credentials, rules, tenants};
 use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
@@ -27,7 +29,8 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use http::Method;
 
-/// The method, path and parser of each route. GET includes HEAD, and `*` matches the rest of a path.
+/// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and
+/// `{}` matches one segment.
 const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/", |_| Ok(Route::Page(Page::Home))),
     ("GET", "/page.js", |_| Ok(Route::Page(Page::Script))),
@@ -58,6 +61,24 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("POST", "/revocations", |to| revoke(to, Revoked::Endpoint)),
     ("DELETE", "/revocations", |to| revoke(to, Revoked::Endpoint)),
     ("POST", "/disconnect", |to| revoke(to, Revoked::Tunnels)),
+    ("GET", "/status/audit", |to| manage(to, audit::list)),
+    ("GET", "/tenants", |to| manage(to, tenants::list)),
+    ("GET", "/tenants/{}", |to| manage(to, tenants::get)),
+    ("PUT", "/tenants/{}", |to| manage(to, tenants::put)),
+    ("PATCH", "/tenants/{}", |to| manage(to, tenants::put)),
+    ("DELETE", "/tenants/{}", |to| manage(to, tenants::delete)),
+    ("GET", "/tenants/{}/credentials", |to| manage(to, credentials::list)),
+    ("POST", "/tenants/{}/credentials", |to| manage(to, credentials::create)),
+    ("GET", "/tenants/{}/credentials/{}", |to| manage(to, credentials::get)),
+    ("PATCH", "/tenants/{}/credentials/{}", |to| manage(to, credentials::patch)),
+    ("DELETE", "/tenants/{}/credentials/{}", |to| manage(to, credentials::delete)),
+    ("GET", "/rules", |to| manage(to, rules::list)),
+    ("GET", "/rules/{}", |to| manage(to, rules::get)),
+    ("PUT", "/rules/{}", |to| manage(to, rules::put)),
+    ("PATCH", "/rules/{}", |to| manage(to, rules::put)),
+    ("DELETE", "/rules/{}", |to| manage(to, rules::delete)),
+    ("POST", "/backup", |to| manage(to, backup::export)),
+    ("POST", "/restore", |to| manage(to, backup::restore)),
 ];
 
 type Parser = fn(&Target<'_>) -> Result<Route, Reason>;
@@ -81,6 +102,8 @@ struct Target<'a> {
     text: &'a str,
     /// The part of the path that `*` has matched.
     rest: &'a str,
+    /// The segments that `{}` has matched.
+    names: Vec<&'a str>,
     query: &'a str,
     wall: Option<Wall>,
 }
@@ -93,9 +116,13 @@ pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Rep
     let mut allowed = Vec::new();
     for (own, pattern, parse) in ROUTES {
         let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
-        let Some(rest) = rest.or((*pattern == path).then_some("")) else { continue };
+        let found = rest.map(|rest| (rest, Vec::new()));
+        let Some((rest, names)) = found.or_else(|| Some(("", match_segments(pattern, path)?)))
+        else {
+            continue;
+        };
         if *own == method {
-            let route = parse(&Target { head, text, rest, query, wall });
+            let route = parse(&Target { head, text, rest, names, query, wall });
             return route.map_err(|reason| answer::error_response(reason, ""));
         }
         allowed.push(if *own == "GET" { "GET, HEAD" } else { own });
@@ -106,6 +133,20 @@ pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Rep
     let mut reply = answer::error_response(Reason::MethodNotAllowed, "");
     reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
     Err(reply)
+}
+
+/// Returns the segments of `path` in the places of `{}`, if the other segments match.
+fn match_segments<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
+    let (mut segments, mut names) = (path.split('/'), Vec::new());
+    for expected in pattern.split('/') {
+        let segment = segments.next()?;
+        if expected == "{}" && !segment.is_empty() {
+            names.push(segment);
+        } else if expected != segment {
+            return None;
+        }
+    }
+    segments.next().is_none().then_some(names)
 }
 
 /// Parses the target of another node's GET request, which starts with `/status/`.
@@ -136,6 +177,12 @@ fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
             Route::Refuse(answer::json(status, &json))
         }
     })
+}
+
+fn manage(target: &Target<'_>, handler: Handler) -> Result<Route, Reason> {
+    let names: Option<_> = target.names.iter().map(|name| percent_decoded(name)).collect();
+    let command = Command::new(handler, target.head, names.ok_or(Reason::NotFound)?, target.query);
+    Ok(Route::Run(Operation::Manage(Box::new(command))))
 }
 
 fn run(query: StatusQuery, node: Option<String>) -> Route {

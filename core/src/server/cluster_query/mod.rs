@@ -15,7 +15,7 @@ pub(super) mod response;
 
 pub use job::{ClusterJob, Job};
 pub use parameters::Parameters;
-use parameters::percent_decoded;
+pub(super) use parameters::percent_decoded;
 pub(super) use response::Refusal;
 
 use super::admin::Request;

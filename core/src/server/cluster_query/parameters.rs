@@ -104,7 +104,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
 }
 
 /// Percent-decodes the value of a query parameter (RFC 3986, section 2.1).
-pub(super) fn percent_decoded(value: &str) -> Option<String> {
+pub(in crate::server) fn percent_decoded(value: &str) -> Option<String> {
     let is_hex = |digits: &str| digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_valid = value.split('%').skip(1).all(|rest| rest.get(..2).is_some_and(is_hex));
     percent_decode_str(value).decode_utf8().ok().filter(|_| is_valid).map(String::from)

@@ -18,8 +18,8 @@ pub(in crate::server) type Missing = BTreeMap<String, Absence>;
 /// The error response to a query.
 #[derive(Debug)]
 pub(in crate::server) struct Refusal {
-    reason: Reason,
-    message: String,
+    pub(in crate::server) reason: Reason,
+    pub(in crate::server) message: String,
 }
 
 /// One node's response to the node that merges the parts.

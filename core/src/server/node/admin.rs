@@ -34,10 +34,14 @@ impl Node {
                     members.map(|it| (it.id.as_str().into(), it.boot, it.addr, it.state)).collect();
                 self.send_to_queries(Input::Start(request, members));
             }
-            Operation::Renew(name) => self.renew_certificate(request.id, name),
+            Operation::Manage(command) => self.manage(&request, command),
+            Operation::Renew(name) => {
+                self.audit(&request, "renew", format!("certificate {name}"));
+                self.renew_certificate(request.id, name);
+            }
             Operation::Revocations(edit) => {
                 let edit = edit.clone();
-                self.edit_revocations(request, edit);
+                self.edit_revocations(&request, edit);
             }
         }
     }
@@ -72,18 +76,27 @@ impl Node {
                     self.respond(request.id, json.into());
                 }
                 Action::Revoke(request, edit) => {
-                    self.edit_revocations(request, edit);
+                    self.edit_revocations(&request, edit);
                 }
                 Action::Respond(id, response) => self.respond(id, response),
             }
         }
     }
 
-    fn edit_revocations(&mut self, request: Arc<Request>, mut edit: Edit) {
+    fn edit_revocations(&mut self, request: &Arc<Request>, mut edit: Edit) {
         if let Edit::Add { revocation, .. } = &mut edit {
             *revocation = self.clocks().postdate(revocation);
         }
-        self.send_to_revocations(revocations::Input::Edit(request, edit));
+        let (action, of, name) = match &edit {
+            Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
+            Edit::Remove(of, name) => ("unrevoke", *of, name),
+        };
+        let object = format!("{} {}", of.word(), name.without_issuer().text());
+        let before = self.records.summary();
+        self.send_to_revocations(revocations::Input::Edit(Arc::clone(request), edit));
+        if self.records.summary() != before {
+            self.audit(request, action, object);
+        }
     }
 
     /// Adds warnings about the cluster to the confirmation of a change of revocations. Returns an

@@ -86,6 +86,10 @@ pub(super) enum Event {
     Revoked(Revocation),
     /// An input for the node's records.
     Records(records::Input),
+    /// Another node's support for managed objects has changed to this weight.
+    Support(Boot, u32),
+    /// Whether another node has received the records that this request has written.
+    Pushed(RequestId, bool),
     /// The result of asking the named node for its part of a cluster-wide query.
     Part(u64, String, Result<(u16, Bytes), Reason>),
     /// The response to a request that was forwarded to another node.
@@ -266,6 +270,9 @@ impl Cluster {
                 let body = answer.ok().filter(|(status, _)| *status == 200).map(|(_, body)| body);
                 self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
             }
+            Purpose::Push(id, _) => {
+                self.pulled.push(Event::Pushed(id, matches!(answer, Ok((200, _)))))
+            }
             Purpose::Part(query, node, _) => self.pulled.push(Event::Part(query, node, answer)),
             Purpose::Status(id, _) => {
                 let response = answer.map_or_else(Response::Error, Response::from);
@@ -351,6 +358,9 @@ impl Cluster {
         if let Some(summary) = Summary::read(&op.endpoint).filter(|_| op.weight > 0) {
             self.peers_have_records = true;
             return Some(Event::Records(records::Input::Advertised(boot, summary)));
+        }
+        if let Some(weight) = crate::server::management::read_entry(&op) {
+            return Some(Event::Support(boot, weight));
         }
         let place = Place::Node(boot);
         if let Some(key) = AvailabilityKey::read(&op.endpoint) {

@@ -9,6 +9,7 @@ mod evacuation;
 mod health;
 mod history;
 mod lifecycle;
+mod management;
 mod move_pacer;
 mod move_retries;
 mod peer_request;
@@ -26,6 +27,7 @@ pub use cluster::Membership;
 use super::acme_client::ToAcme;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
+use super::management::Management;
 use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
@@ -92,6 +94,7 @@ pub struct Node {
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
+    management: Option<Management>,
     queries: Queries,
     quotas: Quotas,
     lifecycle: Lifecycle,
@@ -112,6 +115,7 @@ impl Node {
         let (workers, settings) = (assembly.workers, Arc::clone(&assembly.settings));
         let gossip = assembly.membership.as_ref().map(|membership| &membership.gossip);
         let mut records = records::Options::new(gossip.map_or(settings.boot, |it| it.boot));
+        records.reconcile = crate::management::reconcile;
         if let Some(gossip) = gossip {
             records.share_secrets = !gossip.keys.is_empty();
         }
@@ -141,6 +145,7 @@ impl Node {
             records: records::Machine::new(records),
             history: assembly.history.clone().map(history),
             revocations: Revocations::new(workers, settings.tokens.clone()),
+            management: assembly.management.then(|| Management::new(assembly, seed)),
             queries: Queries::new(workers, Arc::clone(&settings)),
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
@@ -216,6 +221,10 @@ impl Node {
                 let bytes = self.records.respond(&bytes);
                 self.send_to_worker(worker, ToWorker::SyncResponse { to: conn, bytes });
             }
+            ToNode::SyncRequest { worker, conn, bytes } if records::Push::matches(&bytes) => {
+                let bytes = self.receive_push(&bytes);
+                self.send_to_worker(worker, ToWorker::SyncResponse { to: conn, bytes });
+            }
             ToNode::SyncRequest { worker, conn, bytes } => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.handle_sync_request(now, (worker, conn), bytes);
@@ -269,6 +278,9 @@ impl Node {
             ToNode::Enforced(worker, serial) => {
                 self.send_to_revocations(RevocationsInput::Enforced(worker, serial));
             }
+            ToNode::RegistryEnforced(worker, serial) => {
+                self.management.iter_mut().for_each(|it| it.on_enforced(worker, serial));
+            }
             ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
             ToNode::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
@@ -299,6 +311,7 @@ impl Node {
             self.lifecycle = Lifecycle::Serving;
             self.send_to_history(HistoryInput::Ready);
             self.publish_revocations();
+            self.pump_management();
             self.broadcast(&ToWorker::Ready(true));
         }
     }
@@ -456,6 +469,12 @@ impl Node {
             }
             Event::Revoked(one) => self.send_to_revocations(RevocationsInput::Import(one)),
             Event::Records(input) => self.send_to_records(input),
+            Event::Support(node, weight) => {
+                self.management.iter_mut().for_each(|it| it.peers.update(node, weight));
+            }
+            Event::Pushed(request, success) => {
+                self.management.iter_mut().for_each(|it| it.on_pushed(request, success));
+            }
             Event::Part(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
@@ -604,6 +623,7 @@ impl Machine for Node {
         if !self.lifecycle.is_over() {
             self.queries.tick(now);
             self.pump_queries();
+            self.tick_management();
             self.tick_history(now);
             self.records.tick(now);
             self.pump_records();
@@ -618,6 +638,9 @@ impl Machine for Node {
     fn poll(&mut self) -> Option<Action<Message>> {
         if self.actions.is_empty() && !self.lifecycle.is_over() {
             self.pump();
+        }
+        if !self.lifecycle.is_over() {
+            self.pump_management();
         }
         // `Done` must be the last action that the driver receives.
         if !self.lifecycle.is_over() {
@@ -643,6 +666,7 @@ impl Machine for Node {
             self.quotas.deadline(),
             self.records.deadline(),
             self.queries.deadline(),
+            self.management.as_ref().and_then(Management::deadline),
             self.history().and_then(Machine::deadline),
             self.traffic.deadline(),
             cluster.and_then(Cluster::deadline),

@@ -42,6 +42,8 @@ pub(super) enum Purpose {
     Gossip(AskId, Bytes),
     /// A request for the records of this instance, with this body.
     Records(Boot, Bytes),
+    /// The records that a request to the management API has written.
+    Push(RequestId, Bytes),
     /// An operator's status query: its ID and its request target.
     Status(RequestId, String),
     /// A request for a part of a cluster-wide query: its number, the node and the request target.
@@ -78,7 +80,7 @@ impl PeerRequest {
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
         let room = match &self.purpose {
-            Purpose::Gossip(_, query) | Purpose::Records(_, query) => {
+            Purpose::Gossip(_, query) | Purpose::Records(_, query) | Purpose::Push(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
                 let head = RequestHead::new(Method::POST, CONSULT_PATH.as_bytes(), fields);

@@ -27,6 +27,9 @@ impl Node {
                 Action::Changed(record) if record.kind == Kind::ACME => {
                     self.report_acme_record(&record.key);
                 }
+                Action::Changed(record) if record.kind.is_object() => {
+                    self.management.iter_mut().for_each(|it| it.on_record(&record, &self.records));
+                }
                 Action::Advertise { old, new } => {
                     for (summary, upstreams) in
                         old.map(|old| (old, 0)).into_iter().chain([(new, 1)])

@@ -432,6 +432,9 @@ impl Worker {
             }
         });
         let before = core::mem::replace(&mut self.snapshot, snapshot);
+        if before.registry.serial != self.snapshot.registry.serial {
+            self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
+        }
         if Arc::ptr_eq(&before.rules, &self.snapshot.rules) {
             return;
         }

@@ -1,7 +1,7 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use super::Agent;
-use crate::config::endpoints::{add_method, path, unrestricted};
+use crate::config::endpoints::unrestricted;
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, PathPattern, Users};
 use pico_core::internal::passwords::add_user;
+use pico_core::internal::rule_values::{add_method, path};
 use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,0 +1,125 @@
+//! The objects of the management API (`spec/management.md`).
+
+use crate::management::{AccessMode, Scope, TenantLimits};
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The fields that all objects have.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Common {
+    pub created: u64,
+    pub updated: u64,
+    pub etag: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tenant {
+    pub name: String,
+    pub suspended: bool,
+    pub limits: TenantLimits,
+    pub metadata: Map<String, Value>,
+    #[serde(flatten)]
+    pub common: Common,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Credential {
+    pub id: String,
+    pub tenant: String,
+    pub description: String,
+    pub scope: Scope,
+    pub endpoints: Vec<String>,
+    pub expires: Option<u64>,
+    pub last_used: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub invite: Option<String>,
+    #[serde(flatten)]
+    pub common: Common,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rule {
+    pub endpoint: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessMode>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub methods: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
+    pub passthrough: bool,
+    pub overridden: bool,
+    #[serde(flatten)]
+    pub common: Common,
+}
+
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Domain {
+    pub name: String,
+    pub endpoint: String,
+    pub status: String,
+    pub message: String,
+    pub missing_records: Vec<DnsRecord>,
+    #[serde(flatten)]
+    pub common: Common,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DnsRecord {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub value: String,
+}
+
+/// An entry of the audit log, as it is stored and listed.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Change {
+    pub time: u64,
+    pub node: String,
+    pub role: String,
+    pub actor: String,
+    pub token_id: String,
+    pub action: String,
+    pub object: String,
+    pub fields: Vec<String>,
+    pub tenant: Option<String>,
+    pub epoch: u32,
+}
+
+/// One page of a backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BackupPage {
+    pub format: u32,
+    pub count: usize,
+    pub records: String,
+    pub checksum: String,
+    pub next: Option<String>,
+}
+
+/// The result of restoring one page.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Restored {
+    pub restored: usize,
+    pub unchanged: usize,
+    pub superseded: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}

@@ -1,0 +1,116 @@
+//! The stored form of an object, and the merging of its versions (`spec/objects.md`).
+//!
+//! Records resolve conflicts by wall-clock time, which could undo the removal of access. An entry
+//! therefore has a version vector, and two concurrent versions merge into the access that both allow.
+
+use super::{Credential, Domain, Rule, Tenant};
+use crate::records::{self, Kind, Record};
+use alloc::vec::Vec;
+use core::cmp::{Ordering, Reverse};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// A type of managed object.
+pub(crate) trait Object: Clone + PartialEq + Serialize + DeserializeOwned {
+    const KIND: Kind;
+    /// The name of the type, in errors and in the audit log.
+    const NAME: &str;
+
+    /// Merges two concurrent versions into one that allows only what both allow. `None` is a
+    /// deletion. The first version has the later timestamp.
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self>;
+}
+
+/// The value of an object's record.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Entry<T> {
+    /// A higher generation replaces a lower one, whatever the order of the writes.
+    pub(crate) generation: u32,
+    pub(crate) seen: VersionVector,
+    /// The times of the last creation, change and deletion, in Unix seconds, or 0.
+    pub(crate) created: u64,
+    pub(crate) updated: u64,
+    pub(crate) deleted: u64,
+    /// The object, unless it was deleted.
+    pub(crate) object: Option<T>,
+}
+
+/// The latest writers of an object, each with the Lamport timestamp of its last write, newest first.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct VersionVector(Vec<(u32, u32)>);
+
+impl<T: Object> Entry<T> {
+    /// Returns the entry of `key`. A key that has never been written has an entry without an object.
+    pub(crate) fn read(records: &records::Machine, key: &str) -> Self {
+        records.record(T::KIND, key.as_bytes()).and_then(Self::decode).unwrap_or_else(|| {
+            let seen = VersionVector::default();
+            Self { generation: 0, seen, created: 0, updated: 0, deleted: 0, object: None }
+        })
+    }
+
+    pub(crate) fn decode(record: &Record) -> Option<Self> {
+        serde_json::from_slice(record.value.as_ref()?).ok()
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("all maps have string keys")
+    }
+
+    /// Returns the entry that replaces both versions, or `None` if `later` already does.
+    fn merge(mut later: Self, earlier: Self) -> Option<Self> {
+        match later.generation.cmp(&earlier.generation) {
+            Ordering::Greater => None,
+            Ordering::Less => Some(earlier),
+            Ordering::Equal if later.seen.covers(&earlier.seen) => None,
+            Ordering::Equal if earlier.seen.covers(&later.seen) => Some(earlier),
+            Ordering::Equal => {
+                earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
+                let object = T::intersect(later.object, earlier.object);
+                Some(Self { object, deleted: later.deleted.max(earlier.deleted), ..later })
+            }
+        }
+    }
+}
+
+impl VersionVector {
+    /// Records a new write by `writer`.
+    pub(crate) fn advance(&mut self, writer: u32) {
+        self.add((writer, self.0.first().map_or(1, |(_, latest)| latest.saturating_add(1))));
+    }
+
+    fn add(&mut self, write: (u32, u32)) {
+        if !self.includes(write) {
+            self.0.retain(|(writer, _)| *writer != write.0);
+            self.0.push(write);
+            self.0.sort_unstable_by_key(|(writer, time)| Reverse((*time, *writer)));
+            self.0.truncate(WRITERS_MAX);
+        }
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|write| self.includes(*write))
+    }
+
+    /// A write counts as included if it is older than all writers that a full vector retains.
+    fn includes(&self, (writer, time): (u32, u32)) -> bool {
+        self.0.iter().any(|own| own.0 == writer && own.1 >= time)
+            || self.0.get(WRITERS_MAX - 1).is_some_and(|last| (last.1, last.0) > (time, writer))
+    }
+}
+
+/// Returns the value that replaces two versions of a record, unless the value of `later` stands.
+pub fn reconcile(later: &Record, earlier: &Record) -> Option<Vec<u8>> {
+    fn merge<T: Object>(later: &Record, earlier: &Record) -> Option<Vec<u8>> {
+        Some(Entry::<T>::merge(Entry::decode(later)?, Entry::decode(earlier)?)?.encode())
+    }
+    match later.kind {
+        Kind::TENANT => merge::<Tenant>(later, earlier),
+        Kind::CREDENTIAL => merge::<Credential>(later, earlier),
+        Kind::RULE => merge::<Rule>(later, earlier),
+        Kind::DOMAIN => merge::<Domain>(later, earlier),
+        _ => None,
+    }
+}
+
+/// The number of writers in a version vector. Each run of a node is a writer of its own.
+const WRITERS_MAX: usize = 32;

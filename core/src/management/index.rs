@@ -1,0 +1,150 @@
+//! Keeps the [`Registry`] in step with the records.
+
+use super::{
+    ActiveCredential, Credential, Domain, Entry, Registry, Rule, Tenant, TenantState, owner,
+};
+use crate::auth::EndpointPattern;
+use crate::records::{self, Kind, Record};
+use crate::routing::EndpointId;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// Decodes the records of managed objects. The result does not depend on the order of their arrival.
+#[derive(Debug)]
+pub struct Index {
+    registry: Registry,
+    /// The owner and host name of each domain.
+    domains: BTreeSet<(String, String)>,
+    requires_tokens: bool,
+}
+
+impl Index {
+    /// Creates an empty index. `requires_tokens` is whether the proxy port verifies tokens.
+    pub fn new(requires_tokens: bool) -> Self {
+        Self { registry: Registry::default(), domains: BTreeSet::new(), requires_tokens }
+    }
+
+    /// Applies a record that has changed.
+    pub fn apply(&mut self, record: &Record, records: &records::Machine) {
+        let key = record.key_text();
+        self.registry.serial += 1;
+        match record.kind {
+            Kind::TENANT => self.apply_tenant(key, record, records),
+            Kind::CREDENTIAL => self.apply_credential(key, record),
+            Kind::RULE => self.apply_rule(key, record),
+            Kind::DOMAIN => self.apply_domain(key, record),
+            _ => {}
+        }
+    }
+
+    /// Sets [`Registry::is_pending`].
+    pub(crate) fn set_pending(&mut self, is_pending: bool) {
+        self.registry.serial += u64::from(self.registry.is_pending != is_pending);
+        self.registry.is_pending = is_pending;
+    }
+
+    /// Returns the objects that are in effect.
+    pub const fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Iterates over the host names of a tenant's domains, sorted.
+    pub(crate) fn domains_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let all = self.domains.range((String::from(name), String::new())..);
+        all.take_while(move |(owner, _)| owner == name).map(|(_, host)| host.as_str())
+    }
+
+    fn apply_tenant(&mut self, name: &str, record: &Record, records: &records::Machine) {
+        let Some(Entry { generation, deleted, object, .. }) = Entry::<Tenant>::decode(record)
+        else {
+            return;
+        };
+        let exists = object.is_some();
+        let Tenant { suspended, limits, .. } = object.unwrap_or_default();
+        let before = self.registry.tenants.get(name).map(|it| (it.epoch, it.exists));
+        let state = TenantState { epoch: generation, deleted, exists, suspended, limits };
+        self.registry.tenants.set(name, Some(state));
+        if before == Some((generation, exists)) {
+            return;
+        }
+        let hosts = self.domains_of(name);
+        let mut owned: Vec<_> =
+            hosts.filter_map(|host| records.record(Kind::DOMAIN, host.as_bytes())).collect();
+        owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), ""));
+        owned.extend(owned_rules(records, name, ""));
+        for record in owned {
+            self.apply(record, records);
+        }
+    }
+
+    fn apply_credential(&mut self, key: &str, record: &Record) {
+        let tenant = key.split_once('/').and_then(|(name, _)| self.registry.tenant(name));
+        let entry = Entry::<Credential>::decode(record);
+        let entry = entry.filter(|entry| tenant.is_some_and(|it| it.epoch == entry.generation));
+        let active = entry.and_then(|Entry { object, created, .. }| {
+            let Credential { hash, scope, endpoints, expires, .. } = object?;
+            let endpoints = endpoints.iter().flat_map(|it| EndpointPattern::parse(it)).collect();
+            Some(ActiveCredential { hash, scope, endpoints, created, expires })
+        });
+        self.registry.credentials.set(key, active);
+    }
+
+    fn apply_rule(&mut self, key: &str, record: &Record) {
+        let Ok(pattern) = EndpointPattern::parse(key) else { return };
+        let rule = match Entry::<Rule>::decode(record) {
+            Some(entry) => entry.object.filter(|_| entry.generation >= epoch(&self.registry, key)),
+            None => Some(Rule::closed()),
+        };
+        let activate = |rule: Rule| rule.activate(pattern.clone(), self.requires_tokens).ok();
+        let active = rule.and_then(|rule| activate(rule).or_else(|| activate(Rule::closed())));
+        self.registry.rules.set(key, active);
+    }
+
+    fn apply_domain(&mut self, host: &str, record: &Record) {
+        let domain = Entry::<Domain>::decode(record).and_then(|entry| entry.object);
+        let domain = domain.filter(|it| it.epoch >= epoch(&self.registry, &it.endpoint));
+        let new = domain.and_then(|it| it.endpoint.parse::<EndpointId>().ok());
+        let old = self.registry.domains.get(host).cloned();
+        if old == new {
+            return;
+        }
+        if let Some(old) = &old {
+            self.domains.remove(&(owner(old.as_str()).into(), host.into()));
+            self.edit_hosts(old, |hosts| hosts.retain(|own| own != host));
+        }
+        if let Some(new) = &new {
+            self.domains.insert((owner(new.as_str()).into(), host.into()));
+            self.edit_hosts(new, |hosts| hosts.push(host.into()));
+        }
+        self.registry.domains.set(host, new);
+    }
+
+    fn edit_hosts(&mut self, endpoint: &EndpointId, edit: impl FnOnce(&mut Vec<String>)) {
+        let mut hosts = self.registry.hosts.get(endpoint.as_str()).cloned().unwrap_or_default();
+        edit(&mut hosts);
+        hosts.sort();
+        self.registry.hosts.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
+    }
+}
+
+/// Returns how often the owner of an endpoint has been deleted. Objects of earlier epochs are void.
+pub(crate) fn epoch(registry: &Registry, endpoint: &str) -> u32 {
+    registry.tenants.get(owner(endpoint)).map_or(0, |tenant| tenant.epoch)
+}
+
+/// Returns the start of the keys of a tenant's credentials.
+pub(crate) fn credential_prefix(name: &str) -> String {
+    format!("{name}/")
+}
+
+/// Iterates over the records of a tenant's rules whose key follows `after`, including deleted ones.
+pub(crate) fn owned_rules<'a>(
+    records: &'a records::Machine,
+    name: &str,
+    after: &str,
+) -> impl Iterator<Item = &'a Record> + use<'a> {
+    let own = records.record(Kind::RULE, name.as_bytes()).filter(|_| name > after);
+    own.into_iter().chain(records.with_prefix(Kind::RULE, format!("{name}-"), after))
+}

@@ -1,0 +1,21 @@
+//! Tenants, credentials, rules and domains: the objects that are managed at run time
+//! (`spec/objects.md`).
+//!
+//! Each object is a replicated record whose value is an [`Entry`]. The [`Index`] decodes changed
+//! records into a [`Registry`], which all parts of the node share and enforce. The routes that
+//! change the objects are in `server::management`.
+
+pub(crate) mod entry;
+mod index;
+mod objects;
+mod registry;
+mod rule;
+pub(crate) mod token;
+
+pub use entry::reconcile;
+pub(crate) use entry::{Entry, Object};
+pub use index::Index;
+pub(crate) use index::{credential_prefix, epoch, owned_rules};
+pub use objects::{Credential, Domain, Scope, Tenant, TenantLimits, owner, tenant_name};
+pub use registry::{ActiveCredential, Registry, TenantState};
+pub use rule::{AccessMode, ActiveRule, Rule};

@@ -1,0 +1,140 @@
+//! Tenants, credentials and domains, as they are stored (`spec/objects.md`).
+
+use super::Object;
+use crate::records::Kind;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// A customer, who owns the endpoints `NAME` and `NAME-*`.
+#[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tenant {
+    /// Whether the tenant's endpoints and credentials are disabled.
+    pub suspended: bool,
+    /// The tenant's limits.
+    pub limits: TenantLimits,
+    /// The operator's notes, which the tenant cannot read.
+    pub metadata: Map<String, Value>,
+}
+
+/// The limits of a tenant. `None` is unlimited.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TenantLimits {
+    /// The number of endpoints that can be online.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub endpoints: Option<u64>,
+    /// The number of tunnels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tunnels: Option<u64>,
+    /// Requests and TCP connections per second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests: Option<u64>,
+    /// Bytes per second.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bandwidth: Option<u64>,
+}
+
+/// A token of a tenant, which is valid for as long as this object exists. Only the description can
+/// change, because the token itself states the other properties.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct Credential {
+    /// The hash of the token.
+    pub hash: String,
+    /// What the token allows.
+    pub scope: Scope,
+    /// Patterns of the endpoints that the token covers.
+    pub endpoints: Vec<String>,
+    /// When the token expires, in Unix seconds.
+    pub expires: Option<u64>,
+    /// Free text.
+    pub description: String,
+}
+
+/// What a credential allows.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    /// Registering and calling the tenant's endpoints.
+    #[default]
+    Connect,
+    /// Also reading and changing the tenant's own objects.
+    Manage,
+}
+
+/// A custom domain.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Domain {
+    /// The endpoint to which the domain leads.
+    pub endpoint: String,
+    /// The epoch of the endpoint's owner when the domain was assigned.
+    pub epoch: u32,
+}
+
+/// Returns the name of the tenant that owns an endpoint ID or pattern, if such a tenant exists.
+pub fn owner(endpoint: &str) -> &str {
+    endpoint.split_once('-').map_or(endpoint, |(name, _)| name)
+}
+
+/// Parses the name of a tenant. Without `-`, no pattern `NAME-*` matches another tenant's endpoint.
+pub fn tenant_name(text: &str) -> Result<String, String> {
+    let name: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
+    let name = name.to_ascii_lowercase();
+    match name.len() {
+        1..=NAME_MAX if name == text => Ok(name),
+        1..=NAME_MAX if name.len() == text.len() => {
+            Err(format!("expected lowercase, as in {name}, because endpoint names are lowercase"))
+        }
+        1..=NAME_MAX => Err(format!(
+            "expected only letters and digits, such as {name}, because '-' separates this name \
+             from the rest of an endpoint name"
+        )),
+        _ => Err(format!("expected 1 to {NAME_MAX} letters and digits")),
+    }
+}
+
+impl Object for Tenant {
+    const KIND: Kind = Kind::TENANT;
+    const NAME: &str = "tenant";
+
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
+        // A deletion starts a generation, so within one generation `None` means "not created yet".
+        let Some(other) = earlier else { return later };
+        let Some(tenant) = later else { return Some(other) };
+        let lower = |limit: fn(&TenantLimits) -> Option<u64>| {
+            limit(&tenant.limits).into_iter().chain(limit(&other.limits)).min()
+        };
+        let limits = TenantLimits {
+            endpoints: lower(|it| it.endpoints),
+            tunnels: lower(|it| it.tunnels),
+            requests: lower(|it| it.requests),
+            bandwidth: lower(|it| it.bandwidth),
+        };
+        Some(Self { suspended: tenant.suspended || other.suspended, limits, ..tenant })
+    }
+}
+
+impl Object for Credential {
+    const KIND: Kind = Kind::CREDENTIAL;
+    const NAME: &str = "credential";
+
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
+        earlier.and(later)
+    }
+}
+
+impl Object for Domain {
+    const KIND: Kind = Kind::DOMAIN;
+    const NAME: &str = "domain";
+
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
+        // With two different endpoints, either one may have lost the domain on the other node.
+        later.filter(|later| Some(later) == earlier.as_ref())
+    }
+}
+
+/// The maximum length of a tenant's name, which leaves half of a DNS label for the rest.
+const NAME_MAX: usize = 32;

@@ -1,0 +1,76 @@
+//! The managed objects that are in effect.
+
+use super::{ActiveRule, Scope, TenantLimits, owner};
+use crate::auth::EndpointPattern;
+use crate::routing::EndpointId;
+use crate::shared_map::SharedMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// What a node enforces. Clones share their data, and each map can list its changes since a clone.
+#[derive(Clone, Default, Debug)]
+pub struct Registry {
+    /// Grows with each change, so that a recipient can acknowledge it.
+    pub serial: u64,
+    /// Whether the node knows that it may lack changes, and so must not admit anybody.
+    pub is_pending: bool,
+    /// The current and the deleted tenants, by name.
+    pub tenants: SharedMap<TenantState>,
+    /// The credentials of current tenants, by `TENANT/ID`, including expired ones.
+    pub credentials: SharedMap<ActiveCredential>,
+    /// The rules, by endpoint ID or by the pattern `NAME-*`.
+    pub rules: SharedMap<ActiveRule>,
+    /// The endpoint of each custom domain.
+    pub domains: SharedMap<EndpointId>,
+    /// The custom domains of each endpoint, sorted.
+    pub hosts: SharedMap<Vec<String>>,
+}
+
+/// The state of a name that belongs or has belonged to a tenant.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TenantState {
+    /// How often a tenant with this name has been deleted.
+    pub epoch: u32,
+    /// The time of the last deletion, in Unix seconds, or 0.
+    pub deleted: u64,
+    /// Whether the tenant exists now.
+    pub exists: bool,
+    /// Whether the tenant is suspended.
+    pub suspended: bool,
+    /// The tenant's limits.
+    pub limits: TenantLimits,
+}
+
+/// A credential in the form that the verifier checks.
+#[derive(PartialEq, Eq, Debug)]
+pub struct ActiveCredential {
+    /// The hash of the token.
+    pub hash: String,
+    /// What the token allows.
+    pub scope: Scope,
+    /// The endpoints that the token covers.
+    pub endpoints: Vec<EndpointPattern>,
+    /// When the token was issued, in Unix seconds.
+    pub created: u64,
+    /// When the token expires, in Unix seconds.
+    pub expires: Option<u64>,
+}
+
+impl Registry {
+    /// Returns the tenant with this name, if it exists.
+    pub fn tenant(&self, name: &str) -> Option<&TenantState> {
+        self.tenants.get(name).filter(|tenant| tenant.exists)
+    }
+
+    /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
+    pub fn rule(&self, endpoint: &str) -> Option<&ActiveRule> {
+        if self.rules.is_empty() {
+            return None;
+        }
+        self.rules.get(endpoint).or_else(|| {
+            let name = Some(owner(endpoint)).filter(|name| name.len() < endpoint.len())?;
+            self.rules.get(&format!("{name}-*"))
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! The tokens of credentials (`spec/objects.md`).
+//!
+//! A token has the form of a JWT, so that released agents can read its claims. A random secret
+//! takes the place of the signature.
+
+use super::{Credential, Scope};
+use crate::seed::Dice;
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use blake2::{Blake2s256, Digest as _};
+use data_encoding::BASE64URL_NOPAD;
+use serde_json::json;
+
+/// Generates the token of a credential.
+pub(crate) fn generate(
+    (tenant, id): (&str, &str),
+    credential: &Credential,
+    unix: u64,
+    rng: &mut Dice,
+) -> String {
+    let admin = (credential.scope == Scope::Manage).then_some("pico-admin");
+    let audience = ["pico-upstream", "pico-proxy"].into_iter().chain(admin);
+    let mut claims = json!({
+        "iss": ISSUER, "sub": tenant, "jti": id, "iat": unix, "endpoints": credential.endpoints,
+        "aud": audience.collect::<serde_json::Value>(),
+    });
+    if let (Some(claims), Some(expires)) = (claims.as_object_mut(), credential.expires) {
+        claims.insert("exp".into(), expires.into());
+    }
+    let secret = [(); 4].map(|()| rng.long().to_le_bytes());
+    let encode = |bytes: &[u8]| BASE64URL_NOPAD.encode(bytes);
+    format!("{PREFIX}{}.{}", encode(claims.to_string().as_bytes()), encode(secret.as_flattened()))
+}
+
+/// Returns the stored form of a token. It covers the claims too.
+pub(crate) fn hash(token: &[u8]) -> String {
+    BASE64URL_NOPAD.encode(&Blake2s256::digest(token))
+}
+
+/// The `iss` claim of all credentials.
+pub(crate) const ISSUER: &str = "pico-credential";
+/// The start of all tokens: the header `{"alg":"HS256","kid":"pico-credential"}` and a dot.
+pub(crate) const PREFIX: &str = "eyJhbGciOiJIUzI1NiIsImtpZCI6InBpY28tY3JlZGVudGlhbCJ9.";

@@ -1,0 +1,106 @@
+//! Exports and imports a cluster's records, page by page (`spec/backups.md`).
+
+use super::{Body, Error, Output, Transaction};
+use crate::api::management::{BackupPage, Change, Restored};
+use crate::records::{Kind, Record};
+use crate::seed::fnv1a;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use data_encoding::{BASE64, HEXLOWER};
+
+/// Returns the page that follows the cursor in the body.
+pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.require_operator()?;
+    let mut body = Body::parse(&tx.request.body)?;
+    let expected = "the value of next from the previous page";
+    let after: String = body.take("after", expected)?.unwrap_or_default();
+    body.finish(&[])?;
+    let cursor = HEXLOWER.decode(after.as_bytes());
+    let cursor = cursor.map_err(|_| Error::invalid("after", format!("expected {expected}")))?;
+    let (first, key) = cursor.split_first().unwrap_or((&0, &[]));
+    let all = (0..).zip(KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
+        let records = tx.records.after(kind, if at == *first { key } else { &[] });
+        records.map(move |record| (at, record))
+    });
+    let (mut bytes, mut count, mut next) = (Vec::new(), 0, None);
+    for (at, record) in all {
+        record.encode(&mut bytes);
+        count += 1;
+        if bytes.len() >= PAGE_BYTES {
+            next = Some(HEXLOWER.encode(&[&[at][..], &record.key].concat()));
+            break;
+        }
+    }
+    tx.change = after.is_empty().then(|| change("create", "backup".into()));
+    let (records, checksum) = (BASE64.encode(&bytes), checksum(&bytes));
+    Ok(Output::new(&BackupPage { format: FORMAT, count, records, checksum, next }))
+}
+
+/// Merges a page into the records, as if it came from another node.
+pub(in crate::server) fn restore(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.require_operator()?;
+    let page = serde_json::from_slice(&tx.request.body);
+    let page = page.map_err(|_| Error::invalid("body", "expected a page from POST /backup"))?;
+    let records = decode_page(&page).map_err(|why| Error::new(400, "invalid_field", why))?;
+    if records.iter().any(|record| record.kind.is_object()) {
+        tx.require_support()?;
+    }
+    let mut result = Restored::default();
+    for record in records {
+        let current = |tx: &Transaction<'_>| {
+            tx.records.record(record.kind, &record.key).map(|it| it.value.clone())
+        };
+        let before = current(tx);
+        let merged = tx.records.adopt(record.clone());
+        merged.map_err(|why| Error::new(409, "limit_reached", format!("{why}")))?;
+        if current(tx) != before {
+            result.restored += 1;
+        } else if before == Some(record.value) {
+            result.unchanged += 1;
+        } else {
+            result.superseded += 1;
+        }
+    }
+    let count = result.restored;
+    tx.change = (count > 0).then(|| change("restore", format!("{count} records")));
+    Ok(Output::new(&result))
+}
+
+/// Verifies a page of a backup, and returns its records. An error starts with the field.
+pub fn decode_page(page: &BackupPage) -> Result<Vec<Record>, &'static str> {
+    if page.format != FORMAT {
+        return Err("format: the backup is from a newer version of Pico; upgrade to restore it");
+    }
+    let bytes = BASE64.decode(page.records.as_bytes()).ok();
+    let bytes = bytes.filter(|bytes| checksum(bytes) == page.checksum);
+    let records = bytes.and_then(|bytes| Record::decode_all(&bytes).ok());
+    let is_valid = |all: &Vec<Record>| {
+        all.len() == page.count && all.iter().all(|record| KINDS.contains(&record.kind))
+    };
+    records.filter(is_valid).ok_or("records: the backup is damaged")
+}
+
+fn checksum(bytes: &[u8]) -> String {
+    format!("{:016x}", fnv1a(bytes))
+}
+
+fn change(action: &str, object: String) -> Change {
+    Change { action: action.into(), object, ..Change::default() }
+}
+
+/// The contents of a backup. Restrictions precede credentials, so that a restore in progress admits
+/// nobody too early. Certificates precede domains, so that none is ordered again.
+const KINDS: [Kind; 8] = [
+    Kind::REVOCATION,
+    Kind::RULE,
+    Kind::TENANT,
+    Kind::ACME,
+    Kind::DOMAIN,
+    Kind::CREDENTIAL,
+    Kind::USAGE,
+    Kind::AUDIT,
+];
+const FORMAT: u32 = 1;
+/// The size at which a page ends. With one more record and in Base64, it fits into a request body.
+const PAGE_BYTES: usize = 256 << 10;

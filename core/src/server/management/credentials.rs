@@ -1,0 +1,166 @@
+//! The routes under `/tenants/NAME/credentials`.
+
+use super::transaction::common;
+use super::{Body, Error, Output, Transaction, tenants};
+use crate::api::management as api;
+use crate::auth::EndpointPattern;
+use crate::management::{Credential, Entry, Object as _, Scope, credential_prefix, owner, token};
+use crate::records::{Kind, NEVER};
+use crate::seed::{fnv1a, splitmix64};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde_json::json;
+
+pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (prefix, listing) = (credential_prefix(&tenant(tx)?), tx.listing()?);
+    let after = format!("{prefix}{}", listing.after);
+    let all = tx.records.with_prefix(Kind::CREDENTIAL, prefix, &after).filter_map(|record| {
+        let key = record.key_text();
+        tx.registry().credentials.get(key)?;
+        Some((key.split_once('/')?.1, view(key, Entry::decode(record)?).ok()?))
+    });
+    Ok(listing.page("credentials", all))
+}
+
+pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (key, entry) = find(tx)?;
+    Ok(Output::new(&view(&key, entry)?))
+}
+
+pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let name = tenant(tx)?;
+    let mut credential = parse(tx, &name)?;
+    let generation = tx.epoch(&name);
+    let id = match tx.command.head.fields.get("idempotency-key").filter(|key| !key.is_empty()) {
+        Some(key) => splitmix64(fnv1a(&[format!("{name}/{generation}/").as_bytes(), key].concat())),
+        None => tx.rng.long(),
+    };
+    let (id, prefix) = (format!("{id:016x}"), credential_prefix(&name));
+    let key = format!("{prefix}{id}");
+    if tx.records.record(Kind::CREDENTIAL, key.as_bytes()).is_some() {
+        return Err(Error::conflict(format!(
+            "this Idempotency-Key has already created the credential {id}, whose token cannot be \
+             shown again; if the token was lost, delete the credential and use a new key"
+        )));
+    }
+    let all = tx.records.with_prefix(Kind::CREDENTIAL, prefix, "").filter(|it| it.expires == NEVER);
+    let exists = all.map(|record| tx.registry().credentials.get(record.key_text()).is_some());
+    tx.require_room("credentials", exists)?;
+    let token = token::generate((&name, &id), &credential, tx.request.unix, tx.rng);
+    credential.hash = token::hash(token.as_bytes());
+    let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
+    tx.check_conditions(&entry)?;
+    tx.save((&key, &name), &mut entry, Some(credential))?;
+    Ok(Output::new(&api::Credential { token: Some(token), ..view(&key, entry)? }).created(true))
+}
+
+pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (key, mut entry) = find(tx)?;
+    let current = entry.object.clone().ok_or_else(|| missing(&key))?;
+    tx.check_conditions(&entry)?;
+    let mut body = tx.body(&json!({ "description": current.description }))?;
+    if let Some(field) =
+        ["scope", "endpoints", "expires", "lifetime"].iter().find(|it| body.has(it))
+    {
+        return Err(Error::invalid(field, "is part of the token; create a new credential instead"));
+    }
+    let description = description(&mut body)?;
+    body.finish(&[])?;
+    tx.save((&key, tx.name(0)), &mut entry, Some(Credential { description, ..current }))?;
+    Ok(Output::new(&view(&key, entry)?))
+}
+
+pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (key, mut entry) = find(tx)?;
+    tx.check_conditions(&entry)?;
+    // No concurrent change can replace a higher generation.
+    entry.generation = entry.generation.saturating_add(1);
+    tx.save((&key, tx.name(0)), &mut entry, None).map(|()| Output::deleted())
+}
+
+/// Returns the name of the tenant in the path, which must exist.
+fn tenant(tx: &Transaction<'_>) -> Result<String, Error> {
+    let name = tenants::named(tx)?;
+    tx.registry().tenant(&name).ok_or_else(|| tenants::missing(&name))?;
+    Ok(name)
+}
+
+/// Returns the key and the entry of the credential in the path, which may have been deleted.
+fn find(tx: &Transaction<'_>) -> Result<(String, Entry<Credential>), Error> {
+    let (name, id) = (tenant(tx)?, tx.name(1));
+    if id.len() > ID_BYTES {
+        return Err(Error::invalid("id", "expected the credential's ID, which has 16 hex digits"));
+    }
+    let key = credential_prefix(&name) + id;
+    tx.records.record(Kind::CREDENTIAL, key.as_bytes()).ok_or_else(|| missing(&key))?;
+    let mut entry = Entry::read(tx.records, &key);
+    entry.object.take_if(|_| tx.registry().credentials.get(&key).is_none());
+    Ok((key, entry))
+}
+
+fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
+    let mut body = Body::parse(&tx.request.body)?;
+    let description = description(&mut body)?;
+    let scope = body.take("scope", "connect or manage")?.unwrap_or_default();
+    let given = body.list("endpoints")?;
+    let (lifetime, unix) = (body.positive("lifetime", LIFETIME_MAX)?, tx.request.unix);
+    let expires = match (body.take::<u64>("expires", "a time in Unix seconds")?, lifetime) {
+        (Some(_), Some(_)) => Err("cannot be combined with lifetime"),
+        (Some(at), None) if at <= unix || at > unix + LIFETIME_MAX => {
+            Err("expected a time within the next 100 years, in Unix seconds")
+        }
+        (at, _) => Ok(at.or(lifetime.map(|seconds| unix + seconds))),
+    };
+    let expires = expires.map_err(|why| Error::invalid("expires", why))?;
+    body.finish(&[])?;
+    let endpoints = endpoints(name, scope, &given);
+    let endpoints = endpoints.map_err(|why| Error::invalid("endpoints", why))?;
+    Ok(Credential { hash: String::new(), scope, endpoints, expires, description })
+}
+
+fn endpoints(name: &str, scope: Scope, given: &[String]) -> Result<Vec<String>, String> {
+    if given.is_empty() {
+        return Ok([format!("{name}-*"), name.into()].into());
+    }
+    if scope == Scope::Manage {
+        return Err("cannot restrict the scope manage, which can create other credentials".into());
+    }
+    if given.len() > ENDPOINTS_MAX {
+        return Err(format!("expected at most {ENDPOINTS_MAX} items; use a pattern with *"));
+    }
+    let parse = |text: &String| {
+        let pattern = EndpointPattern::parse(text).ok().filter(|it| owner(it.as_str()) == name);
+        let why = || format!("expected {name} or a name that starts with {name}-, not {text:?}");
+        pattern.map(|it| it.as_str().into()).ok_or_else(why)
+    };
+    given.iter().map(parse).collect()
+}
+
+fn description(body: &mut Body) -> Result<String, Error> {
+    let text: String = body.take("description", "a string")?.unwrap_or_default();
+    if text.chars().count() > DESCRIPTION_MAX {
+        let why = format!("expected at most {DESCRIPTION_MAX} characters");
+        return Err(Error::invalid("description", why));
+    }
+    Ok(text)
+}
+
+fn missing(key: &str) -> Error {
+    Error::not_found(Credential::NAME, key)
+}
+
+fn view(key: &str, entry: Entry<Credential>) -> Result<api::Credential, Error> {
+    let (common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
+    let Credential { scope, endpoints, expires, description, .. } =
+        entry.object.ok_or_else(|| missing(key))?;
+    let (id, tenant, rest) = (id.into(), tenant.into(), api::Credential::default());
+    Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
+}
+
+const ID_BYTES: usize = 16;
+/// The maximum number of patterns, with which a token still fits into an invite.
+const ENDPOINTS_MAX: usize = 16;
+const DESCRIPTION_MAX: usize = 255;
+/// The maximum lifetime, in seconds.
+const LIFETIME_MAX: u64 = 100 * 366 * 24 * 60 * 60;

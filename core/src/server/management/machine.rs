@@ -1,0 +1,292 @@
+//! The control plane's part of the management API: runs requests, and confirms their changes.
+
+use super::peers::{Peers, Support};
+use super::{Command, Error, Output, Transaction, audit};
+use crate::api::management::Change;
+use crate::event::Event;
+use crate::gossip;
+use crate::host::Port;
+use crate::id::{Boot, WorkerId};
+use crate::management::{Index, Registry};
+use crate::reason::Reason;
+use crate::records::{self, Push, Record};
+use crate::routing::{self, PeerHealth};
+use crate::seed::{Dice, Seed};
+use crate::server::admin::{Caller, Request, RequestId, Response};
+use crate::server::assembly::Assembly;
+use crate::server::settings::Settings;
+use crate::server::snapshot::Snapshot;
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+/// The managed objects of a node, and the requests that are in progress.
+#[derive(Debug)]
+pub(in crate::server) struct Management {
+    index: Index,
+    pub(in crate::server) peers: Peers,
+    /// What gossip advertises, once it does.
+    advertised: Option<Support>,
+    has_objects: bool,
+    /// Whether the node has had a complete copy of the objects, from storage or from the cluster.
+    has_copy: bool,
+    /// Requests that wait for gossip, each with the time of its next attempt.
+    deferred: VecDeque<(Instant, Arc<Request>)>,
+    unconfirmed: BTreeMap<RequestId, Unconfirmed>,
+    /// The serial number of the registry that each worker enforces.
+    enforced: BTreeMap<WorkerId, u64>,
+    rng: Dice,
+    /// This node's ID in version vectors.
+    writer: u32,
+    actions: VecDeque<Action>,
+}
+
+/// The rest of the node, as a request sees it.
+pub(in crate::server) struct Surroundings<'a> {
+    pub(in crate::server) now: Instant,
+    pub(in crate::server) settings: &'a Settings,
+    pub(in crate::server) snapshot: &'a Snapshot,
+    pub(in crate::server) peers: &'a routing::Peers,
+    pub(in crate::server) is_joining: bool,
+    /// Whether the node should be part of a cluster, but reaches no other node.
+    pub(in crate::server) is_isolated: bool,
+}
+
+/// An output of [`Management`].
+#[derive(Debug)]
+pub(in crate::server) enum Action {
+    Respond(RequestId, Response),
+    /// Send a sync request, and report its end with [`Management::on_pushed`].
+    Push {
+        request: RequestId,
+        to: SocketAddr,
+        body: Bytes,
+        due: Instant,
+    },
+    Gossip(gossip::Input),
+    Event(Event),
+}
+
+/// A change whose response waits for the workers, for storage and for the other nodes.
+#[derive(Debug)]
+struct Unconfirmed {
+    output: Output,
+    /// The registry's serial number and the records' sequence number, once both cover the change.
+    goal: Option<(u64, u64)>,
+    pushes: usize,
+    /// Whether another node has not acknowledged the change.
+    is_partial: bool,
+    due: Instant,
+}
+
+impl Management {
+    pub(in crate::server) fn new(assembly: &Assembly, seed: &Seed) -> Self {
+        let mut index = Index::new(assembly.settings.tokens.contains(&Port::Proxy));
+        let has_objects = assembly.has_stored_objects();
+        index.set_pending(has_objects);
+        let Boot(instance) = assembly.settings.boot;
+        Self {
+            index,
+            peers: Peers::default(),
+            advertised: None,
+            has_objects,
+            has_copy: has_objects,
+            deferred: VecDeque::new(),
+            unconfirmed: BTreeMap::new(),
+            enforced: (0..assembly.workers).map(|id| (WorkerId(id), 0)).collect(),
+            rng: seed.fork_at("credentials", instance).roll(),
+            writer: seed.fork_at("writer", instance).roll().word(),
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Runs a request. The caller must then deliver the changed records to [`Self::on_record`].
+    pub(in crate::server) fn run(
+        &mut self,
+        (request, command): (&Arc<Request>, &Command),
+        node: &Surroundings<'_>,
+        records: &mut records::Machine,
+    ) {
+        let mut tx = Transaction {
+            request,
+            command,
+            node,
+            records,
+            index: &self.index,
+            peers: &self.peers,
+            rng: &mut self.rng,
+            writer: self.writer,
+            written: Vec::new(),
+            change: None,
+        };
+        let result = if node.is_joining || tx.registry().is_pending {
+            Err(Error::new(503, "not_ready", NOT_READY).transient())
+        } else {
+            (command.handler)(&mut tx)
+        };
+        let Transaction { mut written, change, .. } = tx;
+        let response = match result {
+            Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.due => {
+                return self.deferred.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
+            }
+            Err(error) => error.into(),
+            Ok(output) if command.head.method.is_safe() => output.into(),
+            // A repeated request waits too, because the first one may not have been stored.
+            Ok(output) => {
+                self.has_copy |= !written.is_empty();
+                written
+                    .extend(change.and_then(|it| self.audit(request, node.settings, it, records)));
+                records.retry_storage();
+                return self.start_confirmation(request, output, written, node, records);
+            }
+        };
+        self.actions.push_back(Action::Respond(request.id, response));
+    }
+
+    /// Logs a change that `request` has made, and adds it to the audit log.
+    pub(in crate::server) fn audit(
+        &mut self,
+        request: &Request,
+        settings: &Settings,
+        mut change: Change,
+        records: &mut records::Machine,
+    ) -> Option<Record> {
+        (change.time, change.node) = (request.unix, settings.node_id.clone());
+        change.role = request.caller.tenant().map_or("operator", |_| "tenant").into();
+        if let Caller::Operator(Some(grant)) | Caller::Tenant(grant) = &request.caller {
+            change.actor.clone_from(&grant.name);
+            change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
+        }
+        let record = audit::append(records, self.writer, &change);
+        let Change { role, actor, token_id, action, object, fields, .. } = change;
+        let event = Event::Changed { role, actor, token_id, action, object, fields };
+        self.actions.push_back(Action::Event(event));
+        record
+    }
+
+    /// Applies the record of an object that has changed.
+    pub(in crate::server) fn on_record(&mut self, record: &Record, records: &records::Machine) {
+        self.has_objects = true;
+        self.index.apply(record, records);
+    }
+
+    /// Records that a worker enforces the registry with this serial number.
+    pub(in crate::server) fn on_enforced(&mut self, worker: WorkerId, serial: u64) {
+        self.enforced.insert(worker, serial);
+    }
+
+    /// Handles the end of an [`Action::Push`].
+    pub(in crate::server) fn on_pushed(&mut self, request: RequestId, success: bool) {
+        if let Some(change) = self.unconfirmed.get_mut(&request) {
+            change.pushes -= 1;
+            change.is_partial |= !success;
+        }
+    }
+
+    /// Removes a deferred request that is due to run again.
+    pub(in crate::server) fn take_deferred(&mut self, now: Instant) -> Option<Arc<Request>> {
+        self.deferred.pop_front_if(|(at, _)| *at <= now).map(|(_, request)| request)
+    }
+
+    /// Decides whether the node may admit anybody, and confirms the changes that have taken effect.
+    pub(in crate::server) fn review(&mut self, is_joining: bool, records: &records::Machine) {
+        let mut lacks_copy = false;
+        if !self.has_copy {
+            let is_used = self.peers.any(Support::InUse);
+            // A peer's summary of its records can arrive after its advertisement.
+            let is_known = if is_used { self.has_objects } else { self.peers.any(Support::Empty) };
+            self.has_copy = is_known && !is_joining && records.is_synced();
+            lacks_copy = is_used && !self.has_copy;
+        }
+        self.index.set_pending(lacks_copy || is_joining && self.has_objects);
+        let support = if self.has_objects { Support::InUse } else { Support::Empty };
+        if records.shares_secrets() && self.advertised.replace(support) != Some(support) {
+            self.actions.push_back(Action::Gossip(support.entry()));
+        }
+        self.confirm(records);
+    }
+
+    pub(in crate::server) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    pub(in crate::server) fn deadline(&self) -> Option<Instant> {
+        self.deferred.front().map(|(at, _)| *at)
+    }
+
+    pub(in crate::server) const fn registry(&self) -> &Registry {
+        self.index.registry()
+    }
+
+    fn start_confirmation(
+        &mut self,
+        request: &Request,
+        mut output: Output,
+        written: Vec<Record>,
+        node: &Surroundings<'_>,
+        records: &records::Machine,
+    ) {
+        if request.caller.tenant().is_none() {
+            if !records.has_storage() {
+                output.warn(NOT_DURABLE);
+            }
+            if let Some(peer) = self.peers.unsupported(node.peers).next() {
+                output.warn(&format!("node {peer} does not enforce managed objects"));
+            }
+        }
+        let (is_partial, due) = (node.is_isolated, request.due);
+        let mut change = Unconfirmed { output, goal: None, pushes: 0, is_partial, due };
+        let is_needed = !written.is_empty() && records.shares_secrets();
+        let body = Push(written).encode();
+        for (_, peer) in node.peers.iter().filter(|(it, _)| is_needed && self.peers.supports(**it))
+        {
+            if peer.standing == PeerHealth::Suspect {
+                change.is_partial = true;
+                continue;
+            }
+            change.pushes += 1;
+            let (body, due) = (body.clone(), node.now + PUSH_TIMEOUT);
+            self.actions.push_back(Action::Push { request: request.id, to: peer.addr, body, due });
+        }
+        // Workers limit their open requests, so this bounds the map even if the disk hangs.
+        self.unconfirmed.retain(|_, change| change.due > node.now);
+        self.unconfirmed.insert(request.id, change);
+    }
+
+    fn confirm(&mut self, records: &records::Machine) {
+        let latest = (self.index.registry().serial, records.summary().sequence);
+        let is_done = |_: &RequestId, change: &mut Unconfirmed| {
+            let (serial, sequence) = *change.goal.get_or_insert(latest);
+            let is_enforced = self.enforced.values().all(|enforced| *enforced >= serial);
+            is_enforced && change.pushes == 0 && records.is_stored(sequence).is_some()
+        };
+        for (id, mut change) in self.unconfirmed.extract_if(.., is_done) {
+            if change.is_partial {
+                change.output.warn(PARTIAL);
+            }
+            let response = match change.goal.and_then(|(_, at)| records.is_stored(at)) {
+                Some(true) => change.output.into(),
+                Some(false) | None => Error::of(Reason::Internal, NOT_STORED).into(),
+            };
+            self.actions.push_back(Action::Respond(id, response));
+        }
+    }
+}
+
+/// How long a response waits for another node to receive the change.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a request that waits for gossip is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The part of a request's time that is reserved for confirming its change.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
+
+const NOT_READY: &str = "this node has not received the cluster's objects yet; retry the request";
+const NOT_STORED: &str = "the change is in effect, but this node could not store it; check the \
+    node's log and state directory, and repeat the request";
+const NOT_DURABLE: &str = "this node has no state-dir, so objects are lost when all nodes stop";
+const PARTIAL: &str = "some nodes were unreachable, and apply this change once they reconnect";

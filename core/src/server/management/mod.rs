@@ -1,0 +1,55 @@
+//! The routes that read and change managed objects (`spec/management.md`).
+//!
+//! The control plane runs each request as one [`Transaction`]. A handler validates everything
+//! before its first write. [`Management`] then holds the response until the change is in effect.
+
+pub(super) mod audit;
+pub(crate) mod backup;
+mod body;
+pub(super) mod credentials;
+pub(super) mod domains;
+mod machine;
+mod output;
+mod peers;
+pub(super) mod rules;
+pub(super) mod tenants;
+mod transaction;
+
+pub(super) use machine::{Action, Management, Surroundings};
+pub(super) use peers::read_entry;
+
+use crate::head::RequestHead;
+use alloc::string::String;
+use alloc::vec::Vec;
+use body::Body;
+use output::{Error, Output};
+use transaction::Transaction;
+
+/// A request to the management API.
+#[derive(Clone, Debug)]
+pub struct Command {
+    handler: Handler,
+    head: RequestHead,
+    /// The percent-decoded path segments that the route's `{}` have matched.
+    names: Vec<String>,
+    query: String,
+}
+
+/// The function that runs a route.
+pub(super) type Handler = fn(&mut Transaction<'_>) -> Result<Output, Error>;
+
+impl Command {
+    pub(super) fn new(
+        handler: Handler,
+        head: &RequestHead,
+        names: Vec<String>,
+        query: &str,
+    ) -> Self {
+        let mut head = head.clone();
+        head.fields.retain(|name, _| HEADERS.iter().any(|it| name.eq_ignore_ascii_case(it)));
+        Self { handler, head, names, query: query.into() }
+    }
+}
+
+/// The headers that handlers read. Others are dropped, because they include the token.
+const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match", b"if-none-match"];

@@ -1,0 +1,108 @@
+//! The results of the management API's handlers.
+
+use crate::reason::Reason;
+use crate::server::admin::Response;
+use crate::server::answer;
+use crate::server::cluster_query::Refusal;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use core::fmt::Display;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+/// A successful response.
+#[derive(Debug)]
+pub(in crate::server) struct Output {
+    status: u16,
+    fields: Map<String, Value>,
+}
+
+/// An error response (`spec/management.md`).
+#[derive(Debug)]
+pub(in crate::server) struct Error {
+    status: u16,
+    code: &'static str,
+    message: String,
+    /// Whether the cause may disappear once gossip has caught up.
+    pub(super) is_transient: bool,
+}
+
+impl Output {
+    /// Creates a 200 response from a value that serializes as a JSON object.
+    pub(super) fn new(value: &impl Serialize) -> Self {
+        let fields = if let Value::Object(fields) = json!(value) { fields } else { Map::new() };
+        Self { status: 200, fields }
+    }
+
+    /// Creates the response to a deletion, which changes nothing if it is repeated.
+    pub(super) fn deleted() -> Self {
+        Self::new(&json!({ "deleted": true }))
+    }
+
+    /// Sets the status to 201 if the object is new.
+    pub(super) fn created(self, is_new: bool) -> Self {
+        Self { status: if is_new { 201 } else { 200 }, ..self }
+    }
+
+    pub(super) fn warn(&mut self, warning: &str) {
+        if let Value::Array(all) = self.fields.entry("warnings").or_insert_with(|| json!([])) {
+            all.push(warning.into());
+        }
+    }
+}
+
+impl Error {
+    pub(super) fn new(status: u16, code: &'static str, message: impl Into<String>) -> Self {
+        Self { status, code, message: message.into(), is_transient: false }
+    }
+
+    /// Reports an invalid field of the body, or an invalid name in the path.
+    pub(super) fn invalid(field: &str, why: impl Display) -> Self {
+        Self::new(400, "invalid_field", format!("{field:.64}: {why}"))
+    }
+
+    /// Reports an object that does not exist, or that the caller must not see.
+    pub(super) fn not_found(what: &str, name: &str) -> Self {
+        Self::of(Reason::NotFound, format!("there is no {what} {name}"))
+    }
+
+    pub(super) fn conflict(message: impl Into<String>) -> Self {
+        Self::new(409, "conflict", message)
+    }
+
+    pub(super) fn of(reason: Reason, message: impl Into<String>) -> Self {
+        Self::new(reason.told().status, reason.told().code, message)
+    }
+
+    pub(super) fn transient(self) -> Self {
+        Self { is_transient: true, ..self }
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        Self::of(refusal.reason, refusal.message)
+    }
+}
+
+impl From<Output> for Response {
+    fn from(Output { status, fields }: Output) -> Self {
+        let etag = fields.get("etag").and_then(Value::as_str).map(|tag| format!("\"{tag}\""));
+        let mut reply = answer::json(status, format!("{:#}\n", Value::Object(fields)).as_bytes());
+        if let Some(etag) = etag {
+            reply.0.fields.push(b"etag", etag.as_bytes());
+        }
+        if status == 503 {
+            reply.0.fields.push(b"retry-after", b"1");
+        }
+        Self::Http(Box::new(reply))
+    }
+}
+
+impl From<Error> for Response {
+    fn from(Error { status, code, message, .. }: Error) -> Self {
+        let json = json!({ "error": message, "code": code, "request_id": "" });
+        Output { status, ..Output::new(&json) }.into()
+    }
+}

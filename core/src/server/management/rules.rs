@@ -1,0 +1,178 @@
+//! The routes under `/rules`.
+
+use super::transaction::common;
+use super::{Body, Error, Output, Transaction};
+use crate::api::management as api;
+use crate::auth::EndpointPattern;
+use crate::endpoints::users::stored_password;
+use crate::host::Port;
+use crate::management::{AccessMode, Entry, Rule, owned_rules, owner};
+use crate::records::{Kind, NEVER, Record};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::Deserialize;
+
+/// The forms of the `users` field. An item of the list is `NAME:PASSWORD`, or only the name of a
+/// user who keeps the current password.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum GivenUsers {
+    Map(BTreeMap<String, String>),
+    List(Vec<String>),
+}
+
+pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let listing = tx.listing()?;
+    let all: &mut dyn Iterator<Item = &Record> = match &listing.tenant {
+        Some(name) => &mut owned_rules(tx.records, name, &listing.after),
+        None => &mut tx.records.with_prefix(Kind::RULE, String::new(), &listing.after),
+    };
+    let keys = all.map(Record::key_text).filter(|key| tx.registry().rules.get(key).is_some());
+    let all = keys.filter_map(|key| Some((key, view(tx, key, read(tx, key)).ok()?)));
+    Ok(listing.page("rules", all))
+}
+
+pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let key = named(tx)?;
+    Ok(Output::new(&view(tx, key.as_str(), read(tx, key.as_str()))?))
+}
+
+/// Handles PUT and PATCH.
+pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let pattern = named(tx)?;
+    let key = pattern.as_str();
+    let mut entry = read(tx, key);
+    tx.check_conditions(&entry)?;
+    let current = tx.is_patch().then(|| view(tx, key, entry.clone())).transpose()?;
+    let mut body = tx.body(&current)?;
+    if let Some(field) = body.null_field().filter(|_| !tx.is_patch()) {
+        return Err(Error::invalid(field, "expected a value; omit the field to allow all"));
+    }
+    if tx.request.body.trim_ascii().is_empty() {
+        return Err(Error::invalid("body", "expected a JSON object with the keys of the rule"));
+    }
+    body.repeated("endpoint", key)?;
+    let rule = parse(body, entry.object.as_ref())?;
+    let active = rule.activate(pattern.clone(), tx.node.settings.tokens.contains(&Port::Proxy));
+    active.map_err(|why| Error::new(400, "invalid_field", why))?;
+    let is_new = entry.object.is_none();
+    if is_new {
+        let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER);
+        tx.require_room("rules", all.map(|it| tx.registry().rules.get(it.key_text()).is_some()))?;
+    }
+    tx.save((key, key), &mut entry, Some(rule))?;
+    Ok(Output::new(&view(tx, key, entry)?).created(is_new))
+}
+
+pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let pattern = named(tx)?;
+    let key = pattern.as_str();
+    tx.records.record(Kind::RULE, key.as_bytes()).ok_or_else(|| missing(key))?;
+    let mut entry = read(tx, key);
+    tx.check_conditions(&entry)?;
+    tx.save((key, key), &mut entry, None).map(|()| Output::deleted())
+}
+
+/// Returns the endpoint in the path, if the caller may manage it.
+fn named(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
+    let pattern = EndpointPattern::parse(tx.name(0)).ok().filter(|it| {
+        let text = it.as_str();
+        !text.starts_with('~') && (it.is_single() || text.strip_suffix("-*") == Some(owner(text)))
+    });
+    let why = "expected an endpoint ID such as acme-api, or a pattern of the form acme-*";
+    let pattern = pattern.ok_or_else(|| Error::invalid("endpoint", why))?;
+    tx.require_owner(pattern.as_str()).map(|()| pattern)
+}
+
+/// Returns the entry of a rule, without the rule if it belonged to a deleted tenant.
+fn read(tx: &Transaction<'_>, key: &str) -> Entry<Rule> {
+    let (entry, generation) = (Entry::read(tx.records, key), tx.epoch(key));
+    if entry.generation < generation { Entry { generation, object: None, ..entry } } else { entry }
+}
+
+fn parse(mut body: Body, current: Option<&Rule>) -> Result<Rule, Error> {
+    for (field, fix) in [("hosts", "use PUT /domains/NAME"), ("users-file", "list them in users")] {
+        if body.has(field) {
+            return Err(Error::invalid(field, format!("exists only in the endpoints file; {fix}")));
+        }
+    }
+    let access = body.take("access", "token, public or basic")?;
+    let given = body.take("users", r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#)?;
+    let access = access.or(given.as_ref().map(|_| AccessMode::Basic));
+    let users = given.map(|given| users(given, current)).transpose();
+    let rule = Rule {
+        access,
+        users: users.map_err(|why| Error::invalid("users", why))?.unwrap_or_default(),
+        methods: body.list("methods")?.iter().map(|it| it.to_ascii_uppercase()).collect(),
+        paths: body.list("paths")?,
+        networks: body.list("networks")?,
+        passthrough: body.take("passthrough", "true or false")?.unwrap_or_default(),
+        conflict: false,
+    };
+    body.finish(&["overridden"])?;
+    if access == Some(AccessMode::Basic) && rule.users.is_empty() {
+        return Err(Error::invalid("users", "expected at least one user, because access is basic"));
+    }
+    Ok(rule)
+}
+
+/// Returns the hash of each user's password. No error quotes the input, which can be a password.
+fn users(given: GivenUsers, current: Option<&Rule>) -> Result<BTreeMap<String, String>, String> {
+    let lines = match given {
+        GivenUsers::Map(all) if all.keys().any(|name| name.contains(':')) => {
+            return Err("a name cannot contain a colon".into());
+        }
+        GivenUsers::Map(all) => all.iter().map(|(name, it)| format!("{name}:{it}")).collect(),
+        GivenUsers::List(all) => all,
+    };
+    let mut users = BTreeMap::new();
+    for line in &lines {
+        let (name, hash) = match line.split_once(':') {
+            _ if line.contains(char::is_control) => Err("expected no control characters")?,
+            Some(("", _) | (_, "" | "{PLAIN}")) => Err("expected both a name and a password")?,
+            Some((name, password)) => {
+                (name, stored_password(name, password).map_err(|why| format!("{why}"))?)
+            }
+            None => {
+                let hash = current.and_then(|rule| rule.users.get(line)).cloned();
+                (line.as_str(), hash.ok_or("expected NAME:PASSWORD for a new user")?)
+            }
+        };
+        if users.insert(String::from(name), hash).is_some() {
+            return Err("a name is listed twice".into());
+        }
+    }
+    Ok(users)
+}
+
+fn missing(key: &str) -> Error {
+    Error::not_found("rule for", key)
+}
+
+fn view(tx: &Transaction<'_>, key: &str, entry: Entry<Rule>) -> Result<api::Rule, Error> {
+    let mut common = common(&entry);
+    let Rule { access, users, methods, paths, networks, passthrough, conflict } =
+        entry.object.ok_or_else(|| missing(key))?;
+    let overridden = tx.node.snapshot.rules.covers(key);
+    common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
+    common.warnings.extend(conflict.then(|| CONFLICT.into()));
+    let (endpoint, users) = (key.into(), users.into_keys().collect());
+    Ok(api::Rule {
+        endpoint,
+        access,
+        users,
+        methods,
+        paths,
+        networks,
+        passthrough,
+        overridden,
+        common,
+    })
+}
+
+const OVERRIDDEN: &str =
+    "this rule has no effect, because a rule in the server's endpoints file takes precedence";
+const CONFLICT: &str = "this rule was changed on two nodes at the same time, and now allows only \
+    what both versions allow; set it again";

@@ -1,0 +1,118 @@
+//! The routes under `/tenants`.
+
+use super::transaction::common;
+use super::{Error, Output, Transaction};
+use crate::api::management as api;
+use crate::management::{
+    Credential, Domain, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
+    tenant_name,
+};
+use crate::records::{Kind, NEVER, Record};
+use crate::wall::Wall;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde_json::Map;
+
+pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let listing = tx.listing()?;
+    let only = listing.tenant.as_deref();
+    let all = tx.records.with_prefix(Kind::TENANT, only.unwrap_or("").into(), &listing.after);
+    let all = all.take_while(|record| only.is_none_or(|name| name == record.key_text()));
+    let all = all.filter_map(|record| {
+        Some((record.key_text(), view(tx, record.key_text(), Entry::decode(record)?).ok()?))
+    });
+    Ok(listing.page("tenants", all))
+}
+
+pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let name = named(tx)?;
+    Ok(Output::new(&view(tx, &name, Entry::read(tx.records, &name))?))
+}
+
+/// Handles PUT and PATCH.
+pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.require_operator()?;
+    let name = named(tx)?;
+    let mut entry = Entry::<Tenant>::read(tx.records, &name);
+    let is_new = entry.object.is_none();
+    if is_new && tx.is_patch() {
+        return Err(missing(&name));
+    }
+    tx.check_conditions(&entry)?;
+    let mut body = tx.body(&entry.object)?;
+    body.repeated("name", &name)?;
+    // Repeating the request that created a tenant must not lift a later suspension.
+    let suspended = body.take("suspended", "true or false")?;
+    let suspended = suspended.or(entry.object.as_ref().map(|it| it.suspended)).unwrap_or(false);
+    let metadata = body.take("metadata", "an object")?.unwrap_or_default();
+    let mut given = body.nested("limits")?;
+    let limits = TenantLimits {
+        endpoints: given.positive("endpoints", COUNT_MAX)?,
+        tunnels: given.positive("tunnels", COUNT_MAX)?,
+        requests: given.positive("requests", COUNT_MAX)?,
+        bandwidth: given.positive("bandwidth", BANDWIDTH_MAX)?,
+    };
+    given.finish(&[]).and(body.finish(&[]))?;
+    if serde_json::to_vec(&metadata).is_ok_and(|json| json.len() > METADATA_MAX_BYTES) {
+        let why = format!("expected at most {METADATA_MAX_BYTES} bytes of JSON");
+        return Err(Error::invalid("metadata", why));
+    }
+    tx.save((&name, &name), &mut entry, Some(Tenant { suspended, limits, metadata }))?;
+    Ok(Output::new(&view(tx, &name, entry)?).created(is_new))
+}
+
+pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    tx.require_operator()?;
+    let name = named(tx)?;
+    tx.registry().tenants.get(&name).ok_or_else(|| missing(&name))?;
+    let mut entry = Entry::<Tenant>::read(tx.records, &name);
+    tx.check_conditions(&entry)?;
+    if entry.object.is_some() {
+        entry.generation = entry.generation.saturating_add(1);
+        tx.save((&name, &name), &mut entry, None)?;
+        // The new epoch has voided the tenant's objects. The following writes only erase their data.
+        let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
+        let (credentials, rules) = (keys(credentials), keys(owned_rules(tx.records, &name, "")));
+        erase::<Credential>(tx, &credentials, entry.generation);
+        erase::<Rule>(tx, &rules, entry.generation);
+        for host in tx.index.domains_of(&name) {
+            _ = tx.write(host, &mut Entry::<Domain>::read(tx.records, host), None, NEVER);
+        }
+        tx.written.truncate(1);
+    }
+    Ok(Output::deleted())
+}
+
+/// Returns the tenant's name from the path, if the caller may see that tenant.
+pub(super) fn named(tx: &Transaction<'_>) -> Result<String, Error> {
+    let name = tenant_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
+    tx.require_owner(&name).map(|()| name)
+}
+
+pub(super) fn missing(name: &str) -> Error {
+    Error::not_found(Tenant::NAME, name)
+}
+
+fn keys<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<String> {
+    records.map(|record| record.key_text().into()).collect()
+}
+
+/// Replaces objects with empty entries that can be evicted.
+fn erase<T: Object>(tx: &mut Transaction<'_>, keys: &[String], generation: u32) {
+    for key in keys {
+        let mut entry = Entry::<T> { generation, ..Entry::read(tx.records, key) };
+        _ = tx.write(key, &mut entry, None, Wall::from_unix(0));
+    }
+}
+
+fn view(tx: &Transaction<'_>, name: &str, entry: Entry<Tenant>) -> Result<api::Tenant, Error> {
+    let common = common(&entry);
+    let Tenant { suspended, limits, metadata } = entry.object.ok_or_else(|| missing(name))?;
+    let metadata = if tx.tenant().is_none() { metadata } else { Map::new() };
+    Ok(api::Tenant { name: name.into(), suspended, limits, metadata, common })
+}
+
+const COUNT_MAX: u64 = 1_000_000_000;
+const BANDWIDTH_MAX: u64 = 1_000_000_000_000;
+const METADATA_MAX_BYTES: usize = 4_096;

@@ -1,0 +1,247 @@
+//! One request's view of the objects, and its writes.
+
+use super::peers::Peers;
+use super::{Body, Command, Error, Output, Surroundings};
+use crate::api::management::{Change, Common};
+use crate::management::{Entry, Index, Object, Registry, epoch, owner};
+use crate::reason::Reason;
+use crate::records::{self, NEVER, Record};
+use crate::seed::{Dice, fnv1a};
+use crate::server::admin::Request;
+use crate::server::cluster_query::Parameters;
+use crate::wall::Wall;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use http::Method;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+/// The context in which a handler runs.
+pub(in crate::server) struct Transaction<'a> {
+    pub(super) request: &'a Request,
+    pub(super) command: &'a Command,
+    pub(super) node: &'a Surroundings<'a>,
+    pub(super) records: &'a mut records::Machine,
+    /// The objects as they were before the request.
+    pub(super) index: &'a Index,
+    pub(super) peers: &'a Peers,
+    pub(super) rng: &'a mut Dice,
+    /// This node's ID in version vectors.
+    pub(super) writer: u32,
+    /// The records to send to the other nodes.
+    pub(super) written: Vec<Record>,
+    /// The entry for the audit log, once something has changed.
+    pub(super) change: Option<Change>,
+}
+
+/// The parameters of a request for one page of a list.
+pub(super) struct Listing {
+    pub(super) after: String,
+    pub(super) limit: usize,
+    /// The tenant to which the list is restricted.
+    pub(super) tenant: Option<String>,
+}
+
+impl<'a> Transaction<'a> {
+    /// Returns a name from the request's path.
+    pub(super) fn name(&self, position: usize) -> &'a str {
+        self.command.names.get(position).map_or("", String::as_str)
+    }
+
+    pub(super) fn registry(&self) -> &'a Registry {
+        self.index.registry()
+    }
+
+    /// Returns the caller's name, if the caller is a tenant.
+    pub(super) fn tenant(&self) -> Option<&'a str> {
+        self.request.caller.tenant()
+    }
+
+    /// Returns the epoch of the owner of `endpoint`.
+    pub(super) fn epoch(&self, endpoint: &str) -> u32 {
+        epoch(self.registry(), endpoint)
+    }
+
+    pub(super) fn is_patch(&self) -> bool {
+        self.command.head.method == Method::PATCH
+    }
+
+    /// Fails if the caller is a tenant who does not own `endpoint`. The error depends only on the
+    /// name, so it reveals nothing about other tenants.
+    pub(super) fn require_owner(&self, endpoint: &str) -> Result<(), Error> {
+        match self.tenant() {
+            Some(name) if name != owner(endpoint) => {
+                let why = format!("this credential manages only {name} and {name}-*");
+                Err(Error::of(Reason::Forbidden, why))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    pub(super) fn require_operator(&self) -> Result<(), Error> {
+        let refusal = || Error::of(Reason::Forbidden, "only the server's operator can do this");
+        self.tenant().map_or(Ok(()), |_| Err(refusal()))
+    }
+
+    /// Fails if a node of the cluster would not enforce a new object.
+    pub(super) fn require_support(&self) -> Result<(), Error> {
+        let Some(peer) = self.peers.unsupported(self.node.peers).next() else { return Ok(()) };
+        let why = match (self.tenant(), self.records.shares_secrets()) {
+            (Some(_), _) => "a node of the server would not enforce this; ask its operator".into(),
+            (None, true) => format!(
+                "node {peer} would not enforce this object; upgrade all nodes to 0.1.3 or later"
+            ),
+            (None, false) => format!(
+                "node {peer} would not enforce this object, because objects are replicated only \
+                 with encryption; set cluster.keys-file on all nodes"
+            ),
+        };
+        Err(Error::new(409, "unsupported_node", format!("nothing was changed: {why}")).transient())
+    }
+
+    /// Fails if the caller is a tenant who may not create another object. `exists` has an item for
+    /// each of the tenant's records of that type, which is `false` for a deleted object.
+    pub(super) fn require_room(
+        &self,
+        what: &str,
+        exists: impl Iterator<Item = bool>,
+    ) -> Result<(), Error> {
+        if self.tenant().is_none() {
+            return Ok(());
+        }
+        let (live, all) = exists.fold((0, 0), |(live, all), it| (live + usize::from(it), all + 1));
+        let why = if live >= OBJECTS_MAX {
+            format!("a tenant can have at most {OBJECTS_MAX} {what}; delete one first")
+        } else if all >= RECORDS_MAX {
+            format!("this tenant has already created {RECORDS_MAX} {what}; ask the operator")
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(409, "limit_reached", why))
+    }
+
+    /// Evaluates `If-Match` and `If-None-Match` (RFC 9110, section 13.1). Also refuses a query
+    /// string, whose parameters the caller would expect to have an effect.
+    pub(super) fn check_conditions<T: Object>(&self, entry: &Entry<T>) -> Result<(), Error> {
+        Parameters::read(&self.command.query)?.finish()?;
+        let current = entry.object.as_ref().map(|_| common(entry).etag);
+        let matches = |name| {
+            let value = String::from_utf8_lossy(self.command.head.fields.get(name)?);
+            let mut tags = value.split(',').map(|tag| tag.trim().trim_matches('"'));
+            Some(current.as_ref().is_some_and(|own| tags.any(|tag| tag == "*" || tag == own)))
+        };
+        let why = match (matches("if-match"), matches("if-none-match")) {
+            (Some(false), _) => "the object has changed since it was read; read it again",
+            (_, Some(true)) => "the object already exists",
+            _ => return Ok(()),
+        };
+        Err(Error::new(412, "precondition_failed", why))
+    }
+
+    /// Returns the new fields of an object. A PATCH applies its body to `current`.
+    pub(super) fn body(&self, current: &impl Serialize) -> Result<Body, Error> {
+        let body = Body::parse(&self.request.body)?;
+        Ok(if self.is_patch() { body.patch(fields(current)) } else { body })
+    }
+
+    /// Parses the parameters of a list. A tenant's lists contain only its own objects.
+    pub(super) fn listing(&self) -> Result<Listing, Error> {
+        let mut parameters = Parameters::read(&self.command.query)?;
+        let (after, limit) = (parameters.take("after").unwrap_or_default(), parameters.limit()?);
+        let tenant = parameters.convert("tenant", |it| crate::management::tenant_name(it).ok())?;
+        parameters.finish()?;
+        tenant.iter().try_for_each(|name| self.require_owner(name))?;
+        Ok(Listing { after, limit, tenant: tenant.or_else(|| self.tenant().map(String::from)) })
+    }
+
+    /// Sets or deletes the object of `entry`, which `endpoint` assigns to a tenant, and records the
+    /// change for the audit log. An equal object is not written again.
+    pub(super) fn save<T: Object>(
+        &mut self,
+        (key, endpoint): (&str, &str),
+        entry: &mut Entry<T>,
+        object: Option<T>,
+    ) -> Result<(), Error> {
+        if entry.object == object {
+            return Ok(());
+        }
+        let (old, new) = (fields(&entry.object), fields(&object));
+        let (action, names) = match (&entry.object, &object) {
+            (_, None) => ("delete", BTreeSet::new()),
+            (None, Some(_)) => self.require_support().map(|()| ("create", BTreeSet::new()))?,
+            (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
+        };
+        self.write(key, entry, object, NEVER)?;
+        self.change = Some(Change {
+            action: action.into(),
+            object: format!("{} {key}", T::NAME),
+            fields: names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect(),
+            tenant: Some(owner(endpoint).into()),
+            epoch: self.epoch(endpoint),
+            ..Change::default()
+        });
+        Ok(())
+    }
+
+    /// Writes the next version of an entry. The record can be evicted after `expires`.
+    pub(super) fn write<T: Object>(
+        &mut self,
+        key: &str,
+        entry: &mut Entry<T>,
+        object: Option<T>,
+        expires: Wall,
+    ) -> Result<(), Error> {
+        let unix = self.request.unix;
+        if object.is_none() {
+            entry.deleted = entry.deleted.max(unix);
+        } else if entry.object.is_none() {
+            entry.created = unix;
+        }
+        (entry.object, entry.updated) = (object, unix);
+        entry.seen.advance(self.writer);
+        let value = entry.encode();
+        // Deeply nested metadata can exceed the parser's depth limit once it is part of an entry.
+        if value.len() > OBJECT_MAX_BYTES || serde_json::from_slice::<Value>(&value).is_err() {
+            let why =
+                format!("the object exceeds {OBJECT_MAX_BYTES} bytes or is nested too deeply");
+            return Err(Error::invalid("body", why));
+        }
+        let written = self.records.put(T::KIND, key.as_bytes(), &value, expires);
+        written.map_err(|why| Error::new(409, "limit_reached", format!("{why}")))?;
+        self.written.extend(self.records.record(T::KIND, key.as_bytes()).cloned());
+        Ok(())
+    }
+}
+
+impl Listing {
+    /// Builds a page from the items that follow [`Self::after`], each with its cursor.
+    pub(super) fn page<'a, T: Serialize>(
+        &self,
+        name: &str,
+        mut all: impl Iterator<Item = (&'a str, T)>,
+    ) -> Output {
+        let (keys, items): (Vec<_>, Vec<_>) = all.by_ref().take(self.limit).unzip();
+        Output::new(&json!({ name: items, "next": all.next().and(keys.last()) }))
+    }
+}
+
+/// Returns the fields that all objects have in responses.
+pub(super) fn common<T: Object>(entry: &Entry<T>) -> Common {
+    // The tag must not depend on the object, which can contain hashes of passwords.
+    let version = format!("{}", json!([entry.generation, entry.seen]));
+    let etag = format!("{:016x}", fnv1a(version.as_bytes()));
+    Common { created: entry.created, updated: entry.updated, etag, warnings: Vec::new() }
+}
+
+fn fields(object: &impl Serialize) -> Map<String, Value> {
+    if let Value::Object(fields) = json!(object) { fields } else { Map::new() }
+}
+
+/// The number of credentials, of rules and of domains up to which a tenant can create more.
+const OBJECTS_MAX: usize = 100;
+/// The same limit including deleted objects, whose records are kept so that they cannot return.
+const RECORDS_MAX: usize = 5_000;
+/// The maximum size of a stored object.
+const OBJECT_MAX_BYTES: usize = 16 << 10;

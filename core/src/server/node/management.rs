@@ -1,0 +1,83 @@
+//! Connects the management API to the records, the workers and the cluster.
+
+use super::peer_request::Purpose;
+use super::{Lifecycle, Node};
+use crate::api::management::Change;
+use crate::reason::Reason;
+use crate::records::{Input, Push};
+use crate::routing::Peers;
+use crate::server::admin::{Request, Response};
+use crate::server::management::{Action, Command, Management, Surroundings};
+use alloc::string::String;
+use alloc::sync::Arc;
+use bytes::Bytes;
+
+impl Node {
+    pub(super) fn manage(&mut self, request: &Arc<Request>, command: &Command) {
+        let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
+        let Some(management) = &mut self.management else {
+            return self.respond(request.id, Response::Error(Reason::NotFound));
+        };
+        let node = Surroundings {
+            now: self.clock.now(),
+            settings: &self.settings,
+            snapshot: &self.snapshot,
+            peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
+            is_joining: matches!(self.lifecycle, Lifecycle::Joining),
+            is_isolated,
+        };
+        management.run((request, command), &node, &mut self.records);
+        self.pump_records();
+    }
+
+    /// Adds a change outside of the management API, such as a revocation, to the audit log.
+    pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
+        if let Some(management) = &mut self.management {
+            let change = Change { action: action.into(), object, ..Change::default() };
+            management.audit(request, &self.settings, change, &mut self.records);
+            self.pump_records();
+        }
+    }
+
+    /// Merges the records that another node has pushed, and returns the response body. The workers
+    /// receive the change before the other node receives the response.
+    pub(super) fn receive_push(&mut self, body: &[u8]) -> Bytes {
+        let Ok(push) = Push::decode(body) else { return Bytes::new() };
+        self.send_to_records(Input::Pushed(push));
+        self.pump_management();
+        Push::default().encode()
+    }
+
+    pub(super) fn tick_management(&mut self) {
+        let now = self.clock.now();
+        while let Some(request) = self.management.as_mut().and_then(|it| it.take_deferred(now)) {
+            self.handle_admin_request(request);
+        }
+    }
+
+    /// Publishes the changed objects, and performs the actions of [`Management`].
+    pub(super) fn pump_management(&mut self) {
+        let Some(management) = &mut self.management else { return };
+        management.review(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
+        if management.registry().serial != self.snapshot.registry.serial {
+            let registry = Arc::new(management.registry().clone());
+            self.publish(|snapshot| snapshot.registry = registry);
+        }
+        while let Some(action) = self.management.as_mut().and_then(Management::poll) {
+            match action {
+                Action::Respond(id, response) => self.respond(id, response),
+                Action::Push { request, to, body, due } => {
+                    if let Some(cluster) = &mut self.cluster {
+                        cluster.dial(Purpose::Push(request, body), to, due);
+                        self.actions.append(&mut cluster.actions);
+                    }
+                }
+                Action::Gossip(input) => {
+                    self.send_to_gossip(input);
+                    self.pump();
+                }
+                Action::Event(event) => self.events.push(event),
+            }
+        }
+    }
+}
