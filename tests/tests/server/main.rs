@@ -26,6 +26,8 @@ mod link_dialing;
 mod link_failures;
 mod link_handshake;
 mod links;
+mod management;
+mod management_kit;
 mod mesh;
 mod node_lifecycle;
 mod overload;

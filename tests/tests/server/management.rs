@@ -1,0 +1,251 @@
+//! The routes of the management API, and the merging of objects.
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::response;
+use crate::kit::Rig;
+use crate::management_kit::{
+    UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
+};
+use crate::mesh::Mesh;
+use pico_core::host::Address;
+use pico_core::id::WorkerId;
+use pico_core::internal::records::Kind;
+use pico_core::internal::server::{Message, ToNode};
+use serde_json::{Value, json};
+
+/// Creates a tenant with a rule and a credential, and returns the credential's path.
+fn onboard(rig: &mut Rig) -> String {
+    ok(rig, "PUT /tenants/acme", "");
+    ok(rig, "PUT /rules/acme-api", r#"{"users": ["ann:1", "bob:2", "cy:3"]}"#);
+    let credential = ok(rig, "POST /tenants/acme/credentials", "");
+    format!("/tenants/acme/credentials/{}", credential["id"].as_str().unwrap())
+}
+
+/// Returns two nodes with the same objects. The second node's clock is a year ahead.
+fn partitioned() -> (Rig, Rig, String) {
+    let (mut one, mut other) = (node(0), node(1));
+    let credential = onboard(&mut one);
+    exchange(&mut one, &mut other);
+    set_clock(&mut other, UNIX + 365 * 86_400);
+    (one, other, credential)
+}
+
+fn column(page: &Value, list: &str, field: &str) -> Value {
+    page[list].as_array().unwrap().iter().map(|item| item[field].clone()).collect()
+}
+
+#[test]
+fn objects_can_be_created_patched_and_put_back_unchanged() {
+    let rig = &mut node(0);
+    let tenant = r#"{"limits": {"requests": 5, "tunnels": 2}, "metadata": {"plan": "free"}}"#;
+    assert_eq!([(); 2].map(|()| call(rig, "PUT /tenants/acme", tenant).0), [201, 200]);
+    let patched =
+        ok(rig, "PATCH /tenants/acme", r#"{"suspended": true, "limits": {"tunnels": null}}"#);
+    assert_eq!(patched["limits"], json!({"requests": 5}));
+    assert_eq!(patched["metadata"]["plan"], "free");
+    assert_eq!(ok(rig, "PUT /tenants/acme", tenant)["suspended"], true);
+    ok(rig, "PUT /rules/acme-*", r#"{"users": {"ann": "pw"}, "methods": "get"}"#);
+    let rule = ok(rig, "PATCH /rules/ACME-%2A", r#"{"methods": null, "paths": ["/a"]}"#);
+    assert_eq!(
+        json!([rule["users"], rule["methods"], rule["paths"]]),
+        json!([["ann"], null, ["/a"]])
+    );
+    for path in ["/tenants/acme", "/rules/acme-*"] {
+        let object = ok(rig, &format!("GET {path}"), "");
+        assert_eq!(ok(rig, &format!("PUT {path}"), &object.to_string())["etag"], object["etag"]);
+    }
+}
+
+#[test]
+fn invalid_input_names_the_field_and_changes_nothing() {
+    let rig = &mut node(0);
+    onboard(rig);
+    let before = rig.node.records().summary();
+    let nested = format!(r#"{{"metadata": {{"a": {}{}}}}}"#, "[".repeat(125), "]".repeat(125));
+    for (line, body, field) in [
+        ("PUT /tenants/acme-corp", "", "name"),
+        ("PUT /tenants/acme", "[", "body"),
+        ("PUT /tenants/acme", &nested, "body"),
+        ("PUT /tenants/acme", r#"{"suspended": "yes"}"#, "suspended"),
+        ("PUT /tenants/acme", r#"{"limits": {"requests": 0}}"#, "limits.requests"),
+        ("PUT /tenants/acme", r#"{"limits": {"rps": 1}}"#, "limits.rps"),
+        ("POST /tenants/acme/credentials", r#"{"endpoints": ["acme*"]}"#, "endpoints"),
+        ("POST /tenants/acme/credentials", r#"{"expires": 5}"#, "expires"),
+        ("PUT /rules/*", "{}", "endpoint"),
+        ("PUT /rules/acme-api", "", "body"),
+        ("PUT /rules/acme-api", r#"{"networks": []}"#, "networks"),
+        ("PUT /rules/acme-api", r#"{"networks": null}"#, "networks"),
+        ("PUT /rules/acme-api", r#"{"networks": ["10.0.0.1/8"]}"#, "networks"),
+        ("PATCH /rules/acme-api", r#"{"network": null}"#, "network"),
+        ("PUT /rules/acme-api", r#"{"access": "token"}"#, "access"),
+        ("PUT /rules/acme-api", r#"{"users": ["dan"]}"#, "users"),
+        ("PATCH /rules/acme-api", r#"{"passthrough": true}"#, "passthrough"),
+    ] {
+        let (status, json) = call(rig, line, body);
+        let named = json["error"].as_str().and_then(|text| text.split(':').next());
+        assert_eq!((status, named), (400, Some(field)), "{line} {body}");
+    }
+    assert_eq!(rig.node.records().summary(), before);
+}
+
+#[test]
+fn conditions_and_idempotency_keys_prevent_repeated_changes() {
+    let rig = &mut node(0);
+    let matching = format!("if-match: {}\r\n", ok(rig, "PUT /tenants/acme", "")["etag"]);
+    for (line, header, body, expected) in [
+        ("POST /tenants/acme/credentials", "idempotency-key: k\r\n", "", [201, 409]),
+        ("PUT /tenants/acme", &matching, r#"{"suspended": true}"#, [200, 412]),
+        ("PUT /tenants/bob", "if-none-match: *\r\n", "", [201, 412]),
+        ("DELETE /tenants/bob", "", "", [200, 200]),
+        ("DELETE /tenants/cy", "", "", [404, 404]),
+    ] {
+        for status in expected {
+            let at = send(rig, line, header, body);
+            assert_eq!(response(rig, at).0, status, "{line}");
+        }
+    }
+}
+
+#[test]
+fn lists_are_paged_and_filtered_by_tenant() {
+    let rig = &mut node(0);
+    for endpoint in ["a", "a-1", "a-2", "a-3", "a.b", "ab-1"] {
+        ok(rig, &format!("PUT /rules/{endpoint}"), "{}");
+    }
+    ok(rig, "DELETE /rules/a-2", "");
+    let mut page = |query| {
+        let page = ok(rig, &format!("GET /rules?limit=2&{query}"), "");
+        json!([column(&page, "rules", "endpoint"), page["next"]])
+    };
+    assert_eq!(page("tenant=a"), json!([["a", "a-1"], "a-1"]));
+    assert_eq!(page("tenant=a&after=a-1"), json!([["a-3"], null]));
+    assert_eq!(page("after=a-3"), json!([["a.b", "ab-1"], null]));
+}
+
+#[test]
+fn records_contain_no_token_and_no_password() {
+    let rig = &mut node(0);
+    onboard(rig);
+    ok(rig, "PUT /rules/acme", r#"{"users": {"ann": "correct horse"}}"#);
+    let credential = ok(rig, "POST /tenants/acme/credentials", "");
+    let secret = credential["token"].as_str().unwrap().rsplit('.').next().unwrap();
+    for record in (0..16).filter_map(Kind::new).flat_map(|kind| rig.node.records().iter(kind)) {
+        let value = String::from_utf8_lossy(record.value.as_deref().unwrap());
+        assert!(!value.contains(secret) && !value.contains("horse"), "{value}");
+    }
+}
+
+#[test]
+fn change_is_confirmed_only_when_it_is_enforced_and_stored() {
+    let rig = &mut managed(node(0).with_storage());
+    let store = |rig: &mut Rig, success| {
+        rig.write_to(Address::Node, Message::Node(ToNode::Stored(success)));
+    };
+    let at = send(rig, "PUT /rules/a", "", "{}");
+    assert_eq!(rig.text(at), "");
+    store(rig, false);
+    assert_eq!(response(rig, at).0, 500);
+
+    rig.deaf.insert(1);
+    let at = send(rig, "PUT /rules/b", "", "{}");
+    store(rig, true);
+    assert_eq!(rig.text(at), "");
+    rig.deaf.clear();
+    for message in std::mem::take(&mut rig.unheard) {
+        rig.write_to(Address::Worker(WorkerId(1)), message);
+    }
+    assert_eq!(response(rig, at).0, 201);
+}
+
+#[test]
+fn creation_fails_while_a_node_would_not_enforce_the_object() {
+    let mut mesh = Mesh::with(&[0, 0], |node| node.management = true);
+    let at = send(&mut mesh.nodes[0], "PUT /tenants/acme", "", "");
+    mesh.pass(3);
+    let (status, json) = response(&mut mesh.nodes[0], at);
+    assert_eq!((status, &json["code"]), (409, &json!("unsupported_node")));
+    assert_eq!(mesh.request(0, "GET /tenants/acme").0, 404);
+}
+
+#[test]
+fn concurrent_changes_keep_the_restrictions_of_both_sides() {
+    let (mut one, mut other, credential) = partitioned();
+    ok(&mut one, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    ok(&mut one, "PUT /rules/acme-api", r#"{"users": ["ann", "bob"]}"#);
+    ok(&mut one, &format!("DELETE {credential}"), "");
+    ok(&mut other, "PATCH /tenants/acme", r#"{"limits": {"tunnels": 3}}"#);
+    ok(&mut other, "PUT /rules/acme-api", r#"{"users": ["ann", "cy"], "paths": "/a"}"#);
+    ok(&mut other, &format!("PATCH {credential}"), r#"{"description": "laptop"}"#);
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        let (tenant, rule) = (ok(rig, "GET /tenants/acme", ""), ok(rig, "GET /rules/acme-api", ""));
+        assert_eq!(json!([tenant["suspended"], tenant["limits"]["tunnels"]]), json!([true, 3]));
+        assert_eq!(json!([rule["users"], rule["paths"]]), json!([["ann"], ["/a"]]));
+        assert!(rig.node.snapshot().registry.credentials.is_empty());
+    }
+    // A later change replaces the result, although its node's clock is behind.
+    ok(&mut one, "PATCH /tenants/acme", r#"{"suspended": false}"#);
+    exchange(&mut one, &mut other);
+    assert_eq!(ok(&mut other, "GET /tenants/acme", "")["suspended"], false);
+}
+
+#[test]
+fn disjoint_concurrent_allowlists_admit_nobody() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "PUT /rules/db", r#"{"networks": "10.0.0.0/8"}"#);
+    ok(&mut other, "PUT /rules/db", r#"{"networks": "192.0.2.0/24"}"#);
+    exchange(&mut one, &mut other);
+    let rule = ok(&mut one, "GET /rules/db", "");
+    assert_eq!(json!([rule["access"], rule["users"]]), json!(["basic", null]));
+    assert_eq!(rule["warnings"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn new_tenant_inherits_nothing_from_a_deleted_tenant_with_its_name() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "DELETE /tenants/acme", "");
+    ok(&mut one, "PUT /tenants/acme", "");
+    ok(&mut one, "PUT /rules/acme-web", r#"{"paths": "/new"}"#);
+    ok(&mut other, "PUT /rules/acme-web", r#"{"paths": "/old"}"#);
+    ok(&mut other, "PUT /rules/acme", "{}");
+    ok(&mut other, "POST /tenants/acme/credentials", "");
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        assert_eq!(column(&ok(rig, "GET /rules", ""), "rules", "paths"), json!([["/new"]]));
+        assert!(rig.node.snapshot().registry.credentials.is_empty());
+    }
+}
+
+#[test]
+fn backup_fills_an_empty_node_and_undoes_no_deletion() {
+    let (rig, empty) = (&mut node(0), &mut node(1));
+    let credential = onboard(rig);
+    let large = json!({"paths": "/a".repeat(7_000)}).to_string();
+    (0..20).for_each(|number| _ = ok(rig, &format!("PUT /rules/r{number}"), &large));
+    let mut pages = backup(rig);
+    assert_eq!(pages.len(), 2);
+    ok(rig, &format!("DELETE {credential}"), "");
+    restore(rig, &pages);
+    restore(empty, &pages);
+    assert_eq!(ok(empty, "GET /rules", ""), ok(rig, "GET /rules", ""));
+    assert_eq!(call(rig, &format!("GET {credential}"), "").0, 404);
+    assert_eq!(call(empty, &format!("GET {credential}"), "").0, 200);
+    pages[1]["checksum"] = json!("0");
+    assert_eq!(call(empty, "POST /restore", &pages[1].to_string()).0, 400);
+}
+
+#[test]
+fn audit_log_lists_changes_in_order_although_the_clock_steps_back() {
+    let rig = &mut node(0);
+    ok(rig, "PUT /tenants/acme", "");
+    set_clock(rig, UNIX - 60);
+    for _ in 0..2 {
+        ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    }
+    ok(rig, "POST /revocations?subject=bob", "");
+    let log = ok(rig, "GET /status/audit", "");
+    assert_eq!(column(&log, "changes", "action"), json!(["revoke", "update", "create"]));
+    let update = ["actor", "object", "fields"].map(|field| &log["changes"][1][field]);
+    assert_eq!(json!(update), json!(["ann", "tenant acme", ["suspended"]]));
+}
