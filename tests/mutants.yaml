@@ -86,7 +86,7 @@
 - name: call-is-opened-to-a-draining-peer
   file: core/src/rpc/machine.rs
   find: |-
-    let refusal = if self.peer_drains {
+    let refusal = if self.peer_drains || self.heartbeat.retired {
                 Some(Reason::Draining)
             } else if !may_open {
   replace: |-
@@ -118,6 +118,51 @@
   find: self.heartbeat.extended = true;
   replace: ""
   killed-by: { tests: [rpc::calls] }
+- name: sessions-are-not-held
+  file: core/src/tunnel/hold.rs
+  find: "tunnel.rpc.retire(now + REVIEW_INTERVAL);"
+  replace: ""
+  killed-by: { tests: [server::outages] }
+- name: sessions-are-held-forever
+  file: core/src/tunnel/hold.rs
+  find: "until.get_or_insert("
+  replace: "until.insert("
+  killed-by: { tests: [server::outages] }
+- name: held-sessions-delay-a-shutdown
+  file: core/src/tunnel/hold.rs
+  find: "&& !is_stopping"
+  replace: ""
+  killed-by: { tests: [agent::outages] }
+- name: write-timeout-ends-held-sessions
+  file: core/src/tunnel/hold.rs
+  find: "tunnel.ws.restart_write_timeout(now);"
+  replace: ""
+  killed-by: { tests: [server::outages] }
+- name: requests-are-held-with-sessions
+  file: core/src/rpc/heartbeat.rs
+  find: "self.abort(id, Reason::HeartbeatTimeout);"
+  replace: ""
+  killed-by: { tests: [server::outages] }
+- name: retired-tunnel-runs-stale-requests
+  file: core/src/rpc/receive.rs
+  find: "if self.heartbeat.retired {"
+  replace: "if false {"
+  killed-by: { tests: [agent::outages] }
+- name: retired-tunnel-keeps-its-quota
+  file: core/src/server/worker/agents.rs
+  find: "self.release(conn, reserved);"
+  replace: ""
+  killed-by: { tests: [server::outages] }
+- name: every-stall-causes-a-dial
+  file: core/src/agent/tunnels/replacement.rs
+  find: "io.now() + FALSE_ALARM_PAUSE"
+  replace: "io.now()"
+  killed-by: { tests: [agent::outages] }
+- name: refused-move-is-retried-forever
+  file: core/src/agent/tunnels/replacement.rs
+  find: "refused_moves.saturating_add(1)"
+  replace: "1"
+  killed-by: { tests: [agent::outages] }
 - name: pong-for-an-older-ping-is-accepted
   file: core/src/rpc/receive.rs
   find: if payload == u64::from(self.heartbeat.pings).to_be_bytes()
@@ -464,7 +509,7 @@
 - name: a-route-stays-when-its-tunnel-dies
   file: core/src/server/tunnel/agent.rs
   find: |-
-    self.leave(reason);
+    self.unregister(reason);
             self.stage
   replace: self.stage
   killed-by: { tests: [server::calls] }

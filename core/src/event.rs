@@ -42,6 +42,14 @@ pub enum Event {
         /// Who can reach the listener.
         access: ListenerAccess,
     },
+    /// A listener's only tunnel has stopped responding, so the agent opens another one.
+    #[non_exhaustive]
+    TunnelStalled {
+        /// The listener's endpoint.
+        endpoint: EndpointId,
+        /// The name of the tunnel's node.
+        node: String,
+    },
     /// An agent can no longer resolve a name, and keeps using its last known addresses. The event
     /// is not repeated until a lookup has succeeded.
     #[non_exhaustive]

@@ -84,6 +84,14 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         false
     }
 
+    /// Returns the tunnels that have outlived a heartbeat timeout. Each that is still interrupted
+    /// comes with the earliest time at which its undelivered data can have been written. The driver
+    /// should limit TCP's retransmission backoff on those.
+    #[doc(hidden)]
+    fn retired_tunnels(&self) -> Vec<(ConnId, Option<crate::Instant>)> {
+        Vec::new()
+    }
+
     /// Returns `true` if `conn` is being dialed to a server. The driver should then watch the route
     /// to that address, and report [`Notice::NetworkChanged`].
     #[doc(hidden)]

@@ -28,7 +28,7 @@ use super::shortcuts::Shortcuts;
 use super::status::Status;
 use super::tunnels::{Slot, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
-use crate::host::{Action, Address, Event, Host, Input};
+use crate::host::{Action, Address, Event, Host, Input, Notice};
 use crate::id::{ConnId, WorkerId};
 use crate::limits::Limits;
 use crate::machine::Machine;
@@ -129,6 +129,7 @@ impl Agent {
         match message {
             Message::Drain => self.drain(),
             Message::Pause(paused) => self.tunnels.uplinks.pause(io, paused),
+            Message::NetworkChanged => self.tunnels.on_network_changed(io),
             Message::Token(token) => self.tunnels.replace_token(io, token),
             Message::Users(old, new) => self.listeners.replace_users(&old, &new),
             Message::AddListener(id, options) => self.add_listener(id, *options),
@@ -591,6 +592,18 @@ impl Host for Agent {
 
     fn begins_request(&self, conn: ConnId) -> bool {
         self.services.begins_request(conn)
+    }
+
+    fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
+        self.tunnels.uplinks.retired()
+    }
+
+    fn watches_route(&self, conn: ConnId) -> bool {
+        self.tunnels.uplinks.get(conn).is_some()
+    }
+
+    fn notice(&self, notice: Notice) -> Option<Message> {
+        (notice == Notice::NetworkChanged).then_some(Message::NetworkChanged)
     }
 
     fn poll_event(&mut self) -> Option<crate::event::Event> {

@@ -23,6 +23,8 @@ pub enum Message {
     /// Refuse new calls (`true`) or accept them again (`false`). Tunnels and calls in flight are
     /// unaffected.
     Pause(bool),
+    /// Sent by the driver after sleep or a route change: test the tunnels, and skip any backoff.
+    NetworkChanged,
     /// Replace the agent's token. Registrations whose previous token was rejected retry
     /// immediately.
     Token(Token),

@@ -20,6 +20,7 @@ pub(crate) mod health;
 pub(crate) mod in_process;
 mod io;
 mod listeners;
+mod liveness;
 pub(crate) mod machine;
 pub(crate) mod message;
 mod names;

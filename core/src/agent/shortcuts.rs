@@ -109,7 +109,7 @@ impl Shortcuts {
                 one.report_open(io, tunnels, conn);
                 return true;
             }
-            UplinkEvent::Access(_) => return true,
+            UplinkEvent::Access(_) | UplinkEvent::Liveness(_) => return true,
             UplinkEvent::Replace => {
                 self.leave(io, tunnels, conn, Reason::Draining);
                 return true;

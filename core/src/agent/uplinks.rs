@@ -3,6 +3,7 @@
 use super::calls::CallId;
 use super::io::{Connection, Io, next_deadline};
 use super::listeners::ListenerKey;
+use super::liveness::{Change, Liveness};
 use super::message::Token;
 use super::options::{Options, TcpOptions};
 use super::settings::authority;
@@ -18,6 +19,7 @@ use crate::reason::Reason;
 use crate::seed::Seed;
 use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
 use crate::time::Instant;
+use crate::tunnel::hold::Hold;
 use crate::tunnel::stage::{Dial, Stage};
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::{auth, rpc, tunnel};
@@ -36,6 +38,8 @@ pub(super) struct Uplinks {
     conns: ConnMap<Uplink>,
     /// The number of connections of each listener that has any.
     counts: BTreeMap<ListenerKey, usize>,
+    /// The tunnels that have outlived a heartbeat timeout.
+    retired: BTreeSet<ConnId>,
     /// The transport for connections to the server.
     wire: Wire,
     prefix: String,
@@ -75,6 +79,15 @@ pub(super) struct Uplink {
     /// Whether the tunnel has finished draining at the agent's request. It is then closed once its
     /// last frames are queued.
     drained: bool,
+    liveness: Liveness,
+    hold: Hold,
+    /// Whether the listener is being removed, or the agent is shutting down.
+    stopping: bool,
+    /// The cluster size that the node last reported.
+    pub(super) nodes: usize,
+    /// If the tunnel must be replaced although it works, the number of calls that it had accepted
+    /// by then.
+    must_move: Option<u64>,
 }
 
 /// A change of a connection to the server.
@@ -89,6 +102,8 @@ pub(super) enum UplinkEvent {
     /// The tunnel must be replaced, because its node requested that or its encryption keys are near
     /// their usage limit.
     Replace,
+    /// The node has stopped responding, or responds again.
+    Liveness(Change),
     /// The deadline of an open tunnel has expired.
     Timeout,
     /// The connection could not be established, and has been removed.
@@ -96,7 +111,8 @@ pub(super) enum UplinkEvent {
     /// The server refused the handshake, in which the agent presented the token of this generation.
     /// The connection has been removed.
     Refused(Box<Refusal>, usize),
-    /// An established connection has closed, and has been removed.
+    /// An established connection has closed, and has been removed. A retired tunnel also reports
+    /// this event, although it stays open for its sessions.
     Closed(Why),
 }
 
@@ -105,6 +121,7 @@ impl Uplinks {
         Self {
             conns: ConnMap::new(),
             counts: BTreeMap::new(),
+            retired: BTreeSet::new(),
             wire: options.proxy.as_ref().map_or(options.wire, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
             authority: authority(&options.server.host, options.server.port, options.wire),
@@ -192,6 +209,11 @@ impl Uplinks {
             tcp: false,
             node: String::new(),
             drained: false,
+            liveness: Liveness::default(),
+            hold: Hold::default(),
+            stopping: false,
+            nodes: 1,
+            must_move: None,
         };
         self.conns.insert(conn, uplink);
         *self.counts.entry(at.listener).or_default() += 1;
@@ -246,6 +268,7 @@ impl Uplinks {
     /// Closes a connection immediately. Returns the I/O error if its socket had already failed.
     pub(super) fn remove(&mut self, io: &mut Io, conn: ConnId) -> Option<Fault> {
         let listener = self.conns.remove(conn)?.registration.listener;
+        self.retired.remove(&conn);
         match self.counts.get_mut(&listener) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = self.counts.remove(&listener),
@@ -267,7 +290,25 @@ impl Uplinks {
                 None if core::mem::take(&mut uplink.drained) => {
                     self.close(io, conn, Reason::Closed);
                 }
-                None => return tunnel.take_access().map(UplinkEvent::Access),
+                None if tunnel.rpc().is_retired() => {
+                    let why = Why::Reason(Reason::HeartbeatTimeout);
+                    uplink.due = None;
+                    return self.retired.insert(conn).then_some(UplinkEvent::Closed(why));
+                }
+                None => {
+                    let access = tunnel.take_access().map(UplinkEvent::Access);
+                    return access.or_else(|| uplink.liveness.poll().map(UplinkEvent::Liveness));
+                }
+                Some(tunnel::Action::Rpc(rpc::Action::RoundTrip(rtt))) => {
+                    uplink.hold.on_round_trip(io.now(), rtt);
+                    return Some(UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)));
+                }
+                Some(tunnel::Action::Rpc(rpc::Action::Nodes(nodes))) => {
+                    uplink.nodes = nodes;
+                    if !tunnel.rpc().is_retired() {
+                        return Some(UplinkEvent::Rpc(rpc::Action::Nodes(nodes)));
+                    }
+                }
                 Some(tunnel::Action::Rpc(rpc::Action::Ready(peer))) => {
                     uplink.node = peer.id;
                     if self.paused {
@@ -394,6 +435,32 @@ impl Uplinks {
         self.conns.iter().filter_map(|(conn, uplink)| is_own(uplink).then_some(conn)).collect()
     }
 
+    /// Pings the node of every tunnel after sleep or a route change.
+    pub(super) fn probe_all(&mut self, io: &mut Io) {
+        for conn in self.select(None) {
+            if let Some(Uplink { stage: Stage::Open(tunnel), liveness, .. }) = self.get_mut(conn) {
+                liveness.on_network_changed(io.now(), tunnel);
+                io.mark(conn);
+            }
+        }
+    }
+
+    /// Lets the silent tunnels of these listeners close, so that they do not delay a shutdown.
+    pub(super) fn stop_holding(&mut self, listeners: &[ListenerKey]) {
+        let listeners: BTreeSet<_> = listeners.iter().collect();
+        for conn in self.select(None) {
+            if let Some(uplink) = self.get_mut(conn) {
+                uplink.stopping |= listeners.contains(&uplink.registration.listener);
+            }
+        }
+    }
+
+    /// Implements [`Host::retired_tunnels`](crate::host::Host::retired_tunnels).
+    pub(super) fn retired(&self) -> Vec<(ConnId, Option<Instant>)> {
+        let since = |conn| self.get(conn)?.hold.undelivered_since();
+        self.retired.iter().map(|conn| (*conn, since(*conn))).collect()
+    }
+
     /// Pauses or resumes the agent, and notifies the connected nodes of the change.
     pub(super) fn pause(&mut self, io: &mut Io, paused: bool) {
         if core::mem::replace(&mut self.paused, paused) != paused {
@@ -437,18 +504,50 @@ impl Uplinks {
     }
 }
 
+impl Uplink {
+    /// Records that the tunnel must be replaced although it works.
+    pub(super) fn require_move(&mut self) {
+        if let Stage::Open(tunnel) = &self.stage {
+            self.must_move.get_or_insert(tunnel.rpc().calls_accepted());
+        }
+    }
+
+    pub(super) const fn must_move(&self) -> bool {
+        self.must_move.is_some()
+    }
+
+    /// Returns `true` if the node is known to send new calls on this tunnel.
+    pub(super) fn receives_calls(&self) -> bool {
+        let Stage::Open(tunnel) = &self.stage else { return false };
+        let rpc = tunnel.rpc();
+        // A node also sends DRAIN when it retires a tunnel. Only a later call rules that out.
+        let may_be_retired = rpc.has_sessions() && self.must_move == Some(rpc.calls_accepted());
+        tunnel.is_open() && !rpc.is_draining() && !self.liveness.is_stalled() && !may_be_retired
+    }
+}
+
 impl Connection for Uplink {
     fn feed(&mut self, now: Instant, event: Event) {
+        let is_data = matches!(&event, Event::Received(bytes) if !bytes.is_empty());
         self.stage.event(now, event);
+        if is_data && let Stage::Open(tunnel) = &self.stage {
+            self.liveness.on_received(now, tunnel);
+        }
     }
 
     fn tick(&mut self, now: Instant) -> bool {
-        self.stage.tick(now);
+        if let Stage::Open(tunnel) = &mut self.stage {
+            self.hold.tick(now, tunnel, self.stopping);
+            tunnel.tick(now);
+            self.liveness.tick(now, tunnel);
+        } else {
+            self.stage.tick(now);
+        }
         self.due.is_some_and(|due| due <= now)
     }
 
     fn deadline(&self) -> Option<Instant> {
-        next_deadline(self.due, self.stage.deadline())
+        next_deadline(next_deadline(self.due, self.stage.deadline()), self.liveness.deadline())
     }
 
     fn outbox(&self) -> Option<&Outbox> {

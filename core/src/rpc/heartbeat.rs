@@ -1,10 +1,12 @@
 //! Heartbeats, RTT measurement, and reducing the memory and wakeups of idle tunnels.
 
 use super::frame::Kind;
-use super::machine::Machine;
+use super::machine::{ConnectionState, Machine};
 use crate::id::StreamId;
+use crate::reason::Reason;
 use crate::stream_map::StreamMap;
 use crate::time::Instant;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The heartbeat state of a tunnel.
@@ -27,6 +29,8 @@ pub(super) struct Heartbeat {
     pub(super) ping_sent_at: Option<Instant>,
     /// The number of heartbeats since a call was last active.
     pub(super) idle: u8,
+    /// Whether the tunnel has outlived a heartbeat timeout, and so accepts no new calls.
+    pub(super) retired: bool,
 }
 
 impl<T: Copy> Machine<T> {
@@ -45,6 +49,54 @@ impl<T: Copy> Machine<T> {
     /// always the case when the peer's heartbeat timeout expires, if both use the same interval.
     pub(crate) fn is_ping_overdue(&self, now: Instant) -> bool {
         self.heartbeat.ping_sent_at.is_some_and(|at| now.since(at) >= self.limits.heartbeat / 5)
+    }
+
+    pub(crate) const fn awaits_pong(&self) -> bool {
+        self.heartbeat.ping_sent_at.is_some()
+    }
+
+    /// Returns the latest RTT, which includes queueing delay.
+    pub(crate) fn latest_rtt(&self) -> Duration {
+        self.heartbeat.rtt.unwrap_or_default()
+    }
+
+    /// Returns `true` if both sides use the default heartbeat interval.
+    pub(crate) const fn has_default_heartbeat(&self) -> bool {
+        self.ours.default_heartbeat && self.theirs.default_heartbeat
+    }
+
+    /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call.
+    pub(crate) fn has_sessions(&self) -> bool {
+        self.streams.iter().any(|(_, stream)| stream.is_session())
+    }
+
+    pub(crate) const fn is_retired(&self) -> bool {
+        self.heartbeat.retired
+    }
+
+    /// Returns `true` if the tunnel is retired, and has had no call for a whole heartbeat interval.
+    pub(crate) const fn is_spent(&self) -> bool {
+        self.heartbeat.retired && self.heartbeat.idle > 1
+    }
+
+    /// Returns `true` if a tick at `now` would close the tunnel because the peer is silent.
+    pub(crate) fn times_out(&self, now: Instant) -> bool {
+        let Heartbeat { expires_at, next_ping, extended, .. } = self.heartbeat;
+        let is_late = now.since(next_ping.min(expires_at)) > self.limits.heartbeat / 4;
+        self.state == ConnectionState::Open && now >= expires_at && (extended || !is_late)
+    }
+
+    /// Postpones the heartbeat timeout for the sessions. All other calls fail, and new calls are
+    /// refused from now on.
+    pub(crate) fn retire(&mut self, expires_at: Instant) {
+        self.heartbeat.expires_at = expires_at;
+        if !core::mem::replace(&mut self.heartbeat.retired, true) {
+            let others = self.streams.iter().filter(|(_, stream)| !stream.is_session());
+            for id in others.map(|(id, _)| id).collect::<Vec<_>>() {
+                self.abort(id, Reason::HeartbeatTimeout);
+            }
+            self.drain();
+        }
     }
 
     /// Resets the heartbeat timeout after receiving bytes from the peer.
@@ -103,7 +155,7 @@ impl<T: Copy> Machine<T> {
     /// promptly, and both sides use the default heartbeat interval.
     fn is_dormant(&self) -> bool {
         let prompt = self.heartbeat.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
-        let usual = self.ours.default_heartbeat && self.theirs.default_heartbeat;
+        let usual = self.has_default_heartbeat();
         self.heartbeat.idle > DORMANT_AFTER
             && usual
             && prompt

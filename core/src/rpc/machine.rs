@@ -221,7 +221,7 @@ impl<T: Copy> Machine<T> {
         self.local.next += 2;
         let fits = head.fields.len() <= self.theirs.fields;
         let put = |out: &mut _| block::put_request(out, head);
-        let refusal = if self.peer_drains {
+        let refusal = if self.peer_drains || self.heartbeat.retired {
             Some(Reason::Draining)
         } else if !may_open {
             Some(Reason::StreamLimit)
@@ -303,7 +303,12 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn drain(&mut self) {
+    /// Returns `true` if the local side has sent DRAIN.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.our_drain != Drain::No
+    }
+
+    pub(super) fn drain(&mut self) {
         if self.our_drain == Drain::No {
             self.our_drain = Drain::Asked;
             self.sender.frame(Kind::Drain, StreamId(0), &[]);
@@ -446,23 +451,18 @@ impl<T: Copy> crate::Machine for Machine<T> {
     }
 
     fn tick(&mut self, now: Instant) {
-        let asked = self.deadline();
         let now = self.clock.advance(now);
         match self.state {
             ConnectionState::Hello { until } if now >= until => {
                 self.close(Reason::HeartbeatTimeout);
             }
+            ConnectionState::Open if self.times_out(now) => self.close(Reason::HeartbeatTimeout),
             ConnectionState::Open if now >= self.heartbeat.expires_at => {
-                let late = asked.is_some_and(|at| now.since(at) > self.limits.heartbeat / 4);
-                if late && !self.heartbeat.extended {
-                    // This process was suspended, and the peer's bytes may be waiting in the
-                    // socket. Extend the deadline once.
-                    self.heartbeat.extended = true;
-                    self.heartbeat.expires_at = now + self.limits.heartbeat;
-                    self.send_heartbeat();
-                } else {
-                    self.close(Reason::HeartbeatTimeout);
-                }
+                // This process was suspended, and the peer's bytes may be waiting in the socket.
+                // Extend the deadline once.
+                self.heartbeat.extended = true;
+                self.heartbeat.expires_at = now + self.limits.heartbeat;
+                self.send_heartbeat();
             }
             ConnectionState::Open if now >= self.heartbeat.next_ping => self.send_heartbeat(),
             ConnectionState::Hello { .. } | ConnectionState::Open | ConnectionState::Closed => {}

@@ -138,6 +138,11 @@ impl<T: Copy> Machine<T> {
         }
         let head = block::request(payload, self.ours.fields)?;
         self.remote.next = id.0 + 2;
+        if self.heartbeat.retired {
+            // The request may be minutes old, and its client may already have received an error.
+            self.send_reset(id, Reset { reason: Reason::Draining, started: false });
+            return Ok(());
+        }
         if self.remote.open >= self.limits.streams {
             // The peer no longer counts calls whose response it has declined toward the stream
             // limit. Remove one such call to make room, or refuse the new call if there is none.

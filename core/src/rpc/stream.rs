@@ -88,6 +88,12 @@ impl<T> Stream<T> {
         self.inbound == Stage::Ended && self.outbound == Stage::Head && self.window.unread > 0
     }
 
+    /// Returns `true` for an established TCP connection or an upgraded call.
+    pub(super) fn is_session(&self) -> bool {
+        let stages = [self.inbound, self.outbound];
+        stages.contains(&Stage::Raw) || self.tcp && !stages.contains(&Stage::Head)
+    }
+
     /// Returns `true` if both directions have ended.
     pub(super) fn is_over(&self) -> bool {
         self.inbound == Stage::Ended && self.outbound == Stage::Ended

@@ -242,6 +242,8 @@ pub(super) enum Action {
     Silent,
     /// The agent has responded after its tunnel was suspected to be dead.
     Alive,
+    /// The tunnel has timed out, and stays open only for its TCP connections and upgraded calls.
+    Retired,
     /// The outbound link to this node is open, and the peer has the expected instance ID.
     LinkUp(Boot),
     /// The linked node is draining and accepts no new calls.

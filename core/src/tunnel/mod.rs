@@ -2,6 +2,7 @@
 //! client side of the opening handshake.
 
 mod handshake;
+pub(crate) mod hold;
 pub(crate) mod node;
 mod send_budget;
 pub(crate) mod shortcut;

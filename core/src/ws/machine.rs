@@ -256,6 +256,13 @@ impl Machine {
         }
     }
 
+    /// Restarts the write timeout, if it is running.
+    pub(crate) fn restart_write_timeout(&mut self, now: Instant) {
+        if let Stage::Open { stalled: Some(due) } = &mut self.stage {
+            *due = now + self.limits.tunnel_write_timeout;
+        }
+    }
+
     /// Starts the closing handshake. The peer must reply within `linger_timeout`, extended by the
     /// duration `more`.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {

@@ -106,3 +106,5 @@ impl Host for Client {
 
 /// How long a client waits without progress before it gives up. Exceeds every timeout in Pico.
 pub const GIVE_UP: Duration = Duration::from_secs(150);
+/// The same for an upgrade, which a silent tunnel holds for 210 s.
+pub(super) const GIVE_UP_UPGRADE: Duration = Duration::from_secs(280);

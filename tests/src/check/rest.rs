@@ -45,9 +45,6 @@ impl InvariantChecker for Checker {
 
 /// Describes the calls or connections that an idle process has leaked, if any.
 fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
-    // An agent that was asked to move keeps trying while a quota refuses its second tunnel.
-    let attempts =
-        usize::from(run.case.shape.quotas.keys().any(|key| key.starts_with("upstream.")));
     match instance.member.role {
         Role::Node => instance
             .workers()
@@ -78,7 +75,7 @@ fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
                 // Allow one connection for the load balancer's health check.
                 let asks = usize::from(run.case.shape.balancer);
                 let what = format!("{held} connections are open for {agents} agents");
-                (held > agents * (1 + attempts) + asks).then_some((instance.machines[0], what))
+                (held > agents + asks).then_some((instance.machines[0], what))
             }),
         Role::Agent => {
             let machine = instance.machines[0];
@@ -90,7 +87,7 @@ fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
             let is_down = || !run.instances.alive().any(|other| other.member == service);
             let most =
                 run.case.shape.tunnels + usize::from(run.case.shape.health_checks || is_down());
-            (calls > 0 || holds > most + attempts).then_some((machine, what))
+            (calls > 0 || holds > most).then_some((machine, what))
         }
         Role::Service | Role::Client | Role::Balancer | Role::Operator | Role::Ca => None,
     }

@@ -296,22 +296,33 @@ pub(super) fn request(run: &Run, id: u64, path: &RequestPath) -> Vec<String> {
 /// shutdown at the end of the run.
 fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
     let (machine, conn) = hop.on;
-    let steps = run.world.trace().steps().iter();
-    let close = steps.filter(|step| step.machine == machine && step.at >= hop.at).find(|step| {
-        let closes = |entry: &Entry| entry.conn == Some(conn) && entry.text.starts_with("Close");
-        step.actions.iter().any(closes)
-    })?;
-    let notes = run.world.notes().iter();
-    let mut now = notes.filter(|(at, other, _)| *at == close.at && *other == machine);
-    let reason = now.find_map(|(_, _, note)| {
-        let Note::Unregistered { reason, .. } = note else { return None };
-        Some(reason.told().code)
-    })?;
+    let steps_with = |action: &'static str| {
+        let is = move |entry: &Entry| entry.conn == Some(conn) && entry.text.starts_with(action);
+        let steps = run.world.trace().steps().iter();
+        steps
+            .filter(move |it| it.machine == machine && it.at >= hop.at && it.actions.iter().any(is))
+    };
+    let reason_at = |time| {
+        let notes = run.world.notes().iter();
+        notes.filter(|(at, other, _)| *at == time && *other == machine).find_map(|(_, _, note)| {
+            if let Note::Unregistered { reason, .. } = note {
+                Some(reason.told().code)
+            } else {
+                None
+            }
+        })
+    };
+    let (mut close, mut scope) = (steps_with("Close").next()?, "");
+    if reason_at(close.at).is_none() {
+        // A retired tunnel is unregistered when it sends DRAIN, long before its socket closes.
+        let retires = |at| at > hop.at && reason_at(at) == Some("heartbeat_timeout");
+        (close, scope) = (steps_with("Write").find(|step| retires(step.at))?, " for requests");
+    }
     if close.at >= run.cluster_stats().at {
         return None;
     }
-    let (at, to) = (describe::time(close.at), &hop.to);
-    Some(format!("at {at} {} closed the tunnel to {to}: {reason}", close.name))
+    let (at, to, reason) = (describe::time(close.at), &hop.to, reason_at(close.at)?);
+    Some(format!("at {at} {} closed the tunnel to {to}{scope}: {reason}", close.name))
 }
 
 /// Describes where a stalled request is stuck, judging by the bytes that the client and the service

@@ -21,6 +21,7 @@ mod inspector;
 mod kit;
 mod laws;
 mod listeners;
+mod outages;
 mod passwords;
 mod pool_laws;
 mod proxy;

@@ -34,8 +34,7 @@ fn unreachable_service_resets_calls_and_is_logged_once_per_outage() {
     rig.input(Input::Eof { conn: local });
     let call = node.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
-    rig.wait(Duration::from_secs(5));
-    node.pump(&mut rig);
+    rig.pass([&mut node], 5);
     assert!(rig.closed.contains(&local), "the dial times out");
     assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
     assert_eq!(rig.take_notes().len(), 1, "the second outage is logged");

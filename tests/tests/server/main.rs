@@ -30,6 +30,7 @@ mod management;
 mod management_kit;
 mod mesh;
 mod node_lifecycle;
+mod outages;
 mod overload;
 mod passwords;
 mod precedence;

@@ -490,7 +490,7 @@ fn splice_applies_backpressure_and_closes_when_idle() {
         holder.take(to, usize::MAX);
         assert!(holder.has_room(from) && holder.bytes(to) == sent);
     }
-    c.pass(Duration::from_secs(59));
+    c.pass(Duration::from_secs(239));
     assert_eq!(splices(&c), 1);
     c.pass(Duration::from_secs(1));
     assert!([agent, onward].iter().all(|at| c.nodes[1].closed.contains(at)));

@@ -112,6 +112,8 @@ pub fn agent_event(event: &Event) {
     if let Event::LookupFailed { host, fault, .. } = event {
         let hint = "the agent keeps using the last known addresses, and retries the lookup";
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
+    } else if let Event::TunnelStalled { endpoint, node, .. } = event {
+        info!(target: Part::Tunnel.name(), endpoint = %name(endpoint), node, "tunnel stalled");
     } else if let Event::AccessChanged { endpoint, service, access, .. } = event {
         if access.standby {
             let hint = "another agent serves the endpoint with a password or as private";

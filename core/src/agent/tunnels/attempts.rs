@@ -223,6 +223,9 @@ impl Tunnels {
 
     /// Handles a failed attempt or a lost tunnel: reports it and schedules the retry.
     pub(super) fn on_failure(&mut self, io: &mut Io, at: Slot, failure: Failure) {
+        if self.abandon_move(io, at, failure.why) {
+            return;
+        }
         let group = self.group(at);
         let (served, surplus) = (group.served_by_others(at), group.is_surplus(at));
         let raced = group.others(at).any(|other| matches!(other.stage, Stage::Trying { .. }));
@@ -313,7 +316,7 @@ impl Tunnels {
 
     /// Describes the server for use in events: the address that was dialed, or the name if there is
     /// none. With a proxy, the format is `SERVER via proxy PROXY`.
-    fn server_of(&self, at: Slot) -> String {
+    pub(super) fn server_of(&self, at: Slot) -> String {
         let dialed = self.get(at).dialed.map(|address| address.to_string());
         let server = self.uplinks.authority();
         match &self.proxy {

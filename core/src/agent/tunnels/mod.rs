@@ -9,6 +9,7 @@ mod moves;
 mod outage;
 mod redundancy;
 mod registration;
+mod replacement;
 
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey, PerListener};
@@ -35,7 +36,7 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use attempts::Failure;
-use backoff::{SPREAD, Served, jitter};
+use backoff::{SPREAD, jitter};
 use core::time::Duration;
 use dials::Dials;
 use moves::Moves;
@@ -197,6 +198,7 @@ impl Tunnels {
         for listener in listeners {
             self.deactivate_listener(*listener, State::Stopped);
         }
+        self.uplinks.stop_holding(listeners);
         self.dials.retain(|at| self.groups.at(at.listener).state == State::Active);
         for nth in 0..self.per_listener {
             for &listener in listeners {
@@ -263,6 +265,7 @@ impl Tunnels {
             UplinkEvent::Rpc(rpc::Action::Nodes(nodes)) => self.on_cluster_size(io, at, nodes),
             UplinkEvent::Rpc(rpc::Action::Urls(urls)) => self.group_mut(at).set_urls(io, urls),
             UplinkEvent::Replace => self.replace(io, at, conn),
+            UplinkEvent::Liveness(change) => self.on_liveness(io, at, conn, change),
             UplinkEvent::Timeout if !self.get(at).old.contains(&conn) => {
                 self.uplinks.close(io, conn, Reason::HeartbeatTimeout);
             }
@@ -368,12 +371,15 @@ impl Tunnels {
         }
     }
 
-    /// Brings a registration online after the first ping round trip on its connection, reports
-    /// that, and updates the listener's other registrations.
+    /// Brings a registration online after the first ping round trip on its connection.
     fn on_round_trip(&mut self, io: &mut Io, at: Slot, conn: ConnId, rtt: Duration) {
-        if self.get(at).conn() != Some(conn) || self.get(at).is_online() {
-            return;
+        if self.get(at).conn() == Some(conn) && !self.get(at).is_online() {
+            self.set_online(io, at, conn, rtt);
         }
+    }
+
+    /// Brings a registration online, reports that, and updates the listener's other registrations.
+    fn set_online(&mut self, io: &mut Io, at: Slot, conn: ConnId, rtt: Duration) {
         self.set_stage(io, at, Stage::Online { conn, since: io.now() });
         self.uplinks.set_due(conn, None);
         let other_online = self.group(at).others(at).any(Registration::is_online);
@@ -413,6 +419,7 @@ impl Tunnels {
                 }
             }
             self.restart_waiting(io, at.listener);
+            self.retry_move(io, at);
         }
     }
 
@@ -432,44 +439,6 @@ impl Tunnels {
             (registration.failures, registration.extra) = (0, false);
             let wait = jitter(&mut io.dice, SPREAD);
             self.wait(io, at, wait);
-        }
-    }
-
-    /// Reconnects a registration. The old tunnel `conn` keeps serving calls meanwhile.
-    fn replace(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
-        self.uplinks.set_due(conn, None);
-        io.names.invalidate(self.server);
-        if self.get(at).conn() != Some(conn) {
-            return;
-        }
-        let other_online = self.group(at).others(at).any(Registration::is_online);
-        if !other_online {
-            self.make_sole_dialer(io, at);
-        }
-        self.choose_next_address(io, at);
-        let draining_max =
-            if self.group(at).tcp.is_some() { DRAINING_TCP_MAX } else { DRAINING_MAX };
-        let registration = self.get_mut(at);
-        registration.extra = false;
-        registration.old.push(conn);
-        registration.node = String::new();
-        let surplus = registration.old.len() > draining_max;
-        let surplus = surplus.then(|| registration.old.first().copied()).flatten();
-        let wait = if registration.is_stable(io) {
-            registration.failures = 0;
-            jitter(&mut io.dice, io.limits.backoff_min)
-        } else {
-            let served = if other_online { Served::ByOther } else { Served::ByDraining };
-            registration.backoff(&mut io.dice, &io.limits, Duration::ZERO, served)
-        };
-        let (endpoint, service) = self.group(at).names();
-        io.note(Note::Moving { endpoint, service, node: self.uplinks.node(conn) });
-        self.wait(io, at, wait);
-        if let Some(oldest) = surplus {
-            self.uplinks.close(io, oldest, Reason::Closed);
-        }
-        if other_online {
-            self.schedule_drain(io, at);
         }
     }
 
@@ -534,9 +503,3 @@ fn is_from_node(code: &str, body: &[u8]) -> bool {
     let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
     !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
 }
-
-/// The maximum number of draining tunnels per registration. If nodes keep asking the agent to
-/// reconnect faster than its old tunnels drain, the oldest is closed.
-const DRAINING_MAX: usize = 4;
-/// The same limit for a TCP endpoint, whose old tunnels can carry connections for days.
-const DRAINING_TCP_MAX: usize = 256;

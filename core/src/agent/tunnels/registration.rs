@@ -31,6 +31,10 @@ pub(super) struct Registration {
     /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
     /// has stayed up for `backoff_reset`.
     pub(super) failures: u32,
+    /// The number of consecutive attempts to replace a tunnel that a quota has refused.
+    pub(super) refused_moves: u8,
+    /// The time until which a stalled tunnel is not replaced, because an earlier one recovered.
+    pub(super) ignores_stalls_until: Instant,
     /// If the last attempt failed because the server rejected the token, that token's generation (a
     /// counter that increases each time the token is replaced).
     pub(super) refused: Option<usize>,

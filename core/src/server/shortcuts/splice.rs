@@ -259,4 +259,5 @@ impl Connection for SpliceHalf {
 /// The number of heartbeat intervals without data after which a splice is closed. The agent and the
 /// entry node monitor each other with heartbeats, so this timeout matters only when both are gone.
 const SILENT_HEARTBEATS: u32 = 6;
-const SILENCE_MIN: Duration = Duration::from_mins(1);
+/// Longer than the time for which both ends hold the sessions of a silent tunnel.
+const SILENCE_MIN: Duration = Duration::from_mins(4);

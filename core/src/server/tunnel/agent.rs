@@ -29,7 +29,7 @@ use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, 
 use crate::server::message::{CallId, Declaration};
 use crate::server::status::{ShortcutKind, TunnelRow};
 use crate::time::{Instant, Monotonic};
-use crate::tunnel::{self, stage::Stage};
+use crate::tunnel::{self, hold::Hold, stage::Stage};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -48,6 +48,7 @@ pub(in crate::server) struct AgentConnection {
     /// The tunnel's registration, once the handshake has been accepted.
     registration: Option<Box<Registration>>,
     streams: Streams,
+    pub(in crate::server) hold: Hold,
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
@@ -79,6 +80,7 @@ impl AgentConnection {
             waiting: None,
             registration: None,
             streams: Streams::default(),
+            hold: Hold::default(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
@@ -274,7 +276,10 @@ impl AgentConnection {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         let Some(registration) = &mut self.registration else { return };
         match action {
-            rpc::Action::RoundTrip(rtt) => registration.rtt = Some(rtt),
+            rpc::Action::RoundTrip(rtt) => {
+                registration.rtt = Some(rtt);
+                self.hold.on_round_trip(now, rtt);
+            }
             rpc::Action::Ready(agent) => {
                 registration.serves = true;
                 registration.since = now;
@@ -321,17 +326,23 @@ impl AgentConnection {
         }
     }
 
-    fn close(&mut self, reason: Reason) {
+    /// Stops serving, and reports the end of the tunnel once.
+    fn unregister(&mut self, reason: Reason) {
         self.leave(reason);
-        self.stage = Stage::Closed;
         // Do not log a tunnel that never served: its agent closed it because it already has a
         // tunnel to this node.
-        if let Some(registration) = self.registration.take()
-            && registration.agent.is_some()
+        if let Some(registration) = &mut self.registration
+            && registration.agent.take().is_some()
         {
             let endpoint = registration.endpoint.to_string();
             self.actions.push_back(Action::note(Note::Unregistered { endpoint, reason }));
         }
+    }
+
+    fn close(&mut self, reason: Reason) {
+        self.unregister(reason);
+        self.stage = Stage::Closed;
+        self.registration = None;
         self.streams.clear();
         self.actions.push_back(Action::Closed);
     }
@@ -356,6 +367,12 @@ impl Connection for AgentConnection {
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
+        if let Stage::Open(tunnel) = &mut self.stage
+            && self.hold.tick(now, tunnel, self.admission.is_draining())
+        {
+            self.unregister(Reason::HeartbeatTimeout);
+            self.actions.push_back(Action::Retired);
+        }
         self.stage.tick(now);
         let unreachable = self.is_suspected() && self.holder().is_none();
         let reason = if unreachable { Reason::ServiceUnreachable } else { Reason::StreamLimit };

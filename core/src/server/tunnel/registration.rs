@@ -34,7 +34,7 @@ pub(super) struct Registration {
     pub(super) reported: ReportedState,
     /// When the tunnel started serving.
     pub(super) since: Instant,
-    /// The identity that the agent sent in its hello.
+    /// The identity that the agent sent in its hello, until the tunnel is unregistered.
     pub(super) agent: Option<rpc::Identity>,
     pub(super) rtt: Option<Duration>,
     /// While the tunnel is suspected of being dead, the deadline for the agent to respond.

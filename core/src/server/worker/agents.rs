@@ -6,7 +6,7 @@ use crate::reason::Reason;
 use crate::routing::{self, Change, EndpointId, Place};
 use crate::rpc;
 use crate::server::admit::Admission;
-use crate::server::connection::{Admitted, Kind, Role};
+use crate::server::connection::{Admitted, Kind, QuotaState, Role};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use crate::time::Instant;
@@ -90,6 +90,14 @@ impl Worker {
             }
             self.touch(conn);
         }
+    }
+
+    /// Releases the quota of a retired tunnel, whose sessions would otherwise lock out its agent.
+    pub(super) fn retire(&mut self, conn: ConnId) {
+        let Some(entry) = self.conns.get_mut(conn) else { return };
+        let reserved = core::mem::replace(&mut entry.quota_state, QuotaState::Uncounted);
+        self.release(conn, reserved);
+        self.retired.insert(conn);
     }
 
     /// Closes the tunnels that match a predicate, including draining ones, and aborts their calls.

@@ -228,6 +228,7 @@ impl Worker {
                 | connection::Action::Returned(_)
                 | connection::Action::Silent
                 | connection::Action::Alive
+                | connection::Action::Retired
                 | connection::Action::LinkUp(_)
                 | connection::Action::LinkLeaving(_)
                 | connection::Action::LinkDown(..)

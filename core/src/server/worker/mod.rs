@@ -52,8 +52,9 @@ use crate::timers::Agenda;
 use crate::traffic::Meter;
 use crate::wall::Wall;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
 use drain::Lifecycle;
 use eviction::EvictionCandidates;
@@ -93,6 +94,8 @@ pub struct Worker {
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
     serving: BTreeMap<(EndpointId, u64), ConnId>,
+    /// The tunnels that have outlived a heartbeat timeout.
+    retired: BTreeSet<ConnId>,
     agenda: Agenda<ConnId>,
     /// Client and admin connections that need to be polled.
     touched: VecDeque<ConnId>,
@@ -152,6 +155,7 @@ impl Worker {
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
             serving: BTreeMap::new(),
+            retired: BTreeSet::new(),
             agenda: Agenda::new(),
             touched: VecDeque::new(),
             touched_tunnels: VecDeque::new(),
@@ -382,6 +386,7 @@ impl Worker {
                 let place = Place::Tunnel { worker: self.id, conn };
                 self.send_to_node(ToNode::Trust(place));
             }
+            connection::Action::Retired => self.retire(conn),
             connection::Action::LinkUp(boot) => self.link_up(boot),
             connection::Action::LinkLeaving(boot) => self.links.mark_leaving(boot),
             connection::Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
@@ -407,6 +412,7 @@ impl Worker {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
         self.agenda.forget(conn);
+        self.retired.remove(&conn);
         self.revocations.holders.remove(conn);
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
@@ -613,6 +619,11 @@ impl Host for Worker {
 
     fn is_raw(&self, conn: ConnId) -> bool {
         self.conns.get(conn).is_some_and(|one| matches!(&one.kind, Kind::Tcp(tcp) if tcp.is_raw()))
+    }
+
+    fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
+        let since = |conn| self.agent(conn)?.hold.undelivered_since();
+        self.retired.iter().map(|conn| (*conn, since(*conn))).collect()
     }
 
     fn poll_event(&mut self) -> Option<event::Event> {

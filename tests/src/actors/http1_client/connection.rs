@@ -2,7 +2,7 @@
 
 use super::{Http1Client, Key, LINGER, OUTBOX_MAX};
 use crate::actors::body::Step;
-use crate::actors::client::GIVE_UP;
+use crate::actors::client::{GIVE_UP, GIVE_UP_UPGRADE};
 use crate::actors::exchange::{ConnInfo, Exchange};
 use crate::actors::record::{Outcome, Stray};
 use crate::actors::wire::Reader;
@@ -154,7 +154,10 @@ impl Http1Client {
     /// Restarts the inactivity timeout after progress on a connection.
     pub(super) fn note_progress(&mut self, conn: ConnId) {
         if self.io.timers.get(Key::GiveUp(conn)).is_some() {
-            self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + GIVE_UP);
+            let front = self.io.conns.get(conn).and_then(|one| one.in_flight.front());
+            let upgrades = front.is_some_and(|exchange| exchange.plan.is_upgrade());
+            let timeout = if upgrades { GIVE_UP_UPGRADE } else { GIVE_UP };
+            self.io.timers.set(Key::GiveUp(conn), self.io.clock.now() + timeout);
         }
     }
 

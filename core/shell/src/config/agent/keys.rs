@@ -249,7 +249,8 @@ const TUNNEL: &[Key<Agent>] = &[
         value: "DURATION",
         default: "10s",
         help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
-               without incoming data",
+               without incoming data. Only with the default, its TCP connections and WebSockets \
+               survive an outage of 90s",
         set: |a, text| positive(text).map(|found| a.limits.heartbeat = found),
     },
     Key {

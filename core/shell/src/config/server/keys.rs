@@ -334,7 +334,8 @@ const UPSTREAM: &[Key<Server>] = &[
         value: "DURATION",
         default: "10s",
         help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
-               without incoming data",
+               without incoming data. Only with the default, its TCP connections and WebSockets \
+               survive an outage of 90s",
         set: |s, text| positive(text).map(|found| s.limits.heartbeat = found),
     },
     Key {

@@ -1,0 +1,65 @@
+//! Holds the sessions of an agent's tunnel through a network outage (`spec/outages.md`).
+//!
+//! A request can be retried on another tunnel, but a TCP connection or WebSocket cannot. At the
+//! heartbeat timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.
+
+use super::{Input, Machine};
+use crate::machine::Machine as _;
+use crate::reason::Reason;
+use crate::time::Instant;
+use core::time::Duration;
+
+/// Decides how long one side of a tunnel waits for a silent peer.
+#[derive(Default, Debug)]
+pub(crate) struct Hold {
+    /// When the last answered ping was sent. The peer has received everything written before.
+    confirmed: Instant,
+    /// When to give up, from a heartbeat timeout until the next pong.
+    until: Option<Instant>,
+}
+
+impl Hold {
+    /// Records a pong, which shows that both directions work.
+    pub(crate) fn on_round_trip(&mut self, now: Instant, rtt: Duration) {
+        let confirmed = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(rtt);
+        *self = Self { confirmed, until: None };
+    }
+
+    /// Postpones the timeouts of a silent tunnel that has sessions, unless the local side
+    /// `is_stopping`. Call this before each tick of the tunnel. Returns `true` if the tunnel has
+    /// just been retired.
+    pub(crate) fn tick<T: Copy>(
+        &mut self,
+        now: Instant,
+        tunnel: &mut Machine<T>,
+        is_stopping: bool,
+    ) -> bool {
+        let was_retired = tunnel.rpc.is_retired();
+        if tunnel.rpc.is_spent() {
+            tunnel.handle(now, Input::Close(Reason::Closed));
+        } else if tunnel.rpc.times_out(now)
+            && !is_stopping
+            && tunnel.rpc.has_default_heartbeat()
+            && tunnel.rpc.has_sessions()
+            && now < *self.until.get_or_insert(now + HOLD_MAX)
+        {
+            tunnel.rpc.retire(now + REVIEW_INTERVAL);
+        }
+        // Writes can resume long after reads, because each direction has its own backoff.
+        if self.until.is_some_and(|until| now < until) {
+            tunnel.ws.restart_write_timeout(now);
+        }
+        tunnel.rpc.is_retired() && !was_retired
+    }
+
+    /// During an outage, returns the earliest time at which undelivered data can have been written.
+    pub(crate) fn undelivered_since(&self) -> Option<Instant> {
+        self.until.map(|_| self.confirmed)
+    }
+}
+
+/// How long sessions are held after the heartbeat timeout. TCP doubles its retransmission timeout,
+/// so a connection can stay silent for 180 s because of an outage of 90 s.
+const HOLD_MAX: Duration = Duration::from_secs(190);
+/// How often a silent tunnel checks that it still has a reason to stay open.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,107 @@
+//! A node holds the sessions of a silent tunnel, and otherwise treats the tunnel as closed.
+
+use crate::kit::words::{GET, POST, body};
+use crate::kit::{Agent, At, Rig, data};
+use pico_core::host::Host as _;
+use pico_core::id::StreamId;
+use pico_core::note::Note;
+use pico_core::quotas::{Quota, Quotas};
+use pico_core::server::Settings;
+use pico_core::{Limits, Reason};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Opens a WebSocket through an agent.
+fn session(settings: Settings) -> (Rig, Agent, At, StreamId) {
+    let mut rig = Rig::with(1, settings);
+    let mut agent = Agent::online(&mut rig, 0, "a");
+    let upgrade = "\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let client = rig.ask(0, &GET.replace("\r\n\r\n", upgrade));
+    let (stream, _) = agent.called(&mut rig);
+    agent.interim(&mut rig, stream, 101, &[("upgrade", "websocket")]);
+    assert!(rig.text(client).starts_with("HTTP/1.1 101"));
+    (rig, agent, client, stream)
+}
+
+fn pass(rig: &mut Rig, seconds: u64) {
+    (0..seconds).for_each(|_| rig.pass(Duration::from_secs(1)));
+}
+
+fn unregistered(rig: &Rig) -> Vec<Reason> {
+    let reason = |note: &Note| {
+        if let Note::Unregistered { reason, .. } = note { Some(*reason) } else { None }
+    };
+    rig.notes.iter().filter_map(reason).collect()
+}
+
+#[test]
+fn session_survives_an_outage_and_the_retransmission_backoff() {
+    let (mut rig, mut agent, client, stream) = session(Settings::default());
+    let (start, conn) = (rig.now, agent.at.1);
+    rig.receive(client, b"ping");
+    pass(&mut rig, 195);
+    assert_eq!(rig.workers[0].retired_tunnels(), [(conn, Some(start))]);
+    assert_eq!(body(&agent.heard(&mut rig, stream)), b"ping");
+    agent.say(&mut rig, stream, data(b"pong", true));
+    assert_eq!(rig.text(client), "pong");
+    assert_eq!(rig.workers[0].retired_tunnels(), [(conn, None)]);
+    assert!(agent.peer_drains);
+    rig.eof(client);
+    for _ in 0..35 {
+        pass(&mut rig, 1);
+        agent.pump(&mut rig);
+    }
+    assert!(rig.closed.contains(&agent.at) && rig.workers[0].retired_tunnels().is_empty());
+    assert_eq!(unregistered(&rig), [Reason::HeartbeatTimeout]);
+}
+
+#[test]
+fn session_delays_neither_errors_nor_status_nor_the_release_of_quota() {
+    let quotas = Quotas { most: [(Quota::EndpointTunnels, 1)].into(), workers: 1 };
+    let (mut rig, mut old, ..) = session(Settings { quotas, ..Settings::default() });
+    let waiting = rig.ask(0, POST);
+    pass(&mut rig, 20);
+    assert!(rig.text(waiting).contains("upstream_lost"));
+    assert_eq!(unregistered(&rig), [Reason::HeartbeatTimeout]);
+    assert_eq!(rig.workers[0].tally().tunnels.serving, 0);
+    let late = rig.ask(0, POST);
+    pass(&mut rig, 1);
+    assert!(rig.text(late).contains("no_upstream"));
+    old.pump(&mut rig);
+    let mut new = Agent::online(&mut rig, 0, "a");
+    rig.ask(0, POST);
+    new.called(&mut rig);
+}
+
+#[test]
+fn hold_outlasts_the_write_timeout_but_is_limited() {
+    let (mut rig, agent, client, _) = session(Settings::default());
+    rig.stall(agent.at);
+    pass(&mut rig, 209);
+    assert!(!rig.closed.contains(&client));
+    pass(&mut rig, 4);
+    assert!(rig.closed.contains(&client) && rig.closed.contains(&agent.at));
+}
+
+#[test]
+fn silent_tunnel_closes_when_the_node_drains_or_its_last_session_ends() {
+    for drains in [true, false] {
+        let (mut rig, agent, client, _) = session(Settings::default());
+        pass(&mut rig, 30);
+        if drains {
+            rig.drain();
+        } else {
+            rig.lose(client);
+        }
+        pass(&mut rig, 3);
+        assert!(rig.closed.contains(&agent.at));
+    }
+}
+
+#[test]
+fn configured_heartbeat_closes_the_tunnel_after_two_intervals() {
+    let limits = Arc::new(Limits { heartbeat: Duration::from_secs(3), ..Limits::default() });
+    let (mut rig, agent, ..) = session(Settings { limits, ..Settings::default() });
+    pass(&mut rig, 8);
+    assert!(rig.closed.contains(&agent.at));
+}
