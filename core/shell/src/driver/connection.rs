@@ -186,6 +186,16 @@ impl<P: Platform> Connection<P> {
         let _ = (self, turn);
     }
 
+    /// Sets how long data may stay unacknowledged, or restores the system's default.
+    pub(super) fn set_user_timeout(&self, timeout: Option<Duration>) {
+        #[cfg(any(target_os = "android", target_os = "linux"))]
+        if let Socket::Open(stream) = &self.socket {
+            let _ = stream.socket().set_tcp_user_timeout(timeout);
+        }
+        // `TCP_USER_TIMEOUT` exists only on Linux and Android.
+        let _ = (self, timeout);
+    }
+
     /// Makes the kernel reset the connection if the process dies. It would otherwise send a FIN,
     /// which the peer of a raw stream cannot tell from a clean end.
     pub(crate) fn reset_on_exit(&mut self) {

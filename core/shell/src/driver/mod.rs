@@ -22,6 +22,7 @@ mod network_watch;
 pub(crate) mod process;
 mod read_buffer;
 pub(crate) mod ready;
+mod retransmissions;
 pub(crate) mod sockets;
 pub(crate) mod srv;
 
@@ -152,6 +153,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         if self.sockets.done {
             return Poll::Ready(());
         }
+        self.sockets.limit_backoff(&self.host);
         let deadline = deadline.into_iter().chain(self.sockets.next_deadline()).min();
         if !self.alarm.set(deadline, self.clock) {
             self.sockets.scheduler.wake(Token::Alarm);

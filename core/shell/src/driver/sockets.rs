@@ -21,6 +21,7 @@ use super::names::Resolver;
 use super::network_watch::NetworkWatch;
 use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
+use super::retransmissions::Retransmissions;
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::half_open;
@@ -55,6 +56,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     connections: ConnMap<Connection<P>>,
     departures: Departures,
     network: NetworkWatch,
+    retransmissions: Retransmissions,
     resets: DelayedResets<P::Stream>,
     wires: Wires,
     handshakes: PendingHandshakes,
@@ -96,6 +98,7 @@ impl<P: Platform, L> Sockets<P, L> {
             connections: ConnMap::new(),
             departures: Departures::default(),
             network: NetworkWatch::default(),
+            retransmissions: Retransmissions::default(),
             resets: DelayedResets::new(),
             wires,
             handshakes: PendingHandshakes::default(),
@@ -147,12 +150,20 @@ impl<P: Platform, L> Sockets<P, L> {
         }
     }
 
+    /// Keeps TCP retransmitting on the tunnels that the state machine holds through an outage.
+    pub(super) fn limit_backoff(&mut self, host: &impl Host) {
+        let set = |conn, timeout| {
+            self.connections.get(conn).inspect(|connection| connection.set_user_timeout(timeout));
+        };
+        self.retransmissions.update(self.now, || host.retired_tunnels(), set);
+    }
+
     /// Returns the earliest time at which a failed accept or receive is retried, a handshake times
     /// out, or sockets are polled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let retries = self.listeners.deadline().into_iter().chain(self.receive_after);
         let polls = self.departures.deadline().into_iter().chain(self.resets.deadline());
-        let polls = polls.chain(self.network.deadline());
+        let polls = polls.chain(self.network.deadline()).chain(self.retransmissions.deadline());
         retries.chain(self.handshakes.deadline()).chain(polls).min()
     }
 

@@ -1,0 +1,65 @@
+//! Limits TCP's retransmission backoff on tunnels that are held through an outage.
+//!
+//! With exponential backoff, a connection can stay silent for as long again as the outage lasted.
+//! Linux never schedules a retransmission beyond `TCP_USER_TIMEOUT` (`tcp_clamp_rto_to_user_timeout`
+//! in the kernel), so a timeout that is always about to expire, but never does, bounds the interval.
+//! `TCP_RTO_MAX_MS` would be simpler, but needs Linux 6.15 and has no safe binding.
+
+use pico_core::Instant;
+use pico_core::id::ConnId;
+use std::time::Duration;
+
+/// Schedules the updates of the retired tunnels' user timeouts.
+#[derive(Default)]
+pub(super) struct Retransmissions {
+    due: Option<Instant>,
+}
+
+impl Retransmissions {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    /// If an update is due, calls `set` with the user timeout for each of the `retired` tunnels.
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        retired: impl FnOnce() -> Vec<(ConnId, Option<Instant>)>,
+        set: impl Fn(ConnId, Option<Duration>),
+    ) {
+        if self.due.is_some_and(|due| now < due) {
+            return;
+        }
+        self.due = None;
+        for (conn, undelivered_since) in retired() {
+            self.due = Some(now + UPDATE_INTERVAL);
+            set(conn, undelivered_since.map(|since| now.since(since) + MARGIN));
+        }
+    }
+}
+
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+/// The least time by which the timeout lies ahead. If the driver does not run for that long during
+/// an outage, the kernel may close the connection.
+const MARGIN: Duration = Duration::from_secs(4);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pico_core::id::{ConnIds, Side};
+    use std::cell::Cell;
+
+    #[test]
+    fn user_timeout_stays_ahead_of_the_outage_and_is_then_removed() {
+        let (conn, timeout) = (ConnIds::new(Side::Dialed).issue(), Cell::new(None));
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut all = Retransmissions::default();
+        for (now, since, expected) in [(30, Some(10), Some(24)), (31, None, None)] {
+            all.update(at(now), || vec![(conn, since.map(at))], |_, new| timeout.set(new));
+            assert_eq!(timeout.get(), expected.map(Duration::from_secs));
+            assert_eq!(all.deadline(), Some(at(now + 1)));
+        }
+        all.update(at(32), Vec::new, |_, new| timeout.set(new));
+        assert_eq!(all.deadline(), None);
+    }
+}
