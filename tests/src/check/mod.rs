@@ -29,6 +29,7 @@ mod returned;
 mod revoked;
 mod ruled;
 mod streams;
+mod survived;
 mod told;
 pub(crate) mod truth;
 
@@ -147,6 +148,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<placed::Checker>::default(),
         Box::<bytes::Checker>::default(),
         Box::<streams::Checker>::default(),
+        Box::<survived::Checker>::default(),
         Box::<moved::Checker>::default(),
         Box::<drained::Checker>::default(),
         Box::<rest::Checker>::default(),

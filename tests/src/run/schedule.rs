@@ -59,6 +59,8 @@ enum ProcessAction {
     Renew,
     /// Notify the node's workers that they are saturated.
     Overload,
+    /// Notify the agent that its machine has slept, as the production driver does.
+    Wake,
     /// Revoke the agent's tokens.
     Revoke {
         back: Option<Span>,
@@ -114,6 +116,13 @@ impl Schedule {
                         for when in all.take_while(|when| *when < until) {
                             schedule.add(when, *host, ProcessAction::Overload, begins);
                         }
+                    }
+                    continue;
+                }
+                Fault::Pause { who, at: from, lasts } if lasts.0 >= SLEEP_MIN => {
+                    let agents = hosts.iter().filter(|host| host.role == Role::Agent);
+                    for host in agents.filter(|host| case.shape.selects(who, **host)) {
+                        schedule.add(at(*from) + lasts.0, *host, ProcessAction::Wake, None);
                     }
                     continue;
                 }
@@ -315,6 +324,10 @@ impl Run {
                     self.world.notify(*worker, Notice::Overloaded { since });
                 }
             }
+            ProcessAction::Wake => {
+                let Some(instance) = self.instances.current(member) else { return };
+                self.world.notify(instance.machines[0], Notice::NetworkChanged);
+            }
             ProcessAction::Revoke { back, removed } => {
                 if let Some(until) = self.revoke(member, back, removed) {
                     self.schedule.add(until, member, ProcessAction::IssueToken, None);
@@ -404,3 +417,5 @@ impl Run {
 
 /// The interval at which a saturated worker is notified, as in the production driver.
 const OVERLOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest pause that the production driver reports as sleep.
+const SLEEP_MIN: Duration = Duration::from_secs(5);

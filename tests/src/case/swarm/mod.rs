@@ -2,6 +2,7 @@
 
 mod cluster;
 mod fleet;
+mod outage;
 mod overload;
 mod state;
 mod tls;
@@ -93,6 +94,7 @@ impl Case {
         let faults = all_faults(&case, swarm.faults, &root);
         let mut case = Self { faults, ..case };
         if swarm.faults > 1 {
+            outage::apply(&root, &mut case);
             fleet::apply(&root, &mut case);
         }
         case

@@ -1,0 +1,14 @@
+# All agents lose their network for 90 s. The TCP connections that were open must survive.
+seed: 1
+shape:
+  nodes: 2
+  agents: 2
+  tcp: true
+load:
+  requests: 120
+  every: 2s
+  body-bytes: 100000
+warm-up: 5s
+heal: 125s
+faults:
+  - { fault: cut, from: agents, to: nodes, both: true, at: 26s, lasts: 90s }
