@@ -7,9 +7,9 @@ use crate::case::{Fault, Member, Role};
 use crate::kernel::{Entry, MachineId, Step};
 use crate::run::{Instance, Run};
 use core::time::Duration;
-use pico_core::Instant;
 use pico_core::id::ConnId;
 use pico_core::note::Note;
+use pico_core::{Instant, Limits};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The connections, state machines and time range that an explanation covers.
@@ -296,32 +296,28 @@ pub(super) fn request(run: &Run, id: u64, path: &RequestPath) -> Vec<String> {
 /// shutdown at the end of the run.
 fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
     let (machine, conn) = hop.on;
-    let steps_with = |action: &'static str| {
-        let is = move |entry: &Entry| entry.conn == Some(conn) && entry.text.starts_with(action);
-        let steps = run.world.trace().steps().iter();
-        steps
-            .filter(move |it| it.machine == machine && it.at >= hop.at && it.actions.iter().any(is))
+    let steps = run.world.trace().steps().iter().filter(|step| step.machine == machine);
+    let has = |entries: &[Entry], name: &str| {
+        entries.iter().any(|entry| entry.conn == Some(conn) && entry.text.starts_with(name))
     };
-    let reason_at = |time| {
-        let notes = run.world.notes().iter();
-        notes.filter(|(at, other, _)| *at == time && *other == machine).find_map(|(_, _, note)| {
-            if let Note::Unregistered { reason, .. } = note {
-                Some(reason.told().code)
-            } else {
-                None
-            }
-        })
+    let close = steps.clone().find(|step| step.at >= hop.at && has(&step.actions, "Close"))?;
+    // A retired tunnel is unregistered at its heartbeat timeout, long before its socket closes.
+    // The node's clock may run fast, so slightly less silence is enough.
+    let timeout = Limits::default().heartbeat * 19 / 10;
+    let is_silent = |at: Instant| {
+        let mut recent = steps.clone().filter(|step| step.at <= at && at < step.at + timeout);
+        (hop.at..close.at).contains(&at) && !recent.any(|step| has(&step.inputs, "Received"))
     };
-    let (mut close, mut scope) = (steps_with("Close").next()?, "");
-    if reason_at(close.at).is_none() {
-        // A retired tunnel is unregistered when it sends DRAIN, long before its socket closes.
-        let retires = |at| at > hop.at && reason_at(at) == Some("heartbeat_timeout");
-        (close, scope) = (steps_with("Write").find(|step| retires(step.at))?, " for requests");
-    }
-    if close.at >= run.cluster_stats().at {
+    let (at, reason) = run.world.notes().iter().find_map(|(at, other, note)| {
+        let Note::Unregistered { reason, .. } = note else { return None };
+        let is_own = *other == machine && (*at == close.at || is_silent(*at));
+        is_own.then(|| (*at, reason.told().code))
+    })?;
+    if at >= run.cluster_stats().at {
         return None;
     }
-    let (at, to, reason) = (describe::time(close.at), &hop.to, reason_at(close.at)?);
+    let scope = if at < close.at { " for requests" } else { "" };
+    let (at, to) = (describe::time(at), &hop.to);
     Some(format!("at {at} {} closed the tunnel to {to}{scope}: {reason}", close.name))
 }
 
