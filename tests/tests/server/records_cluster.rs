@@ -40,6 +40,8 @@ struct Net {
     ready: BTreeMap<u16, usize>,
     /// Whether requests for records fail.
     block_records: bool,
+    /// Whether the nodes have cluster keys and enforce managed objects.
+    management: bool,
 }
 
 const OLD: u16 = 9;
@@ -70,10 +72,14 @@ impl Net {
 
     fn start(&mut self, node: u16, seed: Option<u16>) {
         let join = seed.map(|seed| ("10.0.0.1".into(), seed)).into_iter().collect();
-        let membership = Membership { gossip: gossip_settings(node), join, abort: false };
+        let mut membership = Membership { gossip: gossip_settings(node), join, abort: false };
+        let management = self.management;
+        membership.gossip.keys =
+            management.then(|| gossip::Key::new([7; 32])).into_iter().collect();
         let settings = Arc::new(Settings { tokens: vec![Port::Proxy], ..Settings::default() });
         let rng = Seed::from_u64(node.into());
-        let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
+        let assembly =
+            Assembly { membership: Some(membership), management, ..Assembly::bare(1, settings) };
         self.nodes.insert(node, assembly.control_plane(self.now(), &rng));
     }
 
@@ -295,4 +301,25 @@ fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
     }
     assert!(matches!(net.responses[..], [Response::Report(_), Response::Json(503, _)]));
     assert!(net.enforced[&1].all().contains(&revocation("beyond")));
+}
+
+#[test]
+fn node_without_the_objects_stays_pending_after_its_join_times_out() {
+    let mut source = crate::management_kit::node(0);
+    crate::management_kit::ok(&mut source, "PUT /rules/db", r#"{"networks": "10.0.0.0/8"}"#);
+    let mut net = Net { management: true, block_records: true, ..Net::default() };
+    net.start(1, None);
+    net.pass(SECOND);
+    net.send(1, ToNode::Restore(source.node.records().iter(Kind::RULE).cloned().collect()));
+    net.start(2, Some(1));
+    net.pass(gossip::Pace::default().catch_up + SECOND);
+    assert!(net.nodes[&2].snapshot().registry.is_pending);
+    assert!(!net.nodes[&1].snapshot().registry.is_pending);
+    assert!(!net.ready.contains_key(&2));
+
+    net.block_records = false;
+    net.pass(6 * SECOND);
+    let registry = &net.nodes[&2].snapshot().registry;
+    assert!(!registry.is_pending && registry.rule("db").is_some());
+    assert!(net.ready.contains_key(&2));
 }

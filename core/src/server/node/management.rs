@@ -8,6 +8,7 @@ use crate::records::{Input, Push};
 use crate::routing::Peers;
 use crate::server::admin::{Request, Response};
 use crate::server::management::{Action, Command, Management, Surroundings};
+use crate::server::message::ToWorker;
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -61,7 +62,12 @@ impl Node {
         management.review(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
         if management.registry().serial != self.snapshot.registry.serial {
             let registry = Arc::new(management.registry().clone());
+            let (was_pending, is_pending) =
+                (self.snapshot.registry.is_pending, registry.is_pending);
             self.publish(|snapshot| snapshot.registry = registry);
+            if was_pending != is_pending && matches!(self.lifecycle, Lifecycle::Serving) {
+                self.broadcast(&ToWorker::Ready(!is_pending));
+            }
         }
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {
             match action {

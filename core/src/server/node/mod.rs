@@ -312,7 +312,7 @@ impl Node {
             self.send_to_history(HistoryInput::Ready);
             self.publish_revocations();
             self.pump_management();
-            self.broadcast(&ToWorker::Ready(true));
+            self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
         }
     }
 
