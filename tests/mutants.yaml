@@ -1401,6 +1401,31 @@
   find: reading.counts.count(&sample)
   replace: if found.is_none() { reading.counts.count(&sample) }
   killed-by: { seeds: { count: 100, calm: false } }
+- name: objects-merge-by-clock
+  file: core/src/server/node/mod.rs
+  find: "records.reconcile = crate::management::reconcile;"
+  replace: "records.reconcile = |_, _| None;"
+  killed-by: { tests: [server::management] }
+- name: concurrent-change-lifts-suspension
+  file: core/src/management/objects.rs
+  find: "tenant.suspended || other.suspended"
+  replace: "tenant.suspended"
+  killed-by: { tests: [server::management] }
+- name: new-tenant-inherits-credentials
+  file: core/src/management/index.rs
+  find: "it.epoch == entry.generation"
+  replace: "it.epoch >= entry.generation"
+  killed-by: { tests: [server::management] }
+- name: change-is-confirmed-before-workers-enforce-it
+  file: core/src/server/management/machine.rs
+  find: "is_enforced && change.pushes == 0"
+  replace: "change.pushes == 0"
+  killed-by: { tests: [server::management] }
+- name: node-serves-without-the-objects
+  file: core/src/server/management/machine.rs
+  find: "lacks_copy = is_used && !self.has_copy;"
+  replace: "lacks_copy = false;"
+  killed-by: { tests: [server::records_cluster] }
 - name: traffic-total-covers-one-endpoint
   file: core/src/traffic/store.rs
   find: total.counts.add(&reading.counts)

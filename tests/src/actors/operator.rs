@@ -34,12 +34,16 @@ pub struct Operator {
 }
 
 /// A message that makes the operator send a scripted request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct Request {
     /// The request method.
     pub method: Method,
     /// The request path, including the query string.
     pub path: String,
+    /// The request body.
+    pub body: String,
+    /// The token to present instead of the operator's.
+    pub token: Option<String>,
     /// Index of the node to ask, or `None` for a random node in each attempt.
     pub to: Option<usize>,
     /// For how long the operator retries unless it gets the status 200.
@@ -204,10 +208,16 @@ impl Operator {
     ) {
         let (now, mut outbox) = (self.io.clock.now(), Outbox::new());
         outbox.put(format!("{method} {path} HTTP/1.1\r\nHost: node\r\n").as_bytes());
-        if let Some(token) = &self.token {
+        let script = request.map(|index| &self.requests[index].0);
+        if let Some(token) = script.and_then(|it| it.token.as_ref()).or(self.token.as_ref()) {
             outbox.put(format!("Authorization: Bearer {token}\r\n").as_bytes());
         }
-        outbox.put(b"\r\n");
+        match script.map(|it| &it.body).filter(|body| !body.is_empty()) {
+            Some(body) => {
+                outbox.put(format!("Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
+            }
+            None => outbox.put(b"\r\n"),
+        }
         let connection = Connection {
             query: self.queries.len(),
             request,

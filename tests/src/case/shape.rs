@@ -82,6 +82,9 @@ pub struct Shape {
     pub operator: bool,
     /// Whether the operator also sends cluster-wide queries, and each of them once more at rest.
     pub cluster_queries: bool,
+    /// Whether a vendor's backend changes tenants and their objects until `heal`. This has no effect
+    /// without `operator` and tokens, or in a cluster without `keys`.
+    pub tenants: bool,
     /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
     /// The minimum interval between new connections of agents to each node or load balancer, from
@@ -161,6 +164,7 @@ impl Default for Shape {
             balancer: false,
             operator: false,
             cluster_queries: false,
+            tenants: false,
             retires_late: Span::secs(3),
             accept_every: Span::default(),
             drain_delay: Span::secs(5),

@@ -17,6 +17,7 @@ mod handshakes;
 mod history;
 mod isolated;
 mod limited;
+mod managed;
 mod moved;
 mod once;
 mod placed;
@@ -167,6 +168,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<certified::Checker>::default(),
         Box::<retried::Checker>::default(),
         Box::<revoked::Checker>::default(),
+        Box::<managed::Checker>::default(),
         Box::<replicated::Checker>::default(),
         Box::<history::Checker>::default(),
         Box::<counted::Checker>::default(),

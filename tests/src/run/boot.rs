@@ -82,7 +82,13 @@ impl Run {
             Role::Agent => vec![self.add_agent(member, process, &name)],
             Role::Service => vec![self.add_service(member, process, &name, number)],
             Role::Balancer => vec![self.add_balancer(member, process, &name)],
-            Role::Operator => vec![self.add_operator(member, process, &name)],
+            Role::Operator => {
+                let mut machines = vec![self.add_operator(process, &name, false)];
+                if self.case.shape.tenants {
+                    machines.push(self.add_operator(process, "vendor", true));
+                }
+                machines
+            }
             Role::Ca => vec![self.add_ca(process, &name)],
             Role::Client => return,
         };
@@ -199,14 +205,19 @@ impl Run {
         machine
     }
 
-    fn add_operator(&mut self, _: Member, process: ProcessId, name: &str) -> MachineId {
+    /// Starts the operator, or the vendor's backend, which sends only scripted requests.
+    fn add_operator(&mut self, process: ProcessId, name: &str, is_vendor: bool) -> MachineId {
         let hosts = self.case.shape.hosts();
         let nodes = hosts.iter().filter(|host| host.role == Role::Node);
         let admin = |node: &Member| SocketAddr::new(node.ip(), PORTS[2].1);
         let nodes: Vec<_> = nodes.map(|node| (admin(node), self.node_name(&node.name()))).collect();
         let started = self.world.now();
-        let until = Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL;
-        let place = Place { process, address: Address::Node };
+        let (until, address) = if is_vendor {
+            (Instant::ZERO, Address::Worker(WorkerId(0)))
+        } else {
+            (Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL, Address::Node)
+        };
+        let place = Place { process, address };
         let (wire, token) = (self.wire(), self.operator_token());
         let cluster_queries = self.case.shape.cluster_queries;
         let machine = self.world.add_machine(place, name, |seed, now| {

@@ -27,6 +27,7 @@ mod tcp;
 mod tls;
 mod tokens;
 mod tunnels;
+mod vendor;
 
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Instance, Instances};
@@ -230,6 +231,7 @@ impl Run {
         {
             self.advance(RECOVERY);
         }
+        self.request_usage();
         self.phase = Phase::Idle;
         self.cluster_stats = Some(self.count());
         self.check_invariants();
@@ -257,8 +259,7 @@ impl Run {
         let nodes: Vec<_> = check::gossipers::running(self).iter().map(|it| it.member.at).collect();
         let paths = CLUSTER_PATHS.into_iter().chain(["/status/revocations"]);
         for (path, node) in paths.zip(nodes.iter().cycle()) {
-            let (method, path, to) = (http::Method::GET, path.into(), Some(*node));
-            self.request(Request { method, path, to, retry_for: Duration::ZERO });
+            self.request(Request { path: path.into(), to: Some(*node), ..Request::default() });
         }
     }
 

@@ -118,7 +118,12 @@ impl Run {
         let until = back.map_or(heal, |back| (now + back.0).min(heal));
         let removal = removed.then(|| path.clone());
         self.revocations.push(RevocationRecord { who, at: now, until, removal });
-        self.request(Request { method: Method::POST, path, to: None, retry_for: until.since(now) });
+        self.request(Request {
+            method: Method::POST,
+            path,
+            retry_for: until.since(now),
+            ..Request::default()
+        });
         Some(until)
     }
 
@@ -127,7 +132,12 @@ impl Run {
     pub(super) fn reinstate(&mut self, agent: Member) {
         let own = self.revocations.iter_mut().filter(|it| it.who == agent);
         for path in own.filter_map(|it| it.removal.take()).collect::<Vec<_>>() {
-            self.request(Request { method: Method::DELETE, path, to: None, retry_for: REMOVE_FOR });
+            self.request(Request {
+                method: Method::DELETE,
+                path,
+                retry_for: REMOVE_FOR,
+                ..Request::default()
+            });
         }
         self.issue_token(agent);
     }

@@ -192,6 +192,7 @@ impl Run {
             self.renew_tokens();
             self.replace_revoked_tokens();
             self.reload_rules();
+            self.manage_tenants();
             self.intrude();
             self.reap();
             self.receive_webhooks();

@@ -1,6 +1,7 @@
 //! Tests of the simulator's named scenarios.
 
 use core::time::Duration;
+use pico_sim::actors::Answer;
 use pico_sim::case::{Case, Fault, Member};
 use pico_sim::effort;
 use pico_sim::kernel::Trace;
@@ -19,7 +20,30 @@ fn every_invariant_holds_in_every_scenario() {
             scenario.name,
             run.violation().expect("an invariant was violated")
         );
+        if run.case.shape.tenants {
+            assert_vendor_was_served(&run);
+        }
     });
+}
+
+/// Checks that invariant 31 had changes, refused tokens and usage to examine.
+fn assert_vendor_was_served(run: &Run) {
+    for (method, path, status) in [
+        ("DELETE", "/credentials/", 200),
+        ("GET", "/credentials/", 200),
+        ("GET", "/credentials/", 401),
+        ("DELETE", "/domains/", 200),
+        ("PATCH", "/rules/", 200),
+        ("POST", "/restore", 200),
+        ("GET", "/usage", 200),
+    ] {
+        let mut all = run.vendor_queries().iter().filter(|it| it.method == method);
+        let has_status = |answer: &Answer| matches!(answer, Answer::Said(own, _) if *own == status);
+        assert!(
+            all.any(|it| it.path.contains(path) && has_status(&it.answer)),
+            "{method} {path} {status}"
+        );
+    }
 }
 
 #[test]

@@ -7,12 +7,15 @@ use crate::draw::Draw as _;
 use pico_core::Seed;
 
 /// Enables token authentication in a quarter of the cases. Some lifetimes are short enough that
-/// tokens expire during the run.
+/// tokens expire during the run. Most of these cases also have tenants.
 pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     let mut dice = root.fork("tokens").roll();
     if !shape.gossip_only && dice.chance(1, 4) {
         shape.token_lifetime = *dice.pick(&[Span::secs(40), Span::secs(240), Span::secs(86_400)]);
         load.kinds.extend(dice.chance(1, 2).then_some(Kind::Unauthorized));
+        shape.tenants = shape.nodes <= 8 && dice.chance(2, 3);
+        shape.operator |= shape.tenants;
+        shape.keys |= shape.tenants && shape.nodes > 1;
     }
 }
 

@@ -1,0 +1,181 @@
+//! Invariant 31: changes of managed objects last and spread, and usage adds up.
+
+use super::{Invariant, InvariantChecker, Violation, gossipers};
+use crate::actors::{Answer, Client, Outcome, Query};
+use crate::case::Role;
+use crate::kernel::MachineId;
+use crate::run::{Instance, Phase, Run};
+use core::time::Duration;
+use http::Method;
+use pico_core::Instant;
+use pico_core::endpoints::Access;
+use pico_core::internal::management::Registry;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Compares each node's objects with their earlier states, and with the vendor's confirmations.
+#[derive(Debug, Default)]
+pub(super) struct Checker {
+    nodes: BTreeMap<MachineId, Seen>,
+}
+
+/// The access that one node grants, and has stopped granting.
+#[derive(Debug, Default)]
+struct Seen {
+    serial: u64,
+    granted: BTreeSet<String>,
+    removed: BTreeSet<String>,
+}
+
+impl InvariantChecker for Checker {
+    fn invariant(&self) -> Invariant {
+        Invariant {
+            number: 31,
+            name: "managed",
+            description: "a confirmed change of a tenant's objects lasts and reaches all nodes, \
+                          removed access never returns, and usage counts each request once",
+        }
+    }
+
+    fn check(&mut self, run: &Run) -> Result<(), Violation> {
+        let last = run.vendor_queries().last();
+        let is_active = last.is_some_and(|it| run.world.now() < it.began + Duration::from_secs(5));
+        for node in
+            run.instances.of(Role::Node).filter(|it| last.is_some() && it.is_alive() && !it.foreign)
+        {
+            let Some(registry) = run.node(node).map(|it| &it.snapshot().registry) else { continue };
+            let seen = self.nodes.entry(node.machines[0]).or_default();
+            let is_due = is_active || seen.serial != registry.serial || run.phase == Phase::Idle;
+            if is_due && !registry.is_pending {
+                let result =
+                    seen.update(registry).and_then(|()| check_changes(run, node, registry));
+                result.map_err(|why| self.violation(run, format!("{} {why}", node.name)))?;
+            }
+        }
+        if run.phase == Phase::Idle {
+            check_tokens(run)
+                .and_then(|()| check_usage(run))
+                .map_err(|it| self.violation(run, it))?;
+        }
+        Ok(())
+    }
+}
+
+impl Seen {
+    fn update(&mut self, registry: &Registry) -> Result<(), String> {
+        let tenants = registry.tenants.iter().filter(|(_, it)| it.exists && !it.suspended);
+        let mut granted: BTreeSet<_> =
+            tenants.map(|(name, it)| format!("tenant {name} of epoch {}", it.epoch)).collect();
+        granted.extend(registry.credentials.iter().map(|(key, _)| format!("credential {key}")));
+        granted.extend(registry.domains.iter().map(|(host, _)| format!("domain {host}")));
+        let rules = registry.rules.iter().filter(|(key, _)| admits_both_users(registry, key));
+        granted.extend(rules.map(|(key, _)| format!("the second user of {key}")));
+        self.removed.extend(self.granted.difference(&granted).cloned());
+        (self.serial, self.granted) = (registry.serial, granted);
+        let returned = self.granted.intersection(&self.removed).next();
+        returned.map_or(Ok(()), |what| Err(format!("had removed {what}, and allows it again")))
+    }
+}
+
+fn admits_both_users(registry: &Registry, key: &str) -> bool {
+    let access = registry.rules.get(key).map(|it| &it.rule.access);
+    matches!(access, Some(Access::Basic(users)) if users.len() == 2)
+}
+
+fn confirmed(run: &Run) -> impl Iterator<Item = &Query> {
+    run.vendor_queries().iter().filter(|it| matches!(it.answer, Answer::Said(200 | 201, _)))
+}
+
+/// Returns whether `node` had to enforce a confirmed change at the time `at`.
+fn must_have(run: &Run, node: &Instance, change: &Query, at: Instant) -> bool {
+    let Some((origin, ended)) = run.receiver(change).zip(change.ended) else { return false };
+    let has_copy = |it: &Instance| {
+        it.member == origin.member && (run.case.shape.disk || it.number == origin.number)
+    };
+    let is_calm = run.is_fault_free() && !run.has_short_warm_up();
+    let is_at_rest = run.phase == Phase::Idle && at == run.world.now();
+    has_copy(node) && at > ended
+        || is_calm && at > ended + Duration::from_secs(2)
+        || is_at_rest
+            && gossipers::is_one_cluster(run)
+            && gossipers::running(run).into_iter().any(has_copy)
+}
+
+fn check_changes(run: &Run, node: &Instance, registry: &Registry) -> Result<(), String> {
+    for change @ Query { method, path, body, .. } in confirmed(run) {
+        let is_deletion = method == Method::DELETE;
+        let is_enforced = match path.split('/').collect::<Vec<_>>()[1..] {
+            ["tenants", name, _, id] if is_deletion => {
+                registry.credentials.get(&format!("{name}/{id}")).is_none()
+            }
+            ["tenants", name] => registry.tenants.get(name).is_some_and(|it| {
+                it.epoch > 0 || !is_deletion && (it.suspended || body["suspended"] == false)
+            }),
+            ["domains", host] if is_deletion => registry.domains.get(host).is_none(),
+            ["rules", key] if key.starts_with("kept") => registry.rules.get(key).is_some(),
+            ["rules", key] if body["users"][1].is_null() => !admits_both_users(registry, key),
+            _ => true,
+        };
+        if !is_enforced && must_have(run, node, change, run.world.now()) {
+            return Err(format!(
+                "does not enforce {method} {path}, which node-{} confirmed",
+                change.to
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the token of a deleted credential was refused. The vendor uses each token only to
+/// read that credential.
+fn check_tokens(run: &Run) -> Result<(), String> {
+    for deletion in confirmed(run).filter(|it| it.method == Method::DELETE) {
+        let is_accepted = |it: &Query| {
+            (&it.method, &it.path) == (&Method::GET, &deletion.path)
+                && matches!(it.answer, Answer::Said(200 | 404, _))
+                && run.receiver(it).is_some_and(|node| must_have(run, node, deletion, it.began))
+        };
+        if run.vendor_queries().iter().any(is_accepted) {
+            return Err(format!("a node accepted the token of the deleted {}", deletion.path));
+        }
+    }
+    Ok(())
+}
+
+/// Compares the usage that each node reported at rest with the clients' records.
+fn check_usage(run: &Run) -> Result<(), String> {
+    let Some(creation) = confirmed(run).next() else { return Ok(()) };
+    let clients = run.instances.of(Role::Client).map(|instance| instance.machines[0]);
+    let records: Vec<_> = clients.flat_map(|it| run.world.host::<Client>(it).records()).collect();
+    let is_whole = gossipers::is_one_cluster(run);
+    let mut totals = BTreeSet::new();
+    for report in confirmed(run).filter(|it| it.path.starts_with("/usage")) {
+        let rows = report.body["usage"].as_array().ok_or("a usage report has no rows")?;
+        let sum = |field| rows.iter().filter_map(|row| row[field].as_u64()).sum::<u64>();
+        let total = [sum("requests"), sum("connections"), sum("bytes_out")];
+        // A request must count if its node had the tenant, and did not crash afterward.
+        let is_certain = |record: &&&crate::actors::Record| {
+            let nodes = run.instances.of(Role::Node);
+            let mut nodes = nodes.filter(|it| it.ran_within(record.began, record.ended));
+            let is_late = record.id >= run.case.load.requests;
+            let at = if is_late { run.world.now() } else { record.began };
+            is_whole
+                && matches!(record.outcome, Outcome::Complete { .. })
+                && nodes.all(|it| it.is_alive() && must_have(run, it, creation, at))
+        };
+        let certain: Vec<_> =
+            records.iter().filter(is_certain).map(|it| it.received as u64).collect();
+        let (least, most) = (certain.len() as u64, run.case.load.requests + run.case.load.late);
+        if total[0] < least || total[0] > most || total[1] > most || total[2] < certain.iter().sum()
+        {
+            return Err(format!(
+                "node-{} reports the usage {total:?} for {least} to {most} requests",
+                report.to
+            ));
+        }
+        totals.insert(total);
+    }
+    if is_whole && totals.len() > 1 {
+        return Err(format!("the nodes report different usage: {totals:?}"));
+    }
+    Ok(())
+}

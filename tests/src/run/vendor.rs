@@ -1,0 +1,117 @@
+//! A vendor's backend, which changes tenants and their objects on random nodes during the faults.
+//!
+//! The backend never grants the same access twice, so any access that returns is an error. The
+//! tenant `endpoint` owns the endpoints of the load, and is never changed.
+
+use super::{Run, at};
+use crate::actors::{Answer, Operator, Query, Request};
+use crate::case::Role;
+use crate::check::gossipers;
+use crate::draw::Draw as _;
+use crate::kernel::MachineId;
+use core::time::Duration;
+use http::Method;
+use pico_core::Seed;
+use serde_json::json;
+
+impl Run {
+    /// Returns the backend's requests so far.
+    pub fn vendor_queries(&self) -> &[Query] {
+        self.vendor().map_or(&[], |machine| self.world.host::<Operator>(machine).queries())
+    }
+
+    /// Sends the backend's next request, if one is due.
+    pub(super) fn manage_tenants(&mut self) {
+        let (now, number) = (self.world.now(), self.vendor_queries().len() as u64);
+        let due =
+            self.vendor_queries().last().map_or(at(self.case.warm_up), |it| it.began + INTERVAL);
+        if let Some(vendor) = self.vendor().filter(|_| (due..at(self.case.heal)).contains(&now)) {
+            let request = self.next_change(number);
+            self.world.send(vendor, request);
+        }
+    }
+
+    /// Makes the backend ask each running node for the usage of the load, and waits for the
+    /// responses.
+    pub(super) fn request_usage(&mut self) {
+        let Some(vendor) = self.vendor() else { return };
+        let nodes: Vec<_> = gossipers::running(self).iter().map(|it| it.member.at).collect();
+        for node in nodes {
+            let path = "/usage?tenant=endpoint&period=month".into();
+            self.world.send(vendor, Request { path, to: Some(node), ..Request::default() });
+        }
+        self.advance(Duration::from_secs(40));
+    }
+
+    fn vendor(&self) -> Option<MachineId> {
+        self.instances.of(Role::Operator).next()?.machines.get(1).copied()
+    }
+
+    fn next_change(&self, number: u64) -> Request {
+        let mut dice = Seed::from_u64(self.case.seed).fork_at("vendor", number).roll();
+        let request = |method, path: &str, body: serde_json::Value| Request {
+            method,
+            path: path.into(),
+            body: body.to_string(),
+            ..Request::default()
+        };
+        let is_created = |it: &&Query| {
+            matches!(it.answer, Answer::Said(200 | 201, _))
+                && matches!(it.method, Method::PUT | Method::POST)
+                && it.path != "/restore"
+        };
+        let created: Vec<_> = self.vendor_queries().iter().filter(is_created).collect();
+        // Recent objects are changed most, so that changes on both sides of a partition meet.
+        let recent = created.get(1..).and_then(|all| all.rchunks(6).next());
+        let (tenant, none) = (format!("t{}", dice.below(2)), json!({}));
+        let Some(Query { path, body, .. }) =
+            recent.filter(|_| dice.chance(3, 5)).map(|it| *dice.pick(it))
+        else {
+            let (method, path, body) = match dice.below(8) {
+                _ if created.is_empty() => (Method::PUT, "/tenants/endpoint".into(), none),
+                0 | 1 => (
+                    Method::POST,
+                    format!("/tenants/{tenant}/credentials"),
+                    json!({"scope": "manage"}),
+                ),
+                2 => (
+                    Method::PUT,
+                    format!("/rules/{tenant}-{number}"),
+                    json!({"users": ["a:1", "b:2"]}),
+                ),
+                3 => (Method::PUT, format!("/rules/kept-{number}"), json!({"paths": "/"})),
+                4 if !self.case.shape.acme => (
+                    Method::PUT,
+                    format!("/domains/d{number}.example.org"),
+                    json!({"endpoint": tenant}),
+                ),
+                5 => (Method::POST, "/backup".into(), none),
+                _ => {
+                    (Method::PUT, format!("/tenants/{tenant}"), json!({"metadata": {"n": number}}))
+                }
+            };
+            return request(method, &path, body);
+        };
+        let choice = dice.below(4);
+        if let Some(id) = body["id"].as_str() {
+            let (path, token) = (format!("{path}/{id}"), body["token"].as_str().map(String::from));
+            return match choice {
+                0 => request(Method::DELETE, &path, none),
+                1 => request(Method::PATCH, &path, json!({"description": number.to_string()})),
+                _ => Request { path, token, ..Request::default() },
+            };
+        }
+        match (path.split('/').nth(1).unwrap_or_default(), choice) {
+            _ if path == "/tenants/endpoint" => request(Method::PUT, path, none),
+            ("backup", _) => request(Method::POST, "/restore", body.clone()),
+            ("domains", _) | ("tenants", 0) => request(Method::DELETE, path, none),
+            ("tenants", 1) => request(Method::PATCH, path, json!({"suspended": true})),
+            ("tenants", _) => request(Method::PATCH, path, json!({"limits": {"tunnels": number}})),
+            (_, 0) => request(Method::PATCH, path, json!({"users": ["a"]})),
+            _ => request(Method::PATCH, path, json!({"paths": ["/", format!("/{number}")]})),
+        }
+    }
+}
+
+/// The minimum interval between two requests.
+const INTERVAL: Duration = Duration::from_millis(400);
