@@ -184,6 +184,11 @@ impl<T: Copy> Machine<T> {
         self.sender.pending()
     }
 
+    /// Returns `true` if several streams have queued data.
+    pub(crate) fn is_contended(&self) -> bool {
+        self.sender.is_contended()
+    }
+
     /// Removes and returns the frames that form the next WebSocket message.
     pub fn take_message(&mut self) -> Outbox {
         self.sender.take_message()

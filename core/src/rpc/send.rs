@@ -19,6 +19,9 @@ use bytes::BytesMut;
 ///
 /// Header blocks and control frames are framed immediately. Data is framed while the connection has
 /// write capacity. Otherwise it is queued per stream, and streams are served round-robin.
+///
+/// Small amounts of data from streams with an empty queue bypass bulk transfers, like the sparse
+/// flows of RFC 8290.
 #[derive(Debug)]
 pub(super) struct Sender {
     /// The send queues, or `None` while the tunnel is idle.
@@ -38,6 +41,9 @@ struct SendQueues {
     open: Outbox,
     /// The round-robin queue of streams with queued data. Empty while there is write capacity.
     turns: Turns,
+    /// The bytes that may still bypass the round-robin queue. Only the turn of a bulk transfer
+    /// renews this allowance, which bounds the outbox and prevents starvation.
+    bypass: usize,
     /// A buffer for encoding header blocks, whose length must be known before they are framed.
     scratch: Vec<u8>,
 }
@@ -129,7 +135,14 @@ impl Sender {
             if bytes.is_empty() {
                 return;
             }
-            self.queues().turns.push(&stream.group, id);
+            let queues = self.queues();
+            if !queues.turns.is_empty()
+                && let Some(left) = queues.bypass.checked_sub(bytes.len() + FRAMING_BYTES)
+            {
+                queues.bypass = left;
+                return self.put_data(id, bytes, end);
+            }
+            queues.turns.push(&stream.group, id);
         }
         stream.queue.push(bytes);
         if end {
@@ -157,6 +170,11 @@ impl Sender {
         queues.full.iter().map(Outbox::len).sum::<usize>() + queues.open.len()
     }
 
+    /// Returns `true` if several streams have queued data.
+    pub(super) fn is_contended(&self) -> bool {
+        self.queues.as_ref().is_some_and(|queues| queues.turns.has_several())
+    }
+
     /// Returns the next stream in round-robin order, or `None` if there is no write capacity.
     pub(super) fn next_turn(&mut self) -> Option<StreamId> {
         if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop() }
@@ -168,6 +186,9 @@ impl Sender {
         let Some(piece) = stream.queue.take_up_to(self.piece_max()) else { return };
         let last = !stream.has_queued_data();
         let ends = last && matches!(stream.tail, Tail::End);
+        if piece.len() >= PIECE_MIN {
+            self.queues().bypass = PIECE_MIN;
+        }
         self.put_data(id, piece, ends);
         if ends {
             stream.tail = Tail::None;
@@ -247,3 +268,5 @@ impl Sender {
 
 /// The smallest size to which DATA frames are split to fit the write capacity.
 const PIECE_MIN: usize = 4 * 1024;
+/// The approximate size of the RPC and WebSocket headers of a small DATA frame.
+const FRAMING_BYTES: usize = 16;

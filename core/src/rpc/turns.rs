@@ -43,6 +43,10 @@ impl Turns {
         });
     }
 
+    pub(super) fn has_several(&self) -> bool {
+        self.groups.iter().flat_map(|(_, streams)| streams).nth(1).is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.groups.iter().all(|(_, streams)| streams.is_empty())
     }

@@ -17,7 +17,7 @@ pub use crate::compat::aliases::Shake;
 #[doc(hidden)]
 pub use crate::compat::aliases::Shaken;
 
-use self::send_budget::{BUDGET_MIN, SendBudget};
+use self::send_budget::{BUDGET_DEFAULT, SendBudget};
 use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
@@ -117,7 +117,7 @@ impl<T: Copy> Machine<T> {
             clock: Monotonic::starting_at(now),
             actions: VecDeque::new(),
             stage: Stage::Open,
-            send_budget: SendBudget::default(),
+            send_budget: SendBudget::new(now),
         }
     }
 
@@ -215,6 +215,11 @@ impl<T: Copy> Machine<T> {
         waits > self.rpc.limits.outbox_bytes
     }
 
+    /// Returns `true` if several calls have data that waits for the socket.
+    pub fn is_contended(&self) -> bool {
+        self.rpc.is_contended()
+    }
+
     /// Returns the number of active calls opened by either side.
     pub fn calls(&self) -> usize {
         self.rpc.calls()
@@ -297,7 +302,7 @@ impl<T: Copy> Machine<T> {
     /// `outbox_bytes`.
     fn data_max(&self) -> usize {
         let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
-        let fast = budget > BUDGET_MIN && !self.ws.owes_pong();
+        let fast = budget > BUDGET_DEFAULT && !self.ws.owes_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
 
@@ -329,6 +334,9 @@ impl<T: Copy> Machine<T> {
             self.rpc.set_room(room);
             if !self.rpc.has_message() {
                 return;
+            }
+            if self.outbox().is_empty() {
+                self.send_budget.start_waiting(now);
             }
             let payload = self.rpc.take_message();
             self.ws.handle(now, ws::Input::Message { kind: ws::Kind::Binary, payload });

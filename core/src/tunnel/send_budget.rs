@@ -1,40 +1,76 @@
 //! Limits the body data queued in a tunnel's outbox according to the socket's throughput.
 
 use crate::time::Instant;
+use crate::varint;
 use core::time::Duration;
 
 /// A throughput estimate that sizes the outbox. A short outbox limits head-of-line blocking, as the
 /// next frame, such as the head of a small response, waits behind all queued bytes.
-#[derive(Clone, Copy, Debug, Default)]
+///
+/// Low throughput alone does not indicate a slow link, because the tunnel may have little to send.
+/// The budget falls below [`BUDGET_DEFAULT`] only after the socket has blocked.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct SendBudget {
     /// The start of the current throughput measurement period.
     since: Instant,
     /// The number of bytes written to the socket in the current measurement period.
-    taken: usize,
+    taken: u32,
     /// The throughput from the previous measurement, in bytes per period.
-    before: usize,
+    before: u32,
+    /// The number of bytes written since the socket last blocked, up to [`UNBLOCKED_MAX`].
+    unblocked: u32,
+    /// The [`tick`] since which the outbox has been waiting for the socket.
+    waiting_since: u32,
 }
 
 impl SendBudget {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { since: now, taken: 0, before: 0, unblocked: UNBLOCKED_MAX, waiting_since: tick(now) }
+    }
+
+    /// Records that bytes were added to an empty outbox.
+    pub(super) fn start_waiting(&mut self, now: Instant) {
+        self.waiting_since = tick(now);
+    }
+
     /// Records that `count` bytes were written to the socket.
     pub(super) fn sent(&mut self, count: usize, now: Instant) {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
         let span = now.since(self.since);
         if span >= PERIOD {
             let periods = span.as_millis() / PERIOD.as_millis();
-            self.before = self.taken / usize::try_from(periods).unwrap_or(usize::MAX);
+            self.before = self.taken / u32::try_from(periods).unwrap_or(u32::MAX);
             (self.since, self.taken) = (now, 0);
         }
         self.taken = self.taken.saturating_add(count);
+        if tick(now).wrapping_sub(self.waiting_since) >= BLOCKED_TICKS {
+            self.unblocked = 0;
+        }
+        self.unblocked = self.unblocked.saturating_add(count).min(UNBLOCKED_MAX);
+        self.start_waiting(now);
     }
 
-    /// Returns the maximum bytes of body data to queue: the amount that the socket sends in a
-    /// quarter of a measurement period.
+    /// Returns the maximum bytes of body data to queue: a quarter of what the socket accepts in a
+    /// measurement period, or of what it has accepted without blocking.
     pub(super) fn limit(&self) -> usize {
-        (self.taken.max(self.before) / 4).max(BUDGET_MIN)
+        let accepted = self.taken.max(self.before).max(self.unblocked);
+        varint::narrow(u64::from(accepted / 4)).max(BUDGET_MIN)
     }
+}
+
+/// Returns the time as a wrapping count of about a millisecond (2^20 ns), which takes half the
+/// memory of an `Instant`.
+fn tick(now: Instant) -> u32 {
+    u32::try_from((now.as_nanos() >> 20) & u64::from(u32::MAX)).unwrap_or(0)
 }
 
 /// The length of a throughput measurement period.
 const PERIOD: Duration = Duration::from_millis(20);
+/// A socket counts as blocked if it accepts nothing for this many ticks.
+const BLOCKED_TICKS: u32 = 3;
 /// The minimum send budget in bytes, however slow the socket is.
-pub(super) const BUDGET_MIN: usize = 64 * 1024;
+const BUDGET_MIN: usize = 4 * 1024;
+/// The send budget in bytes of a socket that carries little data and does not block.
+pub(super) const BUDGET_DEFAULT: usize = 64 * 1024;
+/// The bytes that a socket must accept without blocking to regain [`BUDGET_DEFAULT`].
+const UNBLOCKED_MAX: u32 = 4 * 64 * 1024;

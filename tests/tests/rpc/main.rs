@@ -5,6 +5,7 @@ mod drain;
 mod kit;
 mod laws;
 mod lifecycle;
+mod slow_link;
 mod tables;
 mod tunnel;
 mod vectors;
