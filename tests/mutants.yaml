@@ -182,6 +182,36 @@
     stream.tail = tail;
             if !stream.has_queued_data() || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls, rpc::laws] }
+- name: blocked-socket-keeps-a-long-outbox
+  file: core/src/tunnel/send_budget.rs
+  find: self.unblocked = 0;
+  replace: self.unblocked = UNBLOCKED_MAX;
+  killed-by: { tests: [rpc::slow_link] }
+- name: idle-socket-counts-as-blocked
+  file: core/src/tunnel/mod.rs
+  find: self.send_budget.start_waiting(now);
+  replace: let _ = now;
+  killed-by: { tests: [rpc::slow_link] }
+- name: keystroke-waits-for-every-transfer
+  file: core/src/rpc/send.rs
+  find: bypass = PIECE_MIN;
+  replace: bypass = 0;
+  killed-by: { tests: [rpc::slow_link] }
+- name: small-messages-bypass-without-limit
+  file: core/src/rpc/send.rs
+  find: queues.bypass = left;
+  replace: let _ = left;
+  killed-by: { tests: [rpc::slow_link] }
+- name: light-traffic-shortens-the-kernel-queue
+  file: core/shell/src/sys/send_tuning.rs
+  find: if self.blocked {
+  replace: if self.blocked || count > 0 {
+  killed-by: { tests: [driver::send_tuning] }
+- name: loopback-tunnel-is-tuned
+  file: core/shell/src/sys/send_tuning.rs
+  find: peer.to_canonical().is_loopback()
+  replace: peer.is_unspecified()
+  killed-by: { tests: [driver::send_tuning] }
 - name: blocked-stream-is-scheduled-twice
   file: core/src/rpc/send.rs
   find: |-

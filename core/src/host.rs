@@ -62,6 +62,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
         None
     }
 
+    /// Returns `true` if `conn` is a tunnel on which several transfers wait to be sent. The driver
+    /// then prefers a congestion control that tolerates packet loss.
+    fn is_contended(&self, _conn: ConnId) -> bool {
+        false
+    }
+
     /// Returns `true` if `conn` carries raw bytes, whose receiver takes any FIN for a clean end.
     ///
     /// The driver should make such a socket send a TCP reset unless both directions have ended,

@@ -67,6 +67,7 @@ pub mod internal {
     pub use crate::auth::verifier::Verifier;
     pub use crate::config::endpoints::rule_keys;
     pub use crate::state::{FileSystem, StateDir};
+    pub use crate::sys::send_tuning::SendTuning;
 
     /// The implementation of the `pico` crate.
     pub mod embed {

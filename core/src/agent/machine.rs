@@ -582,6 +582,10 @@ impl Host for Agent {
         self.tunnels.uplinks.tunnel(conn)?.rpc().min_rtt()
     }
 
+    fn is_contended(&self, conn: ConnId) -> bool {
+        self.tunnels.uplinks.tunnel(conn).is_some_and(crate::tunnel::Machine::is_contended)
+    }
+
     fn is_raw(&self, conn: ConnId) -> bool {
         self.services.is_tcp(conn)
     }

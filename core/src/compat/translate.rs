@@ -93,6 +93,10 @@ macro_rules! wrap_host {
                 self.0.min_rtt(conn)
             }
 
+            fn is_contended(&self, conn: $crate::id::ConnId) -> bool {
+                self.0.is_contended(conn)
+            }
+
             fn poll_event(&mut self) -> Option<$crate::event::Event> {
                 self.0.poll_event()
             }

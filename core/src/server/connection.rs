@@ -78,6 +78,11 @@ pub(super) trait Connection {
         None
     }
 
+    /// Returns `true` if the connection is a tunnel on which several transfers wait to be sent.
+    fn is_contended(&self) -> bool {
+        false
+    }
+
     /// Returns the connection's current role.
     fn role(&self) -> Role;
 

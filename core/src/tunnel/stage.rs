@@ -124,6 +124,11 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
         if let Self::Open(tunnel) = self { tunnel.rpc.min_rtt() } else { None }
     }
 
+    /// Returns `true` if several transfers wait to be sent on an open tunnel.
+    pub(crate) fn is_contended(&self) -> bool {
+        matches!(self, Self::Open(tunnel) if tunnel.is_contended())
+    }
+
     /// Returns `true` if the handshake has succeeded and the stage is not yet `Closed`.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self, Self::Open(_))

@@ -3,4 +3,6 @@
 mod datagrams;
 mod kit;
 mod runtime_equivalence;
+#[cfg(target_os = "linux")]
+mod send_tuning;
 mod streams;

@@ -6,9 +6,10 @@ use super::read_buffer::ReadBuffer;
 use super::ready::{Ready, Token};
 use super::sockets::scheduler::Slot;
 use crate::sys::listen;
-use crate::sys::notsent_lowat::{self, NotSentLowat};
+use crate::sys::notsent_lowat;
 use crate::sys::platform::{Platform, Stream};
-use crate::transport::wire::{self, Channel, Event, Stop};
+use crate::sys::send_tuning::SendTuning;
+use crate::transport::wire::{self, Channel, Event, Origin, Stop};
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
@@ -28,7 +29,7 @@ pub(crate) struct Connection<P: Platform> {
     reader: Waker,
     writer: Waker,
     pub(crate) slot: Slot,
-    lowat: NotSentLowat,
+    tuning: SendTuning,
     closing: Closing,
     /// How the peer has gone, if that was found out without reading.
     departure: Option<Departure>,
@@ -59,6 +60,7 @@ struct Io<'a, S> {
     writer: &'a Waker,
     buffer: &'a mut ReadBuffer,
     closing: &'a mut Closing,
+    tuning: &'a mut SendTuning,
 }
 
 /// Adapts an in-process connection to [`wire::Socket`].
@@ -82,7 +84,7 @@ impl<P: Platform> Connection<P> {
             reader: ready.waker(Token::Read(conn)),
             writer: ready.waker(Token::Write(conn)),
             slot: Slot::default(),
-            lowat: NotSentLowat::default(),
+            tuning: SendTuning::default(),
             closing: Closing::Framed,
             departure: None,
         }
@@ -145,17 +147,24 @@ impl<P: Platform> Connection<P> {
         channel.write(&mut io, outbox)
     }
 
-    /// Records a write of `count` bytes and adapts `TCP_NOTSENT_LOWAT` to the data in flight.
+    /// Records a write of `count` bytes and adapts the socket's options to its link.
     pub(crate) fn record_write(
         &mut self,
         now: Instant,
         count: usize,
-        round_trip: impl FnOnce() -> Option<Duration>,
+        round_trip: impl Fn() -> Option<Duration>,
+        is_contended: impl FnOnce() -> bool,
     ) {
-        if let Socket::Open(stream) = &self.socket
-            && let Some(bytes) = self.lowat.record_write(now, count, round_trip)
-        {
-            notsent_lowat::set(&stream.socket(), bytes);
+        if let Socket::Open(stream) = &self.socket {
+            let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = self.channel.origin();
+            self.tuning.record_write(
+                now,
+                count,
+                peer.ip(),
+                || stream.socket(),
+                round_trip,
+                is_contended,
+            );
         }
     }
 
@@ -254,12 +263,10 @@ impl<P: Platform> Connection<P> {
         turn: u64,
         buffer: &'a mut ReadBuffer,
     ) -> Option<(&'a mut Channel, impl wire::Socket)> {
-        let Self { socket: Socket::Open(stream), channel, reader, writer, slot, closing, .. } =
-            self
-        else {
-            return None;
-        };
-        Some((channel, slot.usage.meter(turn, Io { stream, reader, writer, buffer, closing })))
+        let Self { socket, channel, reader, writer, slot, closing, tuning, .. } = self;
+        let Socket::Open(stream) = socket else { return None };
+        let io = Io { stream, reader, writer, buffer, closing, tuning };
+        Some((channel, slot.usage.meter(turn, io)))
     }
 }
 
@@ -273,7 +280,15 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
 
     fn write(&mut self, outbox: &Outbox) -> Result<usize, Stop> {
         let context = &mut Context::from_waker(self.writer);
-        write_outbox(outbox, |slices| self.stream.poll_write(context, slices))
+        let written = write_outbox(outbox, |slices| {
+            let stream = &*self.stream;
+            let marked = self.tuning.write(|| stream.socket(), slices);
+            marked.map_or_else(|| self.stream.poll_write(context, slices), Poll::Ready)
+        });
+        if written == Err(Stop::Pending) {
+            self.tuning.record_blocked();
+        }
+        written
     }
 
     fn finish(&mut self) {

@@ -339,7 +339,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
             }
             written => written?,
         };
-        connection.record_write(self.now, count, || host.min_rtt(conn));
+        connection.record_write(self.now, count, || host.min_rtt(conn), || host.is_contended(conn));
         Ok(count)
     }
 

@@ -1,6 +1,7 @@
 //! The operating system and the async runtime: clocks, sockets, signals, threads and files.
 
 pub mod clock;
+mod congestion;
 pub(crate) mod half_open;
 #[cfg(unix)]
 pub(crate) mod hangup;
@@ -9,5 +10,6 @@ pub mod listen;
 pub(crate) mod notsent_lowat;
 pub mod platform;
 pub(crate) mod reload;
+pub(crate) mod send_tuning;
 pub(crate) mod thread;
 pub(crate) mod udp_server;

@@ -55,6 +55,11 @@ impl NotSentLowat {
         };
         (self.large != was).then_some(if was { DEFAULT_LIMIT } else { LARGE_LIMIT })
     }
+
+    /// Returns the limit while it is raised because much data is in flight.
+    pub(crate) fn raised_limit(&self) -> Option<u32> {
+        self.large.then_some(LARGE_LIMIT)
+    }
 }
 
 /// Sets `TCP_NOTSENT_LOWAT` on platforms that support it.

@@ -422,6 +422,10 @@ impl Connection for AgentConnection {
         self.stage.min_rtt()
     }
 
+    fn is_contended(&self) -> bool {
+        self.stage.is_contended()
+    }
+
     fn role(&self) -> Role {
         Role::Agent
     }

@@ -367,6 +367,10 @@ impl Connection for InboundLink {
         self.stage.min_rtt()
     }
 
+    fn is_contended(&self) -> bool {
+        self.stage.is_contended()
+    }
+
     fn admission(&mut self) -> Option<&mut Admission> {
         Some(&mut self.admission)
     }

@@ -396,6 +396,10 @@ impl Connection for OutboundLink {
         self.stage.min_rtt()
     }
 
+    fn is_contended(&self) -> bool {
+        self.stage.is_contended()
+    }
+
     fn role(&self) -> Role {
         Role::OutboundLink
     }

@@ -613,6 +613,10 @@ impl Host for Worker {
         self.conns.get(conn)?.connection().min_rtt()
     }
 
+    fn is_contended(&self, conn: ConnId) -> bool {
+        self.conns.get(conn).is_some_and(|entry| entry.connection().is_contended())
+    }
+
     fn is_forwarded(&self, conn: ConnId) -> bool {
         self.conns.get(conn).is_some_and(|one| matches!(one.kind, Kind::Tcp(_)))
     }
