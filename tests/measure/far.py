@@ -38,7 +38,7 @@ ARGS.add_argument("--round-trips", type=int, nargs="+", default=[20, 100, 250], 
 ARGS.add_argument("--losses", type=float, nargs="+", default=[0, 0.1, 1], help="percent per direction")
 ARGS.add_argument("--rate", type=float, default=50, help="link bandwidth in Mbit/s")
 ARGS.add_argument("--queue", type=float, default=0.05, help="link queue size, in seconds of traffic")
-ARGS.add_argument("--congestion", help="TCP congestion control (default: the system's)")
+ARGS.add_argument("--congestion", help="force this TCP congestion control, also on tunnels")
 ARGS.add_argument("--apart", type=float, default=0, help="start the upload this many seconds later")
 ARGS.add_argument("--warm", action="store_true", help="warm up the tunnel with downloads first")
 ARGS.add_argument("--settle", type=float, default=8, help="seconds to wait before measuring")
@@ -110,7 +110,9 @@ class Link:
                 sh(f"ip addr add {address}/24 dev way")
                 sh("ip link set way up")
                 if ARGS.congestion:
-                    Path("/proc/sys/net/ipv4/tcp_congestion_control").write_text(ARGS.congestion)
+                    # The lock prevents Pico from switching to BBR.
+                    peer = FAR if address == NEAR else NEAR
+                    sh(f"ip route add {peer} dev way congctl lock {ARGS.congestion}")
                 if loss:
                     sh("nft add table ip way")
                     sh("nft add chain ip way lossy { type filter hook input priority 0 ; }")
