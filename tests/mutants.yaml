@@ -1249,8 +1249,8 @@
   replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
   killed-by: { tests: [simulator::scenarios] }
 - name: open-connections-keep-the-old-rules
-  file: core/src/server/worker/mod.rs
-  find: admission.snapshot = Arc::clone(&snapshot);
+  file: core/src/server/connection.rs
+  find: admission.snapshot = Arc::clone(snapshot);
   replace: let _ = admission;
   killed-by: { tests: [simulator::scenarios] }
 - name: the-preface-keeps-the-old-rules

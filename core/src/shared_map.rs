@@ -85,6 +85,14 @@ impl<V> Clone for SharedMap<V> {
     }
 }
 
+impl<V: PartialEq> PartialEq for SharedMap<V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.changes_since(other).into_iter().all(|key| self.get(key) == other.get(key))
+    }
+}
+
+impl<V: Eq> Eq for SharedMap<V> {}
+
 fn position(key: &str) -> [usize; 2] {
     let [group, shard, ..] = splitmix64(fnv1a(key.as_bytes())).to_le_bytes();
     [usize::from(group) % FAN_OUT, usize::from(shard) % FAN_OUT]

@@ -197,7 +197,8 @@ macro_rules! conversions {
                     })*)*
                     // The rules are all that a released worker has of the snapshot.
                     (Address::Worker(_), Self::Endpoints(rules)) => {
-                        let snapshot = Snapshot { rules, ..Snapshot::default() };
+                        let file_rules = Arc::clone(&rules);
+let snapshot = Snapshot { rules, file_rules, ..Snapshot::default() };
                         Message::Worker(ToWorker::Snapshot(Arc::new(snapshot)))
                     }
                     _ => return None,

@@ -2,6 +2,7 @@
 
 pub(crate) mod hashes;
 pub(crate) mod index;
+pub(crate) mod managed;
 pub(crate) mod passthrough;
 pub(crate) mod passwords;
 mod paths;
@@ -19,23 +20,28 @@ use crate::http1::rules;
 use crate::protection::Restriction;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Hosts};
+use crate::shared_map::SharedMap;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use http::Method;
 use index::PatternIndex;
 use ipnet::IpNet;
+use managed::ActiveRule;
 
 /// The access rules and custom domains of all endpoints. By default there are none, and the proxy
 /// port's settings apply to every endpoint.
 #[derive(Clone, Default, Debug)]
 pub struct EndpointRules {
-    rules: Vec<EndpointRule>,
-    index: PatternIndex,
+    rules: Arc<[EndpointRule]>,
+    index: Arc<PatternIndex>,
     /// The positions of the rules that enable TLS passthrough.
-    passthrough: BTreeSet<usize>,
+    passthrough: Arc<BTreeSet<usize>>,
+    managed: SharedMap<ActiveRule>,
+    has_managed_passthrough: bool,
     /// The custom domains of the endpoints.
     pub hosts: Hosts,
 }
@@ -79,15 +85,28 @@ impl EndpointRules {
         for rule in &rules {
             index.push(&rule.endpoint);
         }
-        Self { rules, index, passthrough: BTreeSet::new(), hosts }
+        Self { rules: rules.into(), index: index.into(), hosts, ..Self::default() }
+    }
+
+    /// Returns these rules followed by those of the management API, without copying either.
+    pub(crate) fn with_managed(
+        &self,
+        managed: SharedMap<ActiveRule>,
+        has_managed_passthrough: bool,
+        hosts: Hosts,
+    ) -> Self {
+        Self { managed, has_managed_passthrough, hosts, ..self.clone() }
     }
 
     /// Returns the first rule that matches `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&EndpointRule> {
-        self.rules.get(self.index.first(endpoint.as_str())?)
+        match self.index.first(endpoint.as_str()) {
+            Some(at) => self.rules.get(at),
+            None => managed::find(&self.managed, endpoint.as_str()).map(|active| &active.rule),
+        }
     }
 
-    /// Returns whether one rule matches all endpoints that an ID or pattern matches.
+    /// Returns whether one rule of the file matches all endpoints that an ID or pattern matches.
     pub(crate) fn covers(&self, pattern: &str) -> bool {
         self.index.first(pattern).is_some()
     }

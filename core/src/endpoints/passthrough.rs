@@ -3,18 +3,18 @@
 //!
 //! [`EndpointRule`]: super::EndpointRule
 
-use super::EndpointRules;
+use super::{EndpointRules, managed};
 use crate::routing::{EndpointId, PublicUrl, endpoint_by_name};
 use alloc::collections::BTreeSet;
 
 /// Enables TLS passthrough for the rules at these positions.
 pub fn enable(rules: EndpointRules, positions: BTreeSet<usize>) -> EndpointRules {
-    EndpointRules { passthrough: positions, ..rules }
+    EndpointRules { passthrough: positions.into(), ..rules }
 }
 
 /// Returns whether any rule enables TLS passthrough.
 pub fn is_used(rules: &EndpointRules) -> bool {
-    !rules.passthrough.is_empty()
+    rules.has_managed_passthrough || !rules.passthrough.is_empty()
 }
 
 /// Returns the endpoint that a TLS server name selects, if its rule enables passthrough.
@@ -23,12 +23,12 @@ pub fn select(rules: &EndpointRules, public: Option<&PublicUrl>, name: &str) -> 
     endpoint.filter(|endpoint| endpoint.is_public() && applies(rules, endpoint))
 }
 
-/// Iterates over the exact custom domains, with or without passthrough.
+/// Iterates over the file's exact custom domains, with or without passthrough.
 pub fn exact_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
     rules.hosts.exact().map(|(host, _)| host)
 }
 
-/// Iterates over the exact custom domains for which the node terminates TLS.
+/// Iterates over the file's exact custom domains for which the node terminates TLS.
 pub(crate) fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &str> {
     rules.hosts.exact().filter(|(_, endpoint)| !applies(rules, endpoint)).map(|(host, _)| host)
 }
@@ -36,5 +36,10 @@ pub(crate) fn terminated_hosts(rules: &EndpointRules) -> impl Iterator<Item = &s
 /// Returns whether the rule of `endpoint` enables TLS passthrough.
 pub(crate) fn applies(rules: &EndpointRules, endpoint: &EndpointId) -> bool {
     is_used(rules)
-        && rules.index.first(endpoint.as_str()).is_some_and(|at| rules.passthrough.contains(&at))
+        && match rules.index.first(endpoint.as_str()) {
+            Some(at) => rules.passthrough.contains(&at),
+            None => {
+                managed::find(&rules.managed, endpoint.as_str()).is_some_and(|it| it.passthrough)
+            }
+        }
 }

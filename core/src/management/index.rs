@@ -66,6 +66,7 @@ impl Index {
         let before = self.registry.tenants.get(name).map(|it| (it.epoch, it.exists));
         let state = TenantState { epoch: generation, deleted, exists, suspended, limits };
         self.registry.tenants.set(name, Some(state));
+        self.registry.suspended.set(name, suspended.then_some(()));
         if before == Some((generation, exists)) {
             return;
         }
@@ -99,6 +100,8 @@ impl Index {
         };
         let activate = |rule: Rule| rule.activate(pattern.clone(), self.requires_tokens).ok();
         let active = rule.and_then(|rule| activate(rule).or_else(|| activate(Rule::closed())));
+        let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
+        self.registry.passthrough.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);
     }
 

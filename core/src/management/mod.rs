@@ -12,10 +12,11 @@ mod registry;
 mod rule;
 pub(crate) mod token;
 
+pub use crate::endpoints::managed::ActiveRule;
 pub use entry::reconcile;
 pub(crate) use entry::{Entry, Object};
 pub use index::Index;
 pub(crate) use index::{credential_prefix, epoch, owned_rules};
 pub use objects::{Credential, Domain, Scope, Tenant, TenantLimits, owner, tenant_name};
 pub use registry::{ActiveCredential, Registry, TenantState};
-pub use rule::{AccessMode, ActiveRule, Rule};
+pub use rule::{AccessMode, Rule};

@@ -2,9 +2,9 @@
 
 use super::{ActiveRule, Scope, TenantLimits, owner};
 use crate::auth::EndpointPattern;
+use crate::endpoints::managed;
 use crate::routing::EndpointId;
 use crate::shared_map::SharedMap;
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -17,10 +17,14 @@ pub struct Registry {
     pub is_pending: bool,
     /// The current and the deleted tenants, by name.
     pub tenants: SharedMap<TenantState>,
+    /// The names of the suspended tenants. Usually there are none, which makes the check free.
+    pub suspended: SharedMap<()>,
     /// The credentials of current tenants, by `TENANT/ID`, including expired ones.
     pub credentials: SharedMap<ActiveCredential>,
     /// The rules, by endpoint ID or by the pattern `NAME-*`.
     pub rules: SharedMap<ActiveRule>,
+    /// The keys of the rules that enable TLS passthrough.
+    pub passthrough: SharedMap<()>,
     /// The endpoint of each custom domain.
     pub domains: SharedMap<EndpointId>,
     /// The custom domains of each endpoint, sorted.
@@ -65,12 +69,11 @@ impl Registry {
 
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
     pub fn rule(&self, endpoint: &str) -> Option<&ActiveRule> {
-        if self.rules.is_empty() {
-            return None;
-        }
-        self.rules.get(endpoint).or_else(|| {
-            let name = Some(owner(endpoint)).filter(|name| name.len() < endpoint.len())?;
-            self.rules.get(&format!("{name}-*"))
-        })
+        managed::find(&self.rules, endpoint)
+    }
+
+    /// Returns whether an endpoint belongs to a suspended tenant.
+    pub(crate) fn suspends(&self, endpoint: &EndpointId) -> bool {
+        !self.suspended.is_empty() && self.suspended.get(owner(endpoint.as_str())).is_some()
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Object;
 use crate::auth::EndpointPattern;
+use crate::endpoints::managed::ActiveRule;
 use crate::endpoints::users::add_stored_user;
 use crate::endpoints::{Access, EndpointRule, Users, values};
 use crate::records::Kind;
@@ -51,15 +52,6 @@ pub enum AccessMode {
     Public,
     /// HTTP Basic authentication.
     Basic,
-}
-
-/// A rule in the form that workers enforce.
-#[derive(PartialEq, Eq, Debug)]
-pub struct ActiveRule {
-    /// The restrictions.
-    pub rule: EndpointRule,
-    /// Whether TLS connections pass through to the service.
-    pub passthrough: bool,
 }
 
 impl Rule {

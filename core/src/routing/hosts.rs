@@ -1,8 +1,11 @@
 //! Custom domains: host names that an operator maps to endpoints (`spec/access.md`).
 
 use super::endpoint::{EndpointId, without_port};
+use crate::shared_map::SharedMap;
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use thiserror::Error;
 
@@ -10,6 +13,16 @@ use thiserror::Error;
 #[doc(alias = "CustomDomains")]
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Hosts {
+    file: Arc<FileHosts>,
+    /// The domains of the management API, which apply unless the file matches the name.
+    managed: SharedMap<EndpointId>,
+    /// The keys of `managed`, by endpoint.
+    managed_names: SharedMap<Vec<String>>,
+}
+
+/// The custom domains in the endpoints file.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+struct FileHosts {
     exact: BTreeMap<String, EndpointId>,
     /// Wildcard domains, keyed by the part after `*.`.
     wildcards: BTreeMap<String, EndpointId>,
@@ -31,9 +44,10 @@ pub enum HostError {
 impl Hosts {
     /// Assigns a host name to an endpoint. A name that starts with `*.` assigns all subdomains.
     pub fn add(&mut self, host: &str, endpoint: &EndpointId) -> Result<(), HostError> {
+        let file = Arc::make_mut(&mut self.file);
         let (hosts, name) = host
             .strip_prefix("*.")
-            .map_or((&mut self.exact, host), |name| (&mut self.wildcards, name));
+            .map_or((&mut file.exact, host), |name| (&mut file.wildcards, name));
         let name = name.strip_suffix('.').unwrap_or(name);
         let letter = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
         let is_label = |label: &str| !label.is_empty() && label.bytes().all(letter);
@@ -46,38 +60,62 @@ impl Hosts {
         }
         hosts.insert(name.clone(), endpoint.clone());
         if !host.starts_with("*.") {
-            self.names.entry(endpoint.clone()).or_default().push(name);
+            file.names.entry(endpoint.clone()).or_default().push(name);
         }
         Ok(())
     }
 
-    /// Iterates over the exact (non-wildcard) host names and their endpoints.
+    /// Returns the file's domains together with those of the management API.
+    pub(crate) fn with_managed(
+        &self,
+        managed: SharedMap<EndpointId>,
+        managed_names: SharedMap<Vec<String>>,
+    ) -> Self {
+        Self { file: Arc::clone(&self.file), managed, managed_names }
+    }
+
+    /// Iterates over the file's exact (non-wildcard) host names and their endpoints.
     pub(crate) fn exact(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
-        self.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))
+        self.file.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))
     }
 
-    /// Returns the exact (non-wildcard) host names of an endpoint.
+    /// Returns the file's exact (non-wildcard) host names of an endpoint.
     pub(super) fn names(&self, endpoint: &EndpointId) -> &[String] {
-        self.names.get(endpoint).map_or(&[], Vec::as_slice)
+        self.file.names.get(endpoint).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the endpoint for `host`, ignoring any port. An exact match takes precedence,
-    /// followed by the longest matching wildcard.
+    /// Iterates over the managed domains of an endpoint that the file does not assign to another.
+    pub(super) fn managed_names(&self, endpoint: &EndpointId) -> impl Iterator<Item = &String> {
+        let all = self.managed_names.get(endpoint.as_str()).into_iter().flatten();
+        all.filter(move |name| self.in_file(name).is_none_or(|holder| holder == endpoint))
+    }
+
+    /// Returns the endpoint for `host`, ignoring any port.
     pub(super) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
-        if self.exact.is_empty() && self.wildcards.is_empty() {
+        let has_file = !(self.file.exact.is_empty() && self.file.wildcards.is_empty());
+        if !has_file && self.managed.is_empty() {
             return None;
         }
         let name = core::str::from_utf8(without_port(host)?).ok()?;
         let name = name.strip_suffix('.').unwrap_or(name);
-        let name = Some(name).filter(|name| name.len() <= NAME_MAX)?.to_ascii_lowercase();
-        if let Some(found) = self.exact.get(&name) {
+        let mut name = Cow::from(Some(name).filter(|name| name.len() <= NAME_MAX)?);
+        if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            name.to_mut().make_ascii_lowercase();
+        }
+        has_file.then(|| self.in_file(&name)).flatten().or_else(|| self.managed.get(&name))
+    }
+
+    /// Returns the file's endpoint for a lowercase name. An exact match takes precedence, followed
+    /// by the longest matching wildcard.
+    pub(crate) fn in_file(&self, name: &str) -> Option<&EndpointId> {
+        if let Some(found) = self.file.exact.get(name) {
             return Some(found);
         }
-        let mut rest = name.as_str();
+        let mut rest = name;
         while let Some((label, above)) = rest.split_once('.')
             && !label.is_empty()
         {
-            if let Some(found) = self.wildcards.get(above) {
+            if let Some(found) = self.file.wildcards.get(above) {
                 return Some(found);
             }
             rest = above;

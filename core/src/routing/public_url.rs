@@ -36,15 +36,19 @@ impl PublicUrl {
 
     /// Returns the public URL of an endpoint, or `None` if its ID is not valid in a host name.
     pub fn of(&self, endpoint: &EndpointId) -> Option<String> {
-        let Self { scheme, domain, port } = self;
-        let id = endpoint.as_str();
+        Some(format!("{}{}{}", self.scheme, self.host(endpoint)?, self.port))
+    }
+
+    /// Returns the host name in the public URL of an endpoint.
+    pub(crate) fn host(&self, endpoint: &EndpointId) -> Option<String> {
+        let (id, domain) = (endpoint.as_str(), &self.domain);
         let is_valid = id.split('.').all(is_label) && id.len() + domain.len() <= NAME_MAX;
-        is_valid.then(|| format!("{scheme}{id}{domain}{port}"))
+        is_valid.then(|| format!("{id}{domain}"))
     }
 
     /// Returns the endpoint that a host name selects, or `None` if the name is outside the public
     /// domain. `name` has no port and no trailing dot.
-    pub(super) fn endpoint(&self, name: &[u8]) -> Option<Result<EndpointId, Reason>> {
+    pub(crate) fn endpoint(&self, name: &[u8]) -> Option<Result<EndpointId, Reason>> {
         // A proxy in front could normalize such a name to one under the public domain, so it must
         // not be routed by its first label.
         if name.contains(&b'%') || name.ends_with(b".") || name.windows(2).any(|two| two == b"..") {
@@ -69,6 +73,10 @@ impl PublicUrl {
         if let Some(own) = own.filter(|own| !all.contains(own)) {
             all.push(own);
         }
+        // These come last, because their DNS records may not exist yet.
+        let managed = hosts.managed_names(endpoint).map(|host| format!("{scheme}{host}{port}"));
+        let managed: Vec<_> = managed.filter(|url| !all.contains(url)).collect();
+        all.extend(managed);
         all
     }
 }

@@ -94,11 +94,17 @@ impl Assembly {
         self.management && records.any(|record| record.kind.is_object())
     }
 
+    /// Returns whether the node receives and enforces the managed objects of other nodes.
+    pub(super) fn shares_objects(&self) -> bool {
+        self.management && self.membership.as_ref().is_none_or(|it| !it.gossip.keys.is_empty())
+    }
+
     /// Returns the snapshot with which all parts of the node start.
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
         let is_pending = self.has_stored_objects();
         Arc::new(Snapshot {
             rules: Arc::clone(&self.settings.endpoints),
+            file_rules: Arc::clone(&self.settings.endpoints),
             registry: Arc::new(Registry { is_pending, ..Registry::default() }),
             challenges: None,
             certificate_files: Arc::clone(&self.certificate_files),

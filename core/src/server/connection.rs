@@ -24,12 +24,14 @@ use crate::protection::Protection;
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId, Place};
 use crate::rpc::Word;
+use crate::server::snapshot::Snapshot;
 use crate::time::Instant;
 use crate::traffic::Sample;
 use crate::tunnel::shortcut::ShortcutField;
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -376,6 +378,8 @@ pub(super) struct Entry {
     pub(super) counted: Option<Role>,
     /// The wall-clock time last passed to the connection.
     wall: Option<Wall>,
+    /// The serial number of the registry last passed to the connection.
+    registry: u64,
     /// The earliest deadline that the timer queue holds for the connection.
     pub(super) due: Option<Instant>,
     /// Whether the node counts the connection against a quota.
@@ -403,7 +407,17 @@ impl Entry {
     pub(super) fn new(kind: Kind) -> Self {
         let (interest, quota_state) = (Interest::default(), QuotaState::default());
         let (counted, wall, due, last_io) = (None, None, None, Instant::ZERO);
-        Self { kind, interest, touched: false, counted, wall, due, quota_state, last_io }
+        Self {
+            kind,
+            interest,
+            touched: false,
+            counted,
+            wall,
+            registry: 0,
+            due,
+            quota_state,
+            last_io,
+        }
     }
 
     /// Converts an HTTP/1 client connection to another kind of client connection.
@@ -440,13 +454,30 @@ impl Entry {
         }
     }
 
-    /// Returns the connection after updating its wall-clock time. Use this for inputs that may
-    /// produce a response with a `Date` header.
-    pub(super) fn with_wall_clock(
+    /// Passes the worker's snapshot to the connection, if the registry has changed.
+    pub(super) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
+        if self.registry != snapshot.registry.serial {
+            self.set_snapshot(snapshot);
+        }
+    }
+
+    #[cold]
+    pub(super) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
+        self.registry = snapshot.registry.serial;
+        if let Some(admission) = self.connection_mut().admission() {
+            admission.snapshot = Arc::clone(snapshot);
+        }
+    }
+
+    /// Returns the connection after updating its wall-clock time and its registry. Use this for
+    /// inputs that may start a request or produce a response.
+    pub(super) fn updated(
         &mut self,
         now: Instant,
         wall: Option<Wall>,
+        snapshot: &Arc<Snapshot>,
     ) -> &mut dyn Connection {
+        self.update_registry(snapshot);
         let changed = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
         let connection = self.connection_mut();
         if let Some(wall) = changed {

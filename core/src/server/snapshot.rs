@@ -16,8 +16,10 @@ use alloc::vec::Vec;
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct Snapshot {
-    /// The endpoint rules for the proxy port.
+    /// The endpoint rules for the proxy port: those of the file, and then those of the registry.
     pub rules: Arc<EndpointRules>,
+    /// The rules of the endpoints file alone.
+    pub file_rules: Arc<EndpointRules>,
     /// The tenants, credentials, rules and domains of the management API.
     pub registry: Arc<Registry>,
     /// The names with automatic certificates and their pending HTTP challenges, if the node has an
@@ -30,12 +32,39 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Returns whether workers handle all requests in the same way with either snapshot.
+    pub(super) fn set_file_rules(&mut self, rules: Arc<EndpointRules>) {
+        self.file_rules = rules;
+        self.combine_rules();
+    }
+
+    pub(super) fn set_registry(&mut self, registry: Arc<Registry>) {
+        self.registry = registry;
+        self.combine_rules();
+    }
+
+    /// Returns whether workers handle all requests in the same way with either snapshot, apart from
+    /// the effects of the registry.
     pub(super) fn serves_like(&self, other: &Self) -> bool {
-        let Self { rules, registry, challenges, error_page, certificate_files: _ } = self;
-        Arc::ptr_eq(rules, &other.rules)
-            && registry.serial == other.registry.serial
+        let Self {
+            file_rules,
+            challenges,
+            error_page,
+            rules: _,
+            registry: _,
+            certificate_files: _,
+        } = self;
+        Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
             && *error_page == other.error_page
+    }
+
+    fn combine_rules(&mut self) {
+        let Registry { rules, passthrough, domains, hosts, .. } = &*self.registry;
+        self.rules = if rules.is_empty() && domains.is_empty() {
+            Arc::clone(&self.file_rules)
+        } else {
+            let hosts = self.file_rules.hosts.with_managed(domains.clone(), hosts.clone());
+            Arc::new(self.file_rules.with_managed(rules.clone(), !passthrough.is_empty(), hosts))
+        };
     }
 }

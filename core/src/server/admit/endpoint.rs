@@ -51,6 +51,8 @@ pub(in crate::server) struct Refusal {
     rule: Option<(EndpointPattern, IpAddr)>,
     /// A response header that describes what would be accepted, such as `WWW-Authenticate`.
     hint: Option<(&'static str, String)>,
+    /// Replaces the reason's usual message.
+    text: Option<&'static &'static str>,
 }
 
 impl Admission {
@@ -85,6 +87,8 @@ impl Admission {
         });
         let rule = endpoint.as_ref().ok().and_then(|endpoint| self.snapshot.rules.of(endpoint));
         let credentials = match (&endpoint, rule) {
+            _ if self.snapshot.registry.is_pending => Err(NOT_READY),
+            (Ok(endpoint), _) if self.snapshot.registry.suspends(endpoint) => Err(SUSPENDED),
             // This precedes the rule's checks, because a client repeats the request only after 421.
             (Ok(endpoint), Some(_)) if passthrough::applies(&self.snapshot.rules, endpoint) => {
                 Err(without_rule(Reason::Misdirected))
@@ -109,10 +113,12 @@ impl Admission {
             use_proxy_credentials(&mut head.fields, wants_password);
         }
         let required = match rule {
+            _ if self.snapshot.registry.is_pending => Err(NOT_READY),
+            _ if self.snapshot.registry.suspends(endpoint) => Err(SUSPENDED),
             Some(rule) if rule.needs_http() => {
                 let client = self.settings.client(peer, &head.fields).unwrap_or(peer);
                 let rule = Some((rule.endpoint.clone(), client));
-                Err(Refusal { reason: Reason::Forbidden, rule, hint: None })
+                Err(Refusal { reason: Reason::Forbidden, rule, hint: None, text: None })
             }
             Some(rule) => self.by_rule(rule, endpoint, head, peer, known),
             None => self.by_token(head, known),
@@ -125,6 +131,12 @@ impl Admission {
             return Ok(Credentials::Optional(Token::new(token)));
         }
         Ok(required)
+    }
+
+    /// Returns whether a rule of the management API applies to the endpoint with this routing key.
+    pub(in crate::server) fn has_managed_rule(&self, key: &EndpointId) -> bool {
+        let id = key.tcp_name().unwrap_or(key.as_str());
+        self.snapshot.registry.rule(id).is_some() && !self.snapshot.rules.covers(id)
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
@@ -155,7 +167,7 @@ impl Admission {
         let client = self.settings.client(peer, &head.fields);
         let refusal = |(reason, hint): Refused| {
             let rule = Some((rule.endpoint.clone(), client.unwrap_or(peer)));
-            Refusal { reason, rule, hint }
+            Refusal { reason, rule, hint, text: None }
         };
         rule.check(head, client).map_err(refusal)?;
         rule.strip_overrides(&mut head.fields);
@@ -192,6 +204,9 @@ impl Refusal {
 
     /// Returns the message for the error response. A 401 names the kind of credentials to present.
     pub(in crate::server) fn message(&self) -> &dyn Display {
+        if let Some(text) = self.text {
+            return text;
+        }
         // The only 401 with a header of its own is the HTTP Basic challenge.
         if self.reason == Reason::Unauthenticated && self.hint.is_some() {
             return &answer::PASSWORD_REQUIRED;
@@ -234,5 +249,18 @@ fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
 
 /// Creates a refusal that no endpoint rule caused.
 const fn without_rule(reason: Reason) -> Refusal {
-    Refusal { reason, rule: None, hint: None }
+    Refusal { reason, rule: None, hint: None, text: None }
 }
+
+const NOT_READY: Refusal = Refusal {
+    reason: Reason::Overloaded,
+    rule: None,
+    hint: None,
+    text: Some(&"this node has not received the cluster's access rules yet; retry the request"),
+};
+const SUSPENDED: Refusal = Refusal {
+    reason: Reason::Forbidden,
+    rule: None,
+    hint: None,
+    text: Some(&"the server's operator has suspended this endpoint"),
+};

@@ -56,19 +56,28 @@ impl Node {
         }
     }
 
+    /// Sends the registry to all parts of the node, if it has changed.
+    pub(super) fn publish_registry(&mut self) {
+        let Some(management) = &self.management else { return };
+        if management.registry().serial != self.snapshot.registry.serial {
+            let before = Arc::clone(&self.snapshot.registry);
+            let registry = Arc::new(management.registry().clone());
+            self.publish(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
+            let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
+            if is_serving && before.is_pending != registry.is_pending {
+                self.broadcast(&ToWorker::Ready(!registry.is_pending));
+            }
+            for rule in registry.rules.changes_since(&before.rules) {
+                self.review_endpoints_of(rule);
+            }
+        }
+    }
+
     /// Publishes the changed objects, and performs the actions of [`Management`].
     pub(super) fn pump_management(&mut self) {
         let Some(management) = &mut self.management else { return };
         management.review(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
-        if management.registry().serial != self.snapshot.registry.serial {
-            let registry = Arc::new(management.registry().clone());
-            let (was_pending, is_pending) =
-                (self.snapshot.registry.is_pending, registry.is_pending);
-            self.publish(|snapshot| snapshot.registry = registry);
-            if was_pending != is_pending && matches!(self.lifecycle, Lifecycle::Serving) {
-                self.broadcast(&ToWorker::Ready(!is_pending));
-            }
-        }
+        self.publish_registry();
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {
             match action {
                 Action::Respond(id, response) => self.respond(id, response),

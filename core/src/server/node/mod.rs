@@ -163,6 +163,7 @@ impl Node {
             node.records.enable_storage();
             node.handle(now, Input::Wall(wall));
             node.receive(now, ToNode::Restore(records));
+            node.publish_registry();
             for revocation in revocations {
                 node.receive(now, ToNode::Revoked(revocation));
             }
@@ -236,9 +237,9 @@ impl Node {
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
             // Programs that use the released API send the same rules once per worker.
-            ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.rules) => {}
+            ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToNode::Rules(rules) => {
-                self.publish(|snapshot| snapshot.rules = rules);
+                self.publish(|snapshot| snapshot.set_file_rules(rules));
                 self.review_all_endpoints();
             }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
@@ -305,6 +306,8 @@ impl Node {
     }
 
     fn ready(&mut self) {
+        // The ACME client must have the domains before it confirms their certificates.
+        self.publish_registry();
         let (me, cluster) = (&self.settings.node_id, self.cluster.as_ref());
         let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
         if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {

@@ -18,6 +18,8 @@ use alloc::vec::Vec;
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
     tunnels: BTreeMap<Place, (Declaration, Option<AccessReport>)>,
+    /// The routing keys for which `tunnels` has an upstream.
+    keys: BTreeSet<EndpointId>,
     /// The directory entries of the other nodes, by shortened routing key.
     nodes: BTreeMap<(EndpointId, Boot), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
@@ -160,6 +162,20 @@ impl Node {
         }
     }
 
+    /// Updates the agents' reports after the managed rule for an ID or for `NAME-*` has changed.
+    pub(super) fn review_endpoints_of(&mut self, rule: &str) {
+        let prefix = rule.strip_suffix('*');
+        let Ok(id) = prefix.unwrap_or(rule).parse::<EndpointId>() else { return };
+        for first in id.tcp_key().into_iter().chain([id]) {
+            let keys = self.precedence.keys.range(first.clone()..).take_while(|key| {
+                **key == first || prefix.is_some() && key.as_str().starts_with(first.as_str())
+            });
+            for key in keys.cloned().collect::<Vec<_>>() {
+                self.review_precedence(&key);
+            }
+        }
+    }
+
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
     fn review_precedence(&mut self, key: &EndpointId) {
@@ -192,6 +208,9 @@ impl Node {
         if upstreams.iter().any(|place| self.precedence.tunnels.contains_key(place)) {
             let report = self.precedence.other_agents(key, &upstreams);
             self.report_access(key, &upstreams, report);
+            self.precedence.keys.insert(key.clone());
+        } else {
+            self.precedence.keys.remove(key);
         }
     }
 

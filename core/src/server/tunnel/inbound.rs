@@ -52,6 +52,8 @@ pub(in crate::server) struct InboundLink {
     admission: Admission,
     /// Whether the peer has acknowledged this node's drain and will start no more calls.
     drained: bool,
+    /// Whether the peer applies the managed rules to the calls that it forwards.
+    peer_enforces_objects: bool,
     /// The other node, if agents may be offered shortcuts to it.
     pub(in crate::server) entry_node: Option<Boot>,
 }
@@ -77,6 +79,7 @@ impl InboundLink {
             seed,
             admission,
             drained: false,
+            peer_enforces_objects: false,
             entry_node: None,
         }
     }
@@ -161,6 +164,7 @@ impl InboundLink {
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
         self.entry_node = shortcuts::entry_node(&self.admission.settings, headers);
+        self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS).is_some();
         let Some(handshake) = self.stage.take_handshake() else { return };
         node::push_boot(&mut answer.fields, self.admission.settings.boot);
         let tunnel =
@@ -214,7 +218,13 @@ impl InboundLink {
     /// Starts a call that the peer has forwarded.
     fn begin(&mut self, now: Instant, stream: StreamId, mut head: RequestHead, end: bool) {
         self.actions.push_back(Action::Begun);
-        match admit::relayed_call(&head) {
+        let mut admitted = admit::relayed_call(&head);
+        if !self.peer_enforces_objects
+            && admitted.as_ref().is_ok_and(|key| self.admission.has_managed_rule(key))
+        {
+            admitted = Err(Reason::Forbidden);
+        }
+        match admitted {
             Ok(endpoint) => {
                 if let Stage::Open(tunnel) = &mut self.stage {
                     tunnel.set_group(stream, endpoint.as_str().as_bytes().into());

@@ -30,6 +30,7 @@ use core::time::Duration;
 
 /// A link from this worker to another node.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(in crate::server) struct OutboundLink {
     boot: Boot,
     host: String,
@@ -52,6 +53,8 @@ pub(in crate::server) struct OutboundLink {
     why: Option<Why>,
     /// Whether `LinkDown` has been reported to the worker.
     down: bool,
+    /// Whether this node applies the cluster's managed rules to the calls that it forwards.
+    pub(in crate::server) enforces_objects: bool,
     settings: Arc<Settings>,
 }
 
@@ -78,6 +81,7 @@ impl OutboundLink {
             intentional: false,
             why: None,
             down: false,
+            enforces_objects: false,
             settings,
         }
     }
@@ -167,6 +171,9 @@ impl OutboundLink {
         let mut more = Fields::with_capacity(1, 32);
         node::push_boot(&mut more, self.settings.boot);
         shortcuts::announce(&self.settings, &mut more);
+        if self.enforces_objects {
+            more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
+        }
         let limits = Arc::clone(&self.settings.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);

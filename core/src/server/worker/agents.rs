@@ -43,7 +43,9 @@ impl Worker {
         id: ConnId,
         act: impl FnOnce(&mut AgentConnection, Instant),
     ) {
-        if let Some(Kind::Agent(agent)) = self.conns.get_mut(id).map(|entry| &mut entry.kind) {
+        let Some(entry) = self.conns.get_mut(id) else { return };
+        entry.update_registry(&self.snapshot);
+        if let Kind::Agent(agent) = &mut entry.kind {
             act(agent, self.clock.now());
             self.touch(id);
         }

@@ -146,7 +146,7 @@ impl Worker {
     fn placed(&mut self, call: CallId, place: Option<Placement>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
-        let goes = entry.with_wall_clock(now, self.wall).placed(now, call.serial, place);
+        let goes = entry.updated(now, self.wall, &self.snapshot).placed(now, call.serial, place);
         self.touch(call.conn);
         goes
     }
@@ -214,7 +214,7 @@ impl Worker {
             remainder.on_callee_event(&word);
             self.forward_remainder(call, remainder);
         } else if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.with_wall_clock(now, self.wall).callee_event(now, call.serial, word);
+            entry.updated(now, self.wall, &self.snapshot).callee_event(now, call.serial, word);
             self.touch(call.conn);
         }
     }

@@ -40,6 +40,7 @@ impl Worker {
         let ids: Vec<ConnId> = self.conns.ids().collect();
         for conn in ids {
             if let Some(entry) = self.conns.get_mut(conn) {
+                entry.update_registry(&self.snapshot);
                 act(entry, now);
             }
             self.touch(conn);

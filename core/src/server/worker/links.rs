@@ -215,6 +215,7 @@ impl Worker {
     fn dial(&mut self, boot: Boot) -> Option<ConnId> {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(boot)?);
         let mut link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.settings));
+        link.enforces_objects = self.shares_objects;
         if let Some(full) = self.links.to(boot).first().and_then(|first| self.link(*first)) {
             link.mark_extra(full);
         }

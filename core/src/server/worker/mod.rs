@@ -16,6 +16,7 @@ mod overload;
 mod pings;
 mod quotas;
 mod refusals;
+mod registry;
 mod revocations;
 mod shortcuts;
 mod tokens;
@@ -122,6 +123,10 @@ pub struct Worker {
     /// The requests that wait for a password hash, by connection and serial number.
     passwords: Passwords<(ConnId, u64)>,
     snapshot: Arc<Snapshot>,
+    /// When idle connections must release their outdated registries.
+    registry_sweep: Option<Instant>,
+    /// Whether the node enforces the managed objects of other nodes.
+    shares_objects: bool,
     /// The token buckets for rate limits.
     rates: Rates,
     admin_requests: OpenRequests,
@@ -175,6 +180,8 @@ impl Worker {
             tokens: Tokens::default(),
             revocations: Revocations::default(),
             snapshot: assembly.snapshot(),
+            registry_sweep: None,
+            shares_objects: assembly.shares_objects(),
             passwords: Passwords::new(),
             rates: Rates::default(),
             admin_requests: OpenRequests::default(),
@@ -264,7 +271,7 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn)
             && entry.quota_state != QuotaState::Pending
         {
-            entry.with_wall_clock(now, self.wall).start(now);
+            entry.updated(now, self.wall, &self.snapshot).start(now);
         }
         self.touch(conn);
     }
@@ -286,7 +293,7 @@ impl Worker {
             }
             let now = self.clock.now();
             entry.last_io = now;
-            entry.with_wall_clock(now, self.wall).event(now, event);
+            entry.updated(now, self.wall, &self.snapshot).event(now, event);
             if entry.counted != Some(entry.connection().role()) {
                 self.count(conn);
             }
@@ -303,7 +310,7 @@ impl Worker {
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.with_wall_clock(now, self.wall), now);
+            act(entry.updated(now, self.wall, &self.snapshot), now);
             self.touch(conn);
         }
     }
@@ -330,6 +337,7 @@ impl Worker {
         let Some(conn) = next else { return false };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.touched = false;
+            entry.update_registry(&self.snapshot);
         }
         self.serve(conn);
         true
@@ -428,20 +436,17 @@ impl Worker {
 
     /// Replaces the configuration for all future requests, also on open connections.
     fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
-        // Visiting every connection is expensive, and most changes to certificates affect none.
-        if snapshot.serves_like(&self.snapshot) {
-            return;
+        // Visiting every connection is expensive. The registry changes often, so a connection
+        // receives a new one only with its next input.
+        if !snapshot.serves_like(&self.snapshot) {
+            self.each(|entry, _| entry.set_snapshot(&snapshot));
         }
-        self.each(|entry, _| {
-            if let Some(admission) = entry.connection_mut().admission() {
-                admission.snapshot = Arc::clone(&snapshot);
-            }
-        });
         let before = core::mem::replace(&mut self.snapshot, snapshot);
         if before.registry.serial != self.snapshot.registry.serial {
+            self.apply_managed_rules(&before.registry);
             self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
         }
-        if Arc::ptr_eq(&before.rules, &self.snapshot.rules) {
+        if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
             return;
         }
         self.refusals.forget_rules();
@@ -548,7 +553,10 @@ impl Machine for Worker {
             }
             Input::Letter(Message::Worker(message)) => self.receive(message),
             Input::Letter(message) => message.misaddressed(),
-            Input::Wall(wall) => self.wall = Some(wall),
+            Input::Wall(wall) => {
+                self.wall = Some(wall);
+                self.sweep_registries(now);
+            }
             Input::Unlistened(port) => self.listening &= port != Port::Proxy,
             // A worker makes no DNS lookups and has no UDP socket.
             Input::Resolved { .. } | Input::Datagram { .. } => {}
@@ -566,7 +574,7 @@ impl Machine for Worker {
         while let Some(conn) = self.agenda.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
-                entry.with_wall_clock(now, self.wall).tick(now);
+                entry.updated(now, self.wall, &self.snapshot).tick(now);
                 self.touch(conn);
             }
         }

@@ -79,6 +79,11 @@ impl Refusals {
         Some(core::mem::take(suppressed))
     }
 
+    /// Drops the throttles of the rules that no longer exist.
+    pub(super) fn retain_rules(&mut self, exists: impl Fn(&str) -> bool) {
+        self.rules.retain(|(rule, _), _| exists(rule));
+    }
+
     /// Resets the per-rule throttles after the endpoint rules have changed.
     pub(super) fn forget_rules(&mut self) {
         self.rules.clear();

@@ -1,0 +1,21 @@
+//! The rules of the management API, which apply to endpoints without a rule in the file.
+
+use super::EndpointRule;
+use crate::shared_map::SharedMap;
+
+/// A managed rule in the form that workers enforce.
+#[derive(PartialEq, Eq, Debug)]
+pub struct ActiveRule {
+    /// The restrictions.
+    pub rule: EndpointRule,
+    /// Whether TLS connections pass through to the service.
+    pub passthrough: bool,
+}
+
+/// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
+pub(crate) fn find<'a>(rules: &'a SharedMap<ActiveRule>, endpoint: &str) -> Option<&'a ActiveRule> {
+    if rules.is_empty() {
+        return None;
+    }
+    rules.get(endpoint).or_else(|| rules.get(&[endpoint.split_once('-')?.0, "-*"].concat()))
+}
