@@ -64,6 +64,11 @@ pub mod client_hello {
     pub use crate::client_hello::{HELLO_MAX, Parsed, parse};
 }
 
+/// The DNS queries for custom domains.
+pub mod domains {
+    pub use crate::server::domains::{Answer, Lookup};
+}
+
 /// The state machine of `pico forward`.
 pub mod forward {
     pub use crate::forward::{Failure, Forwarder, Message, Options, Outcome, Report};

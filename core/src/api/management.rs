@@ -71,6 +71,7 @@ pub struct Rule {
 pub struct Domain {
     pub name: String,
     pub endpoint: String,
+    pub verified: bool,
     pub status: String,
     pub message: String,
     pub missing_records: Vec<DnsRecord>,

@@ -18,11 +18,20 @@ pub enum Recipient {
     Preface,
     /// An agent's inspector.
     Inspector,
+    /// The threads that query the DNS records of custom domains.
+    Resolver,
 }
 
 impl Recipient {
-    const ALL: [Self; 6] =
-        [Self::Storage, Self::Acme, Self::Passwords, Self::Webhook, Self::Preface, Self::Inspector];
+    const ALL: [Self; 7] = [
+        Self::Storage,
+        Self::Acme,
+        Self::Passwords,
+        Self::Webhook,
+        Self::Preface,
+        Self::Inspector,
+        Self::Resolver,
+    ];
 
     /// Returns the recipient's own address. [`Address`] is released and cannot gain variants, so
     /// the highest worker IDs are reserved for this purpose.
@@ -34,6 +43,7 @@ impl Recipient {
             Self::Webhook => 3,
             Self::Preface => 4,
             Self::Inspector => 5,
+            Self::Resolver => 6,
         };
         Address::Worker(WorkerId(u16::MAX - index))
     }

@@ -1,12 +1,10 @@
 //! Keeps the [`Registry`] in step with the records.
 
 use super::{
-    ActiveCredential, Credential, Domain, Entry, Registry, Rule, Tenant, TenantState, owner,
+    ActiveCredential, Credential, DomainIndex, Entry, Registry, Rule, Tenant, TenantState, owner,
 };
 use crate::auth::EndpointPattern;
 use crate::records::{self, Kind, Record};
-use crate::routing::EndpointId;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -15,15 +13,14 @@ use alloc::vec::Vec;
 #[derive(Debug)]
 pub struct Index {
     registry: Registry,
-    /// The owner and host name of each domain.
-    domains: BTreeSet<(String, String)>,
+    pub(crate) domains: DomainIndex,
     requires_tokens: bool,
 }
 
 impl Index {
     /// Creates an empty index. `requires_tokens` is whether the proxy port verifies tokens.
     pub fn new(requires_tokens: bool) -> Self {
-        Self { registry: Registry::default(), domains: BTreeSet::new(), requires_tokens }
+        Self { registry: Registry::default(), domains: DomainIndex::default(), requires_tokens }
     }
 
     /// Applies a record that has changed.
@@ -34,7 +31,7 @@ impl Index {
             Kind::TENANT => self.apply_tenant(key, record, records),
             Kind::CREDENTIAL => self.apply_credential(key, record),
             Kind::RULE => self.apply_rule(key, record),
-            Kind::DOMAIN => self.apply_domain(key, record),
+            Kind::DOMAIN => self.domains.apply(record, records, &mut self.registry),
             _ => {}
         }
     }
@@ -48,12 +45,6 @@ impl Index {
     /// Returns the objects that are in effect.
     pub const fn registry(&self) -> &Registry {
         &self.registry
-    }
-
-    /// Iterates over the host names of a tenant's domains, sorted.
-    pub(crate) fn domains_of<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        let all = self.domains.range((String::from(name), String::new())..);
-        all.take_while(move |(owner, _)| owner == name).map(|(_, host)| host.as_str())
     }
 
     fn apply_tenant(&mut self, name: &str, record: &Record, records: &records::Machine) {
@@ -70,9 +61,9 @@ impl Index {
         if before == Some((generation, exists)) {
             return;
         }
-        let hosts = self.domains_of(name);
+        let keys = self.domains.of_tenant(name);
         let mut owned: Vec<_> =
-            hosts.filter_map(|host| records.record(Kind::DOMAIN, host.as_bytes())).collect();
+            keys.filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes())).collect();
         owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), ""));
         owned.extend(owned_rules(records, name, ""));
         for record in owned {
@@ -103,32 +94,6 @@ impl Index {
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
         self.registry.passthrough.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);
-    }
-
-    fn apply_domain(&mut self, host: &str, record: &Record) {
-        let domain = Entry::<Domain>::decode(record).and_then(|entry| entry.object);
-        let domain = domain.filter(|it| it.epoch >= epoch(&self.registry, &it.endpoint));
-        let new = domain.and_then(|it| it.endpoint.parse::<EndpointId>().ok());
-        let old = self.registry.domains.get(host).cloned();
-        if old == new {
-            return;
-        }
-        if let Some(old) = &old {
-            self.domains.remove(&(owner(old.as_str()).into(), host.into()));
-            self.edit_hosts(old, |hosts| hosts.retain(|own| own != host));
-        }
-        if let Some(new) = &new {
-            self.domains.insert((owner(new.as_str()).into(), host.into()));
-            self.edit_hosts(new, |hosts| hosts.push(host.into()));
-        }
-        self.registry.domains.set(host, new);
-    }
-
-    fn edit_hosts(&mut self, endpoint: &EndpointId, edit: impl FnOnce(&mut Vec<String>)) {
-        let mut hosts = self.registry.hosts.get(endpoint.as_str()).cloned().unwrap_or_default();
-        edit(&mut hosts);
-        hosts.sort();
-        self.registry.hosts.set(endpoint.as_str(), (!hosts.is_empty()).then_some(hosts));
     }
 }
 

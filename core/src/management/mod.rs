@@ -5,6 +5,8 @@
 //! records into a [`Registry`], which all parts of the node share and enforce. The routes that
 //! change the objects are in `server::management`.
 
+pub(crate) mod domain;
+mod domain_index;
 pub(crate) mod entry;
 mod index;
 mod objects;
@@ -13,10 +15,12 @@ mod rule;
 pub(crate) mod token;
 
 pub use crate::endpoints::managed::ActiveRule;
+pub use domain::Domain;
+pub(crate) use domain_index::DomainIndex;
 pub use entry::reconcile;
 pub(crate) use entry::{Entry, Object};
 pub use index::Index;
 pub(crate) use index::{credential_prefix, epoch, owned_rules};
-pub use objects::{Credential, Domain, Scope, Tenant, TenantLimits, owner, tenant_name};
+pub use objects::{Credential, Scope, Tenant, TenantLimits, owner, tenant_name};
 pub use registry::{ActiveCredential, Registry, TenantState};
 pub use rule::{AccessMode, Rule};

@@ -1,4 +1,4 @@
-//! Tenants, credentials and domains, as they are stored (`spec/objects.md`).
+//! Tenants and credentials, as they are stored (`spec/objects.md`).
 
 use super::Object;
 use crate::records::Kind;
@@ -65,15 +65,6 @@ pub enum Scope {
     Manage,
 }
 
-/// A custom domain.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Domain {
-    /// The endpoint to which the domain leads.
-    pub endpoint: String,
-    /// The epoch of the endpoint's owner when the domain was assigned.
-    pub epoch: u32,
-}
-
 /// Returns the name of the tenant that owns an endpoint ID or pattern, if such a tenant exists.
 pub fn owner(endpoint: &str) -> &str {
     endpoint.split_once('-').map_or(endpoint, |(name, _)| name)
@@ -123,16 +114,6 @@ impl Object for Credential {
 
     fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
         earlier.and(later)
-    }
-}
-
-impl Object for Domain {
-    const KIND: Kind = Kind::DOMAIN;
-    const NAME: &str = "domain";
-
-    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
-        // With two different endpoints, either one may have lost the domain on the other node.
-        later.filter(|later| Some(later) == earlier.as_ref())
     }
 }
 

@@ -27,6 +27,8 @@ pub struct Registry {
     pub passthrough: SharedMap<()>,
     /// The endpoint of each custom domain.
     pub domains: SharedMap<EndpointId>,
+    /// The custom domains that DNS has led to the cluster, which may get certificates.
+    pub reached: SharedMap<EndpointId>,
     /// The custom domains of each endpoint, sorted.
     pub hosts: SharedMap<Vec<String>>,
 }

@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 /// The state of a node's ACME client.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AcmeReport {
-    /// One row for each name that needs a certificate.
+    /// One row for each name that needs a certificate, sorted by name.
     pub rows: Vec<Row>,
+    /// The custom domains for which the CA would issue no certificate.
+    pub skipped: BTreeSet<String>,
     /// The number of certificates that this node has obtained since it started.
     pub issued: u64,
     /// The number of this node's failed attempts since it started.

@@ -3,6 +3,7 @@
 use super::acme_client::{CertificateUpdate, ToAcme};
 use super::admin::{Request, Response};
 use super::cluster_query::Job;
+use super::domains::{Answer, Lookup};
 use super::error_page::ErrorPage;
 use super::snapshot::Snapshot;
 use crate::auth::index::Update;
@@ -149,6 +150,8 @@ pub enum ToNode {
     CertificateRenewal(&'static str, u64),
     /// A message from the ACME client, or about certificate files.
     Certificates(CertificateUpdate),
+    /// The response to the [`ToDriver::LookUpDomain`] with this ID.
+    DomainLookedUp(u64, Box<Answer>),
     /// This worker enforces all revocation updates up to this serial number.
     Enforced(WorkerId, u64),
     /// This worker enforces the registry with this serial number.
@@ -353,6 +356,8 @@ pub enum ToDriver {
     Store(Batch),
     /// A message to the ACME client.
     Acme(ToAcme),
+    /// Query the DNS records of a custom domain, and respond with [`ToNode::DomainLookedUp`].
+    LookUpDomain(Box<Lookup>),
     /// Compare a password with its hash, and send [`ToWorker::PasswordChecked`] to all workers.
     CheckPassword(Box<PasswordCheck>),
     /// Send this request to the webhook's receiver, and report the result to the history.
@@ -396,6 +401,7 @@ impl ToDriver {
         let recipient = match self {
             Self::Store(_) => Recipient::Storage,
             Self::Acme(_) => Recipient::Acme,
+            Self::LookUpDomain(_) => Recipient::Resolver,
             Self::CheckPassword(_) => Recipient::Passwords,
             Self::Webhook(_) => Recipient::Webhook,
             Self::Preface(_) => Recipient::Preface,

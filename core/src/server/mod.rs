@@ -23,6 +23,7 @@ mod client;
 pub(crate) mod cluster_query;
 mod connection;
 mod counts;
+pub(crate) mod domains;
 pub(crate) mod error_page;
 pub(crate) mod management;
 pub(crate) mod message;

@@ -24,6 +24,8 @@ pub struct Options {
     /// The host names that the admin port accepts besides IP addresses and `localhost`, without
     /// trailing dots. `None` accepts every name.
     pub admin_hosts: Option<Vec<String>>,
+    /// The names in `acme.domains`, which tenants cannot claim.
+    pub acme_domains: Vec<String>,
     /// Whether the gossip port accepts only queries for an IP address or `localhost`.
     pub check_gossip_host: bool,
     /// The networks of proxies that forward TCP connections unchanged. Their HTTP headers come from

@@ -4,7 +4,7 @@ use super::certificates::Row;
 use super::error_page::ErrorPage;
 use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
-use crate::management::Registry;
+use crate::management::{Registry, owner};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -56,6 +56,18 @@ impl Snapshot {
         Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
             && *error_page == other.error_page
+    }
+
+    /// Returns whether other names may need automatic certificates than with `before`.
+    pub(super) fn changes_names(&self, before: &Self) -> bool {
+        let (new, old) = (&self.registry, &before.registry);
+        // An endpoint's own rule can override the passthrough of its pattern.
+        let is_exception = |key| new.passthrough.get(&[owner(key), "-*"].concat()).is_some();
+        !Arc::ptr_eq(&self.file_rules, &before.file_rules)
+            || self.certificate_files != before.certificate_files
+            || new.reached != old.reached
+            || new.passthrough != old.passthrough
+            || new.rules.changes_since(&old.rules).into_iter().any(is_exception)
     }
 
     fn combine_rules(&mut self) {

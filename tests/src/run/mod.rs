@@ -20,6 +20,7 @@ mod history;
 mod instances;
 mod intruder;
 mod nodes;
+mod resolver;
 mod revocations;
 mod schedule;
 mod stats;

@@ -96,6 +96,9 @@ impl Run {
         if !foreign {
             self.start_access((member, process), name, &settings, &machines);
         }
+        if settings.public_url.is_some() {
+            self.start_resolver(process, name);
+        }
         if assembly.acme {
             self.start_acme((member, process), name, &machines);
         }

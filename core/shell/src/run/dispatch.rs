@@ -1,6 +1,6 @@
 //! Delivers the messages of state machines to the threads that perform slow work for them.
 
-use super::acme;
+use super::{acme, domain_lookup};
 use crate::auth::passwords::Hasher;
 use crate::driver::mail::Post;
 use crate::state::Storage;
@@ -24,7 +24,7 @@ pub(super) struct Recipients {
 
 /// Returns the mailboxes for the state machines of a node.
 pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Post<Message> {
-    let replies = post.clone();
+    let (replies, answers) = (post.clone(), post.clone());
     let hasher = Hasher::new(clock, move |result| {
         replies.send_to_workers(Message::Worker(ToWorker::PasswordChecked(result)));
     });
@@ -40,6 +40,7 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
                 // Sending fails only if all of the webhook's threads have panicked.
                 _ = to.send(*delivery);
             }
+            (ToDriver::LookUpDomain(lookup), _) => domain_lookup::start(*lookup, answers.clone()),
             (ToDriver::CheckPassword(check), _) => hasher.submit(*check),
             (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
             (message @ (ToDriver::Store(_) | ToDriver::Acme(_) | ToDriver::Webhook(_)), _) => {

@@ -5,6 +5,7 @@ pub mod agent;
 pub(crate) mod agent_admin;
 pub(crate) mod agent_reload;
 mod dispatch;
+mod domain_lookup;
 pub(crate) mod exposed;
 mod folders;
 mod merged_notes;

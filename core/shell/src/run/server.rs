@@ -107,6 +107,8 @@ impl Plan {
             let port = server.node.redirect.unwrap_or(proxy.local_addr()?.port());
             server.node.public_url = acme.public_url(port);
         }
+        server.options.acme_domains =
+            server.acme.iter().flat_map(|it| it.domains.clone()).collect();
         server.options.proxy_address = Some(proxy.local_addr()?);
         for (port, bound) in server.fixed_ports.iter().zip(&fixed) {
             server.options.fixed_ports.push((bound.local_addr()?, port.endpoint.clone()));

@@ -149,9 +149,7 @@ impl AcmeClient {
                 let served = new.challenges.as_ref();
                 self.unconfirmed.take_if(|sent| served.is_some_and(|it| Arc::ptr_eq(it, sent)));
                 let old = core::mem::replace(&mut self.snapshot, Arc::clone(&new));
-                if !Arc::ptr_eq(&old.rules, &new.rules)
-                    || old.certificate_files != new.certificate_files
-                {
+                if new.changes_names(&old) {
                     self.update_names(now);
                 }
             }
@@ -235,7 +233,12 @@ impl AcmeClient {
         if core::mem::take(&mut self.is_report_due) {
             let rows = self.manager.status().into_iter().map(|status| self.row(status)).collect();
             let counters = self.manager.counters();
-            let report = AcmeReport { rows, issued: counters.issued, failed: counters.failed };
+            let report = AcmeReport {
+                rows,
+                issued: counters.issued,
+                failed: counters.failed,
+                skipped: self.skipped.clone(),
+            };
             if report != *self.reported {
                 self.reported = Arc::new(report);
                 let update = CertificateUpdate::Acme(Arc::clone(&self.reported));

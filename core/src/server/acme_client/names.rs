@@ -24,7 +24,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// Returns `acme.domains` and the exact hosts of the rules that no other certificate covers,
+    /// Returns `acme.domains` and the exact custom domains that no other certificate covers,
     /// and separately those of the hosts for which the CA would issue no certificate.
     pub(super) fn wanted(&self, snapshot: &Snapshot) -> (Vec<Wanted>, BTreeSet<String>) {
         let files = snapshot.certificate_files.iter();
@@ -35,7 +35,12 @@ impl Names {
             let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
             covered.contains(host) || wildcard.is_some_and(|wildcard| covered.contains(&*wildcard))
         };
-        let hosts = passthrough::terminated_hosts(&snapshot.rules).filter(|host| !is_covered(host));
+        let managed = snapshot.registry.reached.iter().filter_map(|(host, endpoint)| {
+            let endpoint = snapshot.rules.hosts.in_file(host).unwrap_or(endpoint);
+            (!passthrough::applies(&snapshot.rules, endpoint)).then_some(host)
+        });
+        let hosts = passthrough::terminated_hosts(&snapshot.rules).chain(managed);
+        let hosts = hosts.filter(|host| !is_covered(host));
         let (fit, unfit): (BTreeSet<_>, _) = hosts.map(String::from).partition(|host| {
             certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))
         });

@@ -14,7 +14,9 @@ use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
     percent_decoded,
 };
-use crate::server::management::{Command, Handler, audit, backup, credentials, rules, tenants};
+use crate::server::management::{
+    Command, Handler, audit, backup, credentials, domains, rules, tenants,
+};
 use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
@@ -77,6 +79,11 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("PUT", "/rules/{}", |to| manage(to, rules::put)),
     ("PATCH", "/rules/{}", |to| manage(to, rules::put)),
     ("DELETE", "/rules/{}", |to| manage(to, rules::delete)),
+    ("GET", "/domains", |to| manage(to, domains::list)),
+    ("GET", "/domains/{}", |to| manage(to, domains::get)),
+    ("PUT", "/domains/{}", |to| manage(to, domains::put)),
+    ("PATCH", "/domains/{}", |to| manage(to, domains::put)),
+    ("DELETE", "/domains/{}", |to| manage(to, domains::delete)),
     ("POST", "/backup", |to| manage(to, backup::export)),
     ("POST", "/restore", |to| manage(to, backup::restore)),
 ];

@@ -1,1 +1,219 @@
-//! The routes under `/domains`.
+//! The routes under `/domains` (`spec/domains.md`).
+//!
+//! A tenant's claim has a record of its own, so nothing that a tenant sends or receives depends on
+//! another tenant's domains.
+
+use super::transaction::common;
+use super::{Error, Output, Transaction};
+use crate::acme::certificate_name;
+use crate::api::management as api;
+use crate::management::domain::{Claim, Reach, claim_key, split_key};
+use crate::management::{Domain, Entry, owner};
+use crate::records::{Kind, NEVER};
+use crate::routing::EndpointId;
+use crate::server::domains::Standing;
+use crate::wall::Wall;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde_json::json;
+
+pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (listing, domains) = (tx.listing()?, &tx.index.domains);
+    let keys: &mut dyn Iterator<Item = &str> = match &listing.tenant {
+        Some(name) => &mut domains.of_tenant(name).skip_while(|key| **key <= *listing.after),
+        None => &mut domains.after(&listing.after),
+    };
+    let keys = keys.filter(|key| domains.endpoint(key).is_some());
+    Ok(listing.page("domains", keys.filter_map(|key| Some((key, view(tx, key).ok()?)))))
+}
+
+pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let host = named(tx)?;
+    let key = visible(tx, &host).first().copied().ok_or_else(|| missing(&host))?;
+    Ok(Output::new(&view(tx, key)?))
+}
+
+/// Handles PUT and PATCH.
+pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let (host, domains) = (named(tx)?, &tx.index.domains);
+    let (keys, holder) = (visible(tx, &host), domains.holder(&host));
+    // A claim without a proof must not keep the operator from creating the domain.
+    let is_edit = tx.is_patch() || tx.command.head.fields.get("if-match").is_some();
+    let current = if is_edit || tx.tenant().is_some() { keys.first().copied() } else { holder };
+    if current.is_none() && tx.is_patch() {
+        return Err(missing(&host));
+    }
+    let new_key = own_key(tx, &host);
+    tx.check_conditions(&read(tx, current.unwrap_or(&new_key)))?;
+    let endpoint = parse(tx, &host, current.and_then(|key| domains.endpoint(key)))?;
+    if current.is_none() {
+        require_claimable(tx, &host)?;
+    }
+    let has_same_owner =
+        |key: &str| split_key(key).1.is_none_or(|it| it == owner(endpoint.as_str()));
+    let kept = if tx.tenant().is_some() { current } else { holder.filter(|it| has_same_owner(it)) };
+    let key = kept.unwrap_or(&new_key);
+    assign(tx, key, &endpoint)?;
+    // A former holder must not get the name back when this domain is deleted.
+    for other in keys.into_iter().filter(|other| *other != key) {
+        let entry = read(tx, other);
+        let proven = entry.object.as_ref().and_then(|it| it.claim?.proven);
+        if proven.is_some() || has_same_owner(other) {
+            tx.write(other, &mut entry.retired(), None, NEVER)?;
+        }
+    }
+    if holder.is_none() && key == host {
+        Reach::Never.write(tx.records, &host);
+    }
+    tx.domains.check_now(tx.node.now, key, &endpoint);
+    Ok(Output::new(&view(tx, key)?).created(current.is_none()))
+}
+
+pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let host = named(tx)?;
+    let (keys, own) = (visible(tx, &host), own_key(tx, &host));
+    let is_known =
+        tx.records.record(Kind::DOMAIN, own.as_bytes()).is_some_and(|it| it.expires == NEVER);
+    let mut claims = tx.records.with_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
+    let was_claimed = tx.tenant().is_none() && claims.next().is_some();
+    drop(claims);
+    if keys.is_empty() && !is_known && !was_claimed {
+        return Err(missing(&host));
+    }
+    tx.check_conditions(&read(tx, keys.first().copied().unwrap_or(&own)))?;
+    // The last change is the one in the audit log.
+    for key in keys.iter().rev() {
+        let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
+        save(tx, (key, endpoint), read(tx, key).retired(), None)?;
+    }
+    if tx.index.domains.holder(&host).is_some_and(|holder| keys.contains(&holder)) {
+        Reach::Never.write(tx.records, &host);
+    }
+    if !is_known && tx.tenant().is_some() {
+        // The operator's deleted entry names no tenant, so a repeated request needs this one.
+        _ = tx.write(&own, &mut read(tx, &own), None, NEVER);
+    }
+    Ok(Output::deleted())
+}
+
+/// Empties the domains and claims of a tenant that has been deleted.
+pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
+    let domains = &tx.index.domains;
+    for key in domains.of_tenant(tenant) {
+        let (host, claimant) = split_key(key);
+        let expires = claimant.map_or(NEVER, |_| Wall::from_unix(0));
+        _ = tx.write(key, &mut read(tx, key).retired(), None, expires);
+        if domains.holder(host) == Some(key) {
+            Reach::Never.write(tx.records, host);
+        }
+    }
+}
+
+/// Returns the host name in the path, in lowercase and without a trailing dot.
+fn named(tx: &Transaction<'_>) -> Result<String, Error> {
+    let host = certificate_name(tx.name(0)).map_err(|why| Error::invalid("name", why))?;
+    if host.starts_with('*') {
+        return Err(Error::invalid("name", "only the server's endpoints file can have wildcards"));
+    }
+    Ok(host)
+}
+
+/// Returns the key under which the caller creates a domain.
+fn own_key(tx: &Transaction<'_>, host: &str) -> String {
+    tx.tenant().map_or_else(|| host.into(), |name| claim_key(host, name))
+}
+
+/// Returns the keys of the domain and the claims that the caller may see, with the holder first.
+fn visible<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
+    let domains = &tx.index.domains;
+    let is_own =
+        |key: &&str| domains.endpoint(key).is_some_and(|it| tx.require_owner(it.as_str()).is_ok());
+    let mut keys: Vec<_> = domains.of_host(host).filter(is_own).collect();
+    let holder = domains.holder(host);
+    keys.sort_by_key(|key| Some(*key) != holder);
+    keys
+}
+
+/// Returns an entry, without its object if that belonged to a deleted tenant.
+fn read(tx: &Transaction<'_>, key: &str) -> Entry<Domain> {
+    let mut entry = Entry::<Domain>::read(tx.records, key);
+    entry.object.take_if(|it| it.epoch < tx.epoch(&it.endpoint));
+    entry
+}
+
+fn parse(
+    tx: &Transaction<'_>,
+    host: &str,
+    current: Option<&EndpointId>,
+) -> Result<EndpointId, Error> {
+    let mut body = tx.body(&json!({ "endpoint": current.map(EndpointId::as_str) }))?;
+    body.repeated("name", host)?;
+    let expected = "an endpoint ID such as acme-api";
+    let text: Option<String> = body.take("endpoint", expected)?;
+    body.finish(&["verified", "status", "message", "missing_records"])?;
+    let endpoint = text.and_then(|text| text.parse().ok()).filter(EndpointId::is_public);
+    let endpoint =
+        endpoint.ok_or_else(|| Error::invalid("endpoint", format!("expected {expected}")))?;
+    tx.require_owner(endpoint.as_str()).map(|()| endpoint)
+}
+
+/// Fails if the caller is a tenant who may not add a claim to `host`.
+fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
+    let Some(tenant) = tx.tenant() else { return Ok(()) };
+    let is_in_file = tx.node.snapshot.rules.hosts.in_file(host).is_some();
+    // In a CONNECT request, a single label is the ID of an endpoint.
+    if is_in_file || tx.domains.site.contains(host) || !host.contains('.') {
+        return Err(Error::invalid("name", "only the server's operator can assign this name"));
+    }
+    let domains = &tx.index.domains;
+    tx.require_room("domains", domains.of_tenant(tenant).map(|key| domains.endpoint(key).is_some()))
+}
+
+/// Sets the endpoint of a domain or claim. A claim keeps its proof.
+fn assign(tx: &mut Transaction<'_>, key: &str, endpoint: &EndpointId) -> Result<(), Error> {
+    let (entry, endpoint) = (read(tx, key), endpoint.as_str());
+    let claim = match &entry.object {
+        Some(old) if old.endpoint == endpoint => return Ok(()),
+        Some(old) => old.claim.map(|it| Claim { revision: it.revision.saturating_add(1), ..it }),
+        None => split_key(key).1.map(|_| Claim::default()),
+    };
+    let domain = Domain { endpoint: endpoint.into(), epoch: tx.epoch(endpoint), claim };
+    save(tx, (key, endpoint), entry, Some(domain))
+}
+
+/// Saves an entry, and keeps the details of its storage out of the audit log.
+fn save(
+    tx: &mut Transaction<'_>,
+    (key, endpoint): (&str, &str),
+    mut entry: Entry<Domain>,
+    domain: Option<Domain>,
+) -> Result<(), Error> {
+    tx.save((key, endpoint), &mut entry, domain)?;
+    if let Some(change) = &mut tx.change {
+        change.object = format!("domain {}", split_key(key).0);
+        change.fields.retain(|field| field == "endpoint");
+    }
+    Ok(())
+}
+
+fn missing(host: &str) -> Error {
+    Error::not_found("domain", host)
+}
+
+fn view(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
+    let (host, entry) = (split_key(key).0, read(tx, key));
+    let common = common(&entry);
+    let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| missing(host))?;
+    let id = endpoint.parse().map_err(|_| missing(host))?;
+    let holder = tx.index.domains.holder(host);
+    let standing = match claim.filter(|_| holder != Some(key)) {
+        None => Standing::Assigned(Reach::read(tx.records, host)),
+        Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => Standing::Blocked,
+        Some(_) => Standing::Unproven,
+    };
+    let status =
+        tx.domains.status((host, &id), standing, tx.node.snapshot, (tx.node.now, tx.request));
+    let verified = matches!(standing, Standing::Assigned(_));
+    Ok(api::Domain { name: host.into(), endpoint, verified, common, ..status })
+}

@@ -14,6 +14,7 @@ use crate::routing::{self, PeerHealth};
 use crate::seed::{Dice, Seed};
 use crate::server::admin::{Caller, Request, RequestId, Response};
 use crate::server::assembly::Assembly;
+use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
 use crate::time::Instant;
@@ -29,6 +30,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(in crate::server) struct Management {
     index: Index,
+    pub(in crate::server) domains: Checker,
     pub(in crate::server) peers: Peers,
     /// What gossip advertises, once it does.
     advertised: Option<Support>,
@@ -92,6 +94,7 @@ impl Management {
         let Boot(instance) = assembly.settings.boot;
         Self {
             index,
+            domains: Checker::new(assembly, seed),
             peers: Peers::default(),
             advertised: None,
             has_objects,
@@ -118,6 +121,7 @@ impl Management {
             node,
             records,
             index: &self.index,
+            domains: &mut self.domains,
             peers: &self.peers,
             rng: &mut self.rng,
             writer: self.writer,
@@ -188,6 +192,26 @@ impl Management {
         }
     }
 
+    /// Returns the next DNS lookup that is due, in a cluster with this number of other nodes.
+    pub(in crate::server) fn poll_lookup(
+        &mut self,
+        now: Instant,
+        peers: usize,
+        records: &records::Machine,
+    ) -> Option<Lookup> {
+        self.domains.poll(now, peers, &mut self.index, records)
+    }
+
+    /// Handles the result of a DNS lookup, which can change records.
+    pub(in crate::server) fn on_lookup(
+        &mut self,
+        now: Instant,
+        answer: (u64, &Answer),
+        records: &mut records::Machine,
+    ) {
+        self.domains.on_answer(now, answer, &self.index, (records, self.writer));
+    }
+
     /// Removes a deferred request that is due to run again.
     pub(in crate::server) fn take_deferred(&mut self, now: Instant) -> Option<Arc<Request>> {
         self.deferred.pop_front_if(|(at, _)| *at <= now).map(|(_, request)| request)
@@ -216,7 +240,7 @@ impl Management {
     }
 
     pub(in crate::server) fn deadline(&self) -> Option<Instant> {
-        self.deferred.front().map(|(at, _)| *at)
+        self.deferred.front().map(|(at, _)| *at).into_iter().chain(self.domains.deadline()).min()
     }
 
     pub(in crate::server) const fn registry(&self) -> &Registry {

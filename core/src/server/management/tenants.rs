@@ -4,10 +4,10 @@ use super::transaction::common;
 use super::{Error, Output, Transaction};
 use crate::api::management as api;
 use crate::management::{
-    Credential, Domain, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
+    Credential, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
     tenant_name,
 };
-use crate::records::{Kind, NEVER, Record};
+use crate::records::{Kind, Record};
 use crate::wall::Wall;
 use alloc::format;
 use alloc::string::String;
@@ -76,9 +76,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         let (credentials, rules) = (keys(credentials), keys(owned_rules(tx.records, &name, "")));
         erase::<Credential>(tx, &credentials, entry.generation);
         erase::<Rule>(tx, &rules, entry.generation);
-        for host in tx.index.domains_of(&name) {
-            _ = tx.write(host, &mut Entry::<Domain>::read(tx.records, host), None, NEVER);
-        }
+        super::domains::erase(tx, &name);
         tx.written.truncate(1);
     }
     Ok(Output::deleted())

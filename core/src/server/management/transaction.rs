@@ -9,6 +9,7 @@ use crate::records::{self, NEVER, Record};
 use crate::seed::{Dice, fnv1a};
 use crate::server::admin::Request;
 use crate::server::cluster_query::Parameters;
+use crate::server::domains::Checker;
 use crate::wall::Wall;
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -26,6 +27,7 @@ pub(in crate::server) struct Transaction<'a> {
     pub(super) records: &'a mut records::Machine,
     /// The objects as they were before the request.
     pub(super) index: &'a Index,
+    pub(super) domains: &'a mut Checker,
     pub(super) peers: &'a Peers,
     pub(super) rng: &'a mut Dice,
     /// This node's ID in version vectors.

@@ -140,7 +140,10 @@ impl Node {
                 self.acme.client = Client::Running;
                 self.ready();
             }
-            CertificateUpdate::Acme(report) => self.acme.report = report,
+            CertificateUpdate::Acme(report) => {
+                self.acme.report = report;
+                self.review_domain_certificates();
+            }
             CertificateUpdate::Challenges(challenges) => {
                 self.publish(|snapshot| snapshot.challenges = Some(challenges));
             }

@@ -54,6 +54,7 @@ impl Node {
         while let Some(request) = self.management.as_mut().and_then(|it| it.take_deferred(now)) {
             self.handle_admin_request(request);
         }
+        self.start_domain_lookups();
     }
 
     /// Sends the registry to all parts of the node, if it has changed.
@@ -75,6 +76,7 @@ impl Node {
 
     /// Publishes the changed objects, and performs the actions of [`Management`].
     pub(super) fn pump_management(&mut self) {
+        self.start_domain_lookups();
         let Some(management) = &mut self.management else { return };
         management.review(matches!(self.lifecycle, Lifecycle::Joining), &self.records);
         self.publish_registry();

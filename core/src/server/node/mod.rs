@@ -5,6 +5,7 @@ mod admin;
 mod balance;
 mod clocks;
 mod cluster;
+mod domains;
 mod evacuation;
 mod health;
 mod history;
@@ -236,6 +237,7 @@ impl Node {
             ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),
             ToNode::Certificates(update) => self.update_certificates(update),
+            ToNode::DomainLookedUp(id, answer) => self.finish_domain_lookup(id, &answer),
             // Programs that use the released API send the same rules once per worker.
             ToNode::Rules(rules) if Arc::ptr_eq(&rules, &self.snapshot.file_rules) => {}
             ToNode::Rules(rules) => {
@@ -298,11 +300,15 @@ impl Node {
 
     /// Changes the configuration, and sends the new snapshot to all parts of the node.
     fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
+        let before = Arc::clone(&self.snapshot);
         change(Arc::make_mut(&mut self.snapshot));
         let snapshot = Arc::clone(&self.snapshot);
         self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
         self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
-        self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
+        // Each message makes the ACME client visit all certificates.
+        if snapshot.registry.serial == before.registry.serial || snapshot.changes_names(&before) {
+            self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
+        }
     }
 
     fn ready(&mut self) {

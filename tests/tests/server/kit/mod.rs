@@ -390,7 +390,10 @@ impl Rig {
             Action::Letter { letter: Message::Driver(message), .. } => match message {
                 ToDriver::Store(batch) => self.batches.push(batch),
                 ToDriver::CheckPassword(check) => self.checks.push(*check),
-                ToDriver::Acme(_) | ToDriver::Webhook(_) | ToDriver::Preface(_) => {
+                ToDriver::Acme(_)
+                | ToDriver::LookUpDomain(_)
+                | ToDriver::Webhook(_)
+                | ToDriver::Preface(_) => {
                     self.sent_to_driver.push(message);
                 }
             },

@@ -418,6 +418,8 @@ impl Checks {
     pub(super) fn domains(&mut self) -> Result<Outcome, Problem> {
         if self.behind_proxy().is_some() {
             self.custom.hosts.clear();
+        } else if let Some(admin) = &mut self.admin {
+            self.custom.add_managed(admin);
         }
         // Without a public URL, the server's public addresses are unknown.
         let is_needed = self.subject.profile.public_url.is_some() && !self.custom.hosts.is_empty();

@@ -1,8 +1,11 @@
-//! The check of custom domains: the exact hosts of the endpoint rules.
+//! The check of custom domains: the exact hosts of the endpoint rules, and the managed domains.
 
 use super::dns::{Resolver, resolver_failed};
 use super::{Outcome, Problem, certificates, list};
+use crate::cli::admin::Session;
+use pico_core::internal::api::management::Domain;
 use pico_core::internal::certificates::Row;
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -16,6 +19,18 @@ pub(super) struct Domains {
 }
 
 impl Domains {
+    /// Adds the managed domains, except for claims, if the admin port lists them.
+    pub(super) fn add_managed(&mut self, admin: &mut Session) {
+        let text = admin.get("/domains?limit=1000").unwrap_or_default();
+        let page: Value = serde_json::from_str(&text).unwrap_or_default();
+        let all: Vec<Domain> = serde_json::from_value(page["domains"].clone()).unwrap_or_default();
+        for Domain { name, verified, .. } in all {
+            if verified && !self.hosts.contains(&name) {
+                self.hosts.push(name);
+            }
+        }
+    }
+
     /// Checks that every host resolves to addresses in `server`, unless that is empty, and that no
     /// certificate is failing. Reports all broken domains, with the fix for the first.
     pub(super) fn check(&self, server: &[IpAddr], resolver: &Resolver) -> Result<Outcome, Problem> {

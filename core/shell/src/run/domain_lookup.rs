@@ -1,0 +1,81 @@
+//! Queries the DNS records of a custom domain (`spec/domains.md`). Queries go only to the system's
+//! name servers, never to those of the domain.
+
+use crate::driver::mail::Post;
+use crate::driver::srv;
+use crate::sys::thread::spawn;
+use pico_core::internal::domains::{Answer, Lookup};
+use pico_core::internal::server::{Message, ToNode};
+use simple_dns::rdata::RData;
+use simple_dns::{Packet, RCODE, ResourceRecord, TYPE};
+use std::fs;
+use std::net::{IpAddr, ToSocketAddrs as _};
+
+/// Runs a lookup on a new thread. The control plane limits the number of lookups, and its timeout
+/// covers a thread that cannot start.
+pub(super) fn start(lookup: Lookup, post: Post<Message>) {
+    _ = spawn("pico-domain", move || {
+        post.to_node(ToNode::DomainLookedUp(lookup.id, Box::new(look_up(&lookup))));
+    });
+}
+
+fn look_up(Lookup { host, proof, cluster, .. }: &Lookup) -> Answer {
+    let aliases = query(host, TYPE::CNAME, |record| {
+        let RData::CNAME(target) = record.rdata else { return None };
+        record.name.to_string().eq_ignore_ascii_case(host).then(|| target.0.to_string())
+    });
+    let texts = proof.as_ref().and_then(|name| {
+        query(name, TYPE::TXT, |record| {
+            if let RData::TXT(text) = record.rdata { String::try_from(text).ok() } else { None }
+        })
+    });
+    let hosts_file = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    let addresses = resolve(host, &hosts_file);
+    // The system resolver does not distinguish a missing name from a failure.
+    let is_missing = || {
+        let address = |it: ResourceRecord<'_>| matches!(it.rdata, RData::A(_)).then_some(());
+        query(host, TYPE::A, address).is_some_and(|found| found.is_empty())
+    };
+    let cluster = cluster.iter().filter(|_| !addresses.is_empty());
+    Answer {
+        has_failed: aliases.is_none() || addresses.is_empty() && !is_missing(),
+        alias: aliases.into_iter().flatten().next(),
+        texts: texts.unwrap_or_default(),
+        cluster: cluster.flat_map(|name| resolve(name, &hosts_file)).collect(),
+        addresses,
+    }
+}
+
+/// Returns the addresses of a name. With a search domain appended, any name could match the
+/// cluster's wildcard record. A trailing dot prevents that, but also bypasses the hosts file.
+fn resolve(name: &str, hosts_file: &str) -> Vec<IpAddr> {
+    let listed = |line: &str| {
+        let mut words = line.split('#').next()?.split_ascii_whitespace();
+        let address = words.next()?;
+        words.any(|word| word.eq_ignore_ascii_case(name)).then(|| address.parse().ok())?
+    };
+    let mut all: Vec<IpAddr> = hosts_file.lines().filter_map(listed).collect();
+    if all.is_empty() {
+        let found = (format!("{name}."), 0).to_socket_addrs().into_iter().flatten();
+        all.extend(found.map(|address| address.ip()));
+    }
+    all.truncate(RECORDS_MAX);
+    all
+}
+
+/// Returns the records that `read` accepts, or `None` if all name servers fail.
+fn query<T>(
+    name: &str,
+    kind: TYPE,
+    read: impl Fn(ResourceRecord<'_>) -> Option<T>,
+) -> Option<Vec<T>> {
+    srv::servers().into_iter().find_map(|server| {
+        let bytes = srv::send_query(name, kind, server).ok()?;
+        let response = Packet::parse(&bytes).ok()?;
+        let is_final = [RCODE::NoError, RCODE::NameError].contains(&response.rcode());
+        is_final.then(|| response.answers.into_iter().filter_map(&read).take(RECORDS_MAX).collect())
+    })
+}
+
+/// The number of records per query that are examined.
+const RECORDS_MAX: usize = 64;

@@ -1,0 +1,106 @@
+//! Custom domains, tenants' claims and the results of DNS checks, as they are stored
+//! (`spec/domains.md`).
+
+use super::{Entry, Object};
+use crate::records::{self, Kind, NEVER};
+use crate::wall::Wall;
+use alloc::format;
+use alloc::string::String;
+use serde::{Deserialize, Serialize};
+
+/// A custom domain that the operator has assigned, or a tenant's claim to one.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Domain {
+    /// The endpoint to which the domain leads.
+    pub endpoint: String,
+    /// The epoch of the endpoint's owner when the domain was assigned.
+    pub epoch: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) claim: Option<Claim>,
+}
+
+/// The state of a tenant's claim.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Claim {
+    /// Counts the changes of the endpoint, so that a concurrent proof does not undo one.
+    pub(crate) revision: u32,
+    /// When DNS proved the claim, in Unix seconds.
+    pub(crate) proven: Option<u64>,
+    /// Whether DNS has the proof, but the name belongs to somebody else.
+    pub(crate) blocked: bool,
+}
+
+/// Whether the DNS records of an assigned name lead to the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reach {
+    /// They have not done so since the name was assigned.
+    Never,
+    Reached,
+    /// They have done so before.
+    Lost,
+}
+
+impl Object for Domain {
+    const KIND: Kind = Kind::DOMAIN;
+    const NAME: &str = "domain";
+
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
+        if later.iter().chain(&earlier).any(|it| it.claim.is_none()) {
+            // With two different endpoints, either one may have lost the domain on the other node.
+            return later.filter(|later| Some(later) == earlier.as_ref());
+        }
+        // Deleting a claim starts a generation, so within one, `None` means "not created yet".
+        let both = earlier.iter().chain(&later);
+        let newest = both.clone().max_by_key(|it| (it.epoch, it.claim.map(|it| it.revision)))?;
+        let proofs = both.filter(|it| it.epoch == newest.epoch).filter_map(|it| it.claim?.proven);
+        let claim = newest.claim.map(|claim| Claim { proven: proofs.min(), ..claim });
+        Some(Self { claim, ..newest.clone() })
+    }
+}
+
+impl Entry<Domain> {
+    /// Prepares a deletion. The deletion of a claim must win over a concurrent proof.
+    pub(crate) fn retired(self) -> Self {
+        let is_claim = self.object.as_ref().is_some_and(|it| it.claim.is_some());
+        Self { generation: self.generation.saturating_add(is_claim.into()), ..self }
+    }
+}
+
+impl Reach {
+    pub(crate) fn read(records: &records::Machine, host: &str) -> Self {
+        match records.get(Kind::DOMAIN, reach_key(host).as_bytes()) {
+            None => Self::Never,
+            Some(b"reached") => Self::Reached,
+            Some(_) => Self::Lost,
+        }
+    }
+
+    /// Stores this state if it is new. The next check repeats a write that fails.
+    pub(crate) fn write(self, records: &mut records::Machine, host: &str) {
+        if self == Self::read(records, host) {
+            return;
+        }
+        let key = reach_key(host).into_bytes();
+        _ = match self {
+            Self::Never => records.delete_until(Kind::DOMAIN, &key, Wall::from_unix(0)),
+            Self::Reached => records.put(Kind::DOMAIN, &key, b"reached", NEVER),
+            Self::Lost => records.put(Kind::DOMAIN, &key, b"lost", NEVER),
+        };
+    }
+}
+
+/// Returns the key of a tenant's claim. The comma sorts before all characters of host names.
+pub(crate) fn claim_key(host: &str, tenant: &str) -> String {
+    format!("{host},{tenant}")
+}
+
+/// Splits any key of this kind of record into the host name and, for a claim, the tenant.
+pub(crate) fn split_key(key: &str) -> (&str, Option<&str>) {
+    let key = key.trim_start_matches('~');
+    key.split_once(',').map_or((key, None), |(host, tenant)| (host, Some(tenant)))
+}
+
+fn reach_key(host: &str) -> String {
+    format!("~{host}")
+}

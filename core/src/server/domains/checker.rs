@@ -1,0 +1,148 @@
+//! Requests DNS lookups, and stores the proofs and results that they find.
+
+use super::certificates::Certificates;
+use super::schedule::{FIRST, OLDER, SETTLED, Schedule};
+use super::site::{Site, proof_name};
+use super::{Answer, Lookup};
+use crate::management::domain::{Claim, Reach, split_key};
+use crate::management::{Domain, DomainIndex, Entry, Index, owner};
+use crate::records::{self, Kind, NEVER};
+use crate::routing::EndpointId;
+use crate::seed::{Dice, Seed};
+use crate::server::assembly::Assembly;
+use crate::time::Instant;
+use core::time::Duration;
+
+/// A node's checks of the managed domains.
+#[derive(Debug)]
+pub(in crate::server) struct Checker {
+    pub(in crate::server) site: Site,
+    pub(in crate::server) certificates: Certificates,
+    schedule: Schedule,
+    rng: Dice,
+}
+
+impl Checker {
+    pub(in crate::server) fn new(assembly: &Assembly, seed: &Seed) -> Self {
+        Self {
+            site: Site::new(assembly),
+            certificates: Certificates::new(assembly.acme),
+            schedule: Schedule::default(),
+            rng: seed.fork("domains").roll(),
+        }
+    }
+
+    /// Checks a domain or claim as soon as possible, and restarts its backoff.
+    pub(in crate::server) fn check_now(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
+        if self.can_check(key, endpoint) {
+            self.schedule.set(key, owner(endpoint.as_str()), now, FIRST);
+        }
+    }
+
+    /// Returns the next lookup that is due, in a cluster with this number of other nodes.
+    pub(in crate::server) fn poll(
+        &mut self,
+        now: Instant,
+        peers: usize,
+        index: &mut Index,
+        records: &records::Machine,
+    ) -> Option<Lookup> {
+        while let Some(key) = index.domains.take_changed() {
+            self.plan(now, &key, index, records);
+        }
+        let stretch = u32::try_from(peers / CHECKING_NODES + 1).unwrap_or(1);
+        let (id, key) = self.schedule.start(now, stretch)?;
+        let (host, _) = split_key(&key);
+        let proof = (index.domains.holder(host) != Some(&key)).then(|| proof_name(host));
+        let cluster = index.domains.endpoint(&key).map(|it| self.site.targets(it));
+        Some(Lookup { id, host: host.into(), proof, cluster: cluster.unwrap_or_default() })
+    }
+
+    /// Handles the result of a lookup. `writer` is this node's ID in version vectors.
+    pub(in crate::server) fn on_answer(
+        &mut self,
+        now: Instant,
+        (id, answer): (u64, &Answer),
+        index: &Index,
+        (records, writer): (&mut records::Machine, u32),
+    ) {
+        // A pending node may not have received the name's current holder.
+        let key = self.schedule.finish(id).filter(|_| !index.registry().is_pending);
+        let Some(key) = key else { return };
+        let Some(endpoint) = index.domains.endpoint(&key) else { return };
+        let (host, _) = split_key(&key);
+        let before = if index.domains.holder(host) == Some(&key) {
+            Reach::read(records, host)
+        } else if self.prove(&key, answer, &index.domains, (records, writer)) {
+            Reach::Never
+        } else {
+            return;
+        };
+        let reach = match (self.site.is_reached(answer), before) {
+            (Some(true), _) => {
+                self.settle(now, &key, endpoint);
+                Reach::Reached
+            }
+            (Some(false), Reach::Reached) => Reach::Lost,
+            (Some(false), Reach::Never | Reach::Lost) | (None, _) => before,
+        };
+        reach.write(records, host);
+    }
+
+    pub(in crate::server) fn deadline(&self) -> Option<Instant> {
+        self.schedule.deadline()
+    }
+
+    /// Adapts the schedule to the current state of a domain or claim.
+    fn plan(&mut self, now: Instant, key: &str, index: &Index, records: &records::Machine) {
+        let endpoint = index.domains.endpoint(key).filter(|it| self.can_check(key, it));
+        let Some(endpoint) = endpoint else { return self.schedule.remove(key) };
+        let (host, interval) = (split_key(key).0, self.schedule.interval(key));
+        if index.domains.holder(host) == Some(key) && Reach::read(records, host) == Reach::Reached {
+            // A check that is already planned settles the domain when it succeeds.
+            if interval.is_none() {
+                self.settle(now, key, endpoint);
+            }
+        } else if interval.is_none_or(|interval| interval == SETTLED) {
+            // The domains that a starting node receives are not new.
+            let interval = if index.registry().is_pending { OLDER } else { FIRST };
+            self.schedule.set(key, owner(endpoint.as_str()), now + FIRST, interval);
+        }
+    }
+
+    fn can_check(&self, key: &str, endpoint: &EndpointId) -> bool {
+        split_key(key).1.is_some() || !self.site.targets(endpoint).is_empty()
+    }
+
+    fn settle(&mut self, now: Instant, key: &str, endpoint: &EndpointId) {
+        let delay = SETTLED / 2 + Duration::from_secs(self.rng.below(SETTLED.as_secs()));
+        self.schedule.set(key, owner(endpoint.as_str()), now + delay, SETTLED);
+    }
+
+    /// Updates a claim that does not hold its name, and returns whether it now does.
+    fn prove(
+        &self,
+        key: &str,
+        answer: &Answer,
+        domains: &DomainIndex,
+        (records, writer): (&mut records::Machine, u32),
+    ) -> bool {
+        let (host, Some(tenant)) = split_key(key) else { return false };
+        let mut entry = Entry::<Domain>::read(records, key);
+        let Some(Domain { claim: Some(claim), .. }) = &mut entry.object else { return false };
+        if !self.site.proves(answer, tenant) {
+            return false;
+        }
+        let blocked = domains.holder(host).is_some();
+        let new = Claim { proven: (!blocked).then(|| records.wall().as_unix()), blocked, ..*claim };
+        if core::mem::replace(claim, new) == new {
+            return false;
+        }
+        entry.seen.advance(writer);
+        records.put(Kind::DOMAIN, key.as_bytes(), &entry.encode(), NEVER).is_ok() && !blocked
+    }
+}
+
+/// Every node checks every domain, so that one node's broken resolver blocks nothing. A larger
+/// cluster lengthens its intervals, and sends about as many queries as this number of nodes.
+const CHECKING_NODES: usize = 3;

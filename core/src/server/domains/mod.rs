@@ -1,0 +1,45 @@
+//! Checks the DNS records of custom domains, and determines their status (`spec/domains.md`).
+//!
+//! The [`Checker`] requests each [`Lookup`] from the driver, and stores its conclusions in records,
+//! so that all nodes report the same status. No node connects to the addresses that it finds.
+
+mod certificates;
+mod checker;
+mod schedule;
+mod site;
+mod status;
+
+pub(super) use checker::Checker;
+pub(super) use status::Standing;
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+/// The DNS queries for one domain. All names are absolute, and have no trailing dot.
+#[derive(Clone, Debug)]
+pub struct Lookup {
+    /// The ID for the response.
+    pub id: u64,
+    /// The name whose addresses and CNAME record are needed.
+    pub host: String,
+    /// The name whose TXT records are needed, if the domain requires a proof.
+    pub proof: Option<String>,
+    /// The cluster's own names, whose addresses are needed if `host` has any.
+    pub cluster: Vec<String>,
+}
+
+/// The result of a [`Lookup`]. A query that fails contributes no records.
+#[derive(Clone, Default, Debug)]
+pub struct Answer {
+    /// The target of the host's own CNAME record, without following it further.
+    pub alias: Option<String>,
+    /// The host's addresses.
+    pub addresses: Vec<IpAddr>,
+    /// The TXT records of [`Lookup::proof`].
+    pub texts: Vec<String>,
+    /// The addresses of [`Lookup::cluster`].
+    pub cluster: Vec<IpAddr>,
+    /// Whether a query has failed, so that the absence of a record means nothing.
+    pub has_failed: bool,
+}

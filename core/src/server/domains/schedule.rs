@@ -1,0 +1,144 @@
+//! When each domain is checked, within limits on the rate and concurrency of lookups.
+
+use crate::time::Instant;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::sync::Arc;
+use core::time::Duration;
+
+/// The planned and running checks. Recent and older domains take turns, and so do the owners within
+/// each group (round robin), so that no backlog delays another tenant's new domain.
+#[derive(Default, Debug)]
+pub(super) struct Schedule {
+    plans: BTreeMap<Key, Plan>,
+    waiting: BTreeSet<(Instant, Key)>,
+    recent: Queue,
+    older: Queue,
+    /// The running lookups by ID, with their timeouts.
+    running: BTreeMap<u64, (Instant, Owner, Key)>,
+    last_id: u64,
+    /// When the rate limit allows a full burst again (generic cell rate algorithm).
+    full_at: Instant,
+    /// When the rate limit allows the next lookup.
+    allowed_at: Instant,
+}
+
+/// The key of a domain's or claim's record.
+type Key = Arc<str>;
+type Owner = Arc<str>;
+
+#[derive(Debug)]
+struct Plan {
+    owner: Owner,
+    due: Instant,
+    /// The time from the next check to the one after it.
+    interval: Duration,
+}
+
+/// Checks that are due.
+#[derive(Default, Debug)]
+struct Queue {
+    checks: BTreeSet<(Owner, Instant, Key)>,
+    /// The owner of the last check that was started.
+    last: Owner,
+}
+
+impl Schedule {
+    /// Plans the next check of `key`, and the interval that follows that check.
+    pub(super) fn set(&mut self, key: &str, owner: &str, due: Instant, interval: Duration) {
+        self.remove(key);
+        let key = Key::from(key);
+        self.waiting.insert((due, Arc::clone(&key)));
+        self.plans.insert(key, Plan { owner: owner.into(), due, interval });
+    }
+
+    pub(super) fn remove(&mut self, key: &str) {
+        let Some((key, Plan { owner, due, .. })) = self.plans.remove_entry(key) else { return };
+        self.waiting.remove(&(due, Arc::clone(&key)));
+        let check = (owner, due, key);
+        self.recent.checks.remove(&check);
+        self.older.checks.remove(&check);
+    }
+
+    /// Starts a check if one is due and the limits allow it, and plans the following one. Intervals
+    /// are multiplied by `stretch`.
+    pub(super) fn start(&mut self, now: Instant, stretch: u32) -> Option<(u64, Key)> {
+        self.running.retain(|_, (timeout, ..)| *timeout > now);
+        while self.waiting.first().is_some_and(|(due, _)| *due <= now) {
+            let (due, key) = self.waiting.pop_first()?;
+            let Plan { owner, interval, .. } = self.plans.get(&key)?;
+            let queue = if *interval < OLDER { &mut self.recent } else { &mut self.older };
+            queue.checks.insert((Arc::clone(owner), due, key));
+        }
+        if now < self.allowed_at {
+            return None;
+        }
+        let (owner, _, key) = self.next()?.clone();
+        let interval = self.interval(&key)?;
+        let queue = if interval < OLDER { &mut self.recent } else { &mut self.older };
+        queue.last = Arc::clone(&owner);
+        let longer = (interval * 5 / 4).min(PENDING_MAX).max(interval);
+        let stretch = if interval < OLDER { 1 } else { stretch };
+        self.set(&key, &owner, now + interval * stretch, longer);
+        self.full_at = self.full_at.max(now) + SPACING;
+        self.allowed_at = now + self.full_at.since(now).saturating_sub(SPACING * (BURST - 1));
+        self.last_id += 1;
+        self.running.insert(self.last_id, (now + TIMEOUT, owner, Arc::clone(&key)));
+        Some((self.last_id, key))
+    }
+
+    /// Ends a lookup, and returns its key unless the lookup has timed out.
+    pub(super) fn finish(&mut self, id: u64) -> Option<Key> {
+        self.running.remove(&id).map(|(.., key)| key)
+    }
+
+    pub(super) fn interval(&self, key: &str) -> Option<Duration> {
+        self.plans.get(key).map(|plan| plan.interval)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let timeout = self.running.values().next().map(|(timeout, ..)| *timeout);
+        let due = self.waiting.first().map(|(due, _)| *due);
+        [timeout, due, self.next().map(|_| self.allowed_at)].into_iter().flatten().min()
+    }
+
+    fn next(&self) -> Option<&(Owner, Instant, Key)> {
+        // Name servers that never answer must not occupy all lookups.
+        let is_busy = |owner: &Owner| {
+            self.running.values().filter(|(_, it, _)| it == owner).count() >= PER_OWNER_MAX
+        };
+        let mut queues = [(&self.recent, RUNNING_MAX), (&self.older, RUNNING_MAX / 2)];
+        if self.last_id % 2 == 1 {
+            queues.reverse();
+        }
+        let mut queues = queues.into_iter().filter(|(_, most)| self.running.len() < *most);
+        queues.find_map(|(queue, _)| {
+            let turns = core::iter::successors(queue.after(&queue.last), |it| queue.after(&it.0));
+            turns.take(self.running.len() / PER_OWNER_MAX + 1).find(|it| !is_busy(&it.0))
+        })
+    }
+}
+
+impl Queue {
+    /// Returns the oldest check of the owner whose turn follows that of `owner`.
+    fn after(&self, owner: &str) -> Option<&(Owner, Instant, Key)> {
+        let first = self.checks.first()?;
+        let successor = (Owner::from(format!("{owner}\0")), Instant::ZERO, Key::default());
+        self.checks.range(successor..).next().or(Some(first))
+    }
+}
+
+/// The first interval between the checks of a domain that lacks a record.
+pub(super) const FIRST: Duration = Duration::from_secs(2);
+/// The interval from which a domain no longer counts as recent. It is reached after a minute.
+pub(super) const OLDER: Duration = Duration::from_secs(15);
+const PENDING_MAX: Duration = Duration::from_mins(15);
+/// The interval between the checks of a domain that leads to the cluster.
+pub(super) const SETTLED: Duration = Duration::from_hours(6);
+/// The average time between two lookups, after a burst.
+const SPACING: Duration = Duration::from_millis(50);
+const BURST: u32 = 20;
+const RUNNING_MAX: usize = 16;
+const PER_OWNER_MAX: usize = 2;
+/// The time after which a lookup is abandoned. It exceeds the usual timeouts of resolvers.
+const TIMEOUT: Duration = Duration::from_mins(2);

@@ -1,0 +1,77 @@
+//! The cluster's own names, and what DNS records mean in relation to them.
+
+use super::Answer;
+use crate::management::owner;
+use crate::routing::{EndpointId, PublicUrl};
+use crate::server::assembly::Assembly;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The names under which clients reach the cluster.
+#[derive(Debug)]
+pub(in crate::server) struct Site {
+    public_url: Option<PublicUrl>,
+    acme_domains: Vec<String>,
+}
+
+impl Site {
+    pub(super) fn new(assembly: &Assembly) -> Self {
+        let public_url = assembly.settings.public_url.clone();
+        Self { public_url, acme_domains: assembly.options.acme_domains.clone() }
+    }
+
+    /// Returns whether `host` is one of the cluster's domains, or lies below one.
+    pub(in crate::server) fn contains(&self, host: &str) -> bool {
+        let is_within = |own: &String| {
+            let rest = host.strip_suffix(own.trim_start_matches("*."));
+            rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+        };
+        self.public_url.as_ref().is_some_and(|url| url.endpoint(host.as_bytes()).is_some())
+            || self.acme_domains.iter().any(is_within)
+    }
+
+    /// Returns the host name of an endpoint.
+    pub(super) fn host_of(&self, endpoint: &EndpointId) -> Option<String> {
+        self.public_url.as_ref()?.host(endpoint)
+    }
+
+    /// Returns names that resolve to the cluster. The first is the best target for a CNAME record.
+    pub(super) fn targets(&self, endpoint: &EndpointId) -> Vec<String> {
+        let exact = self.acme_domains.iter().filter(|name| !name.starts_with('*')).cloned();
+        self.host_of(endpoint).into_iter().chain(exact).take(TARGETS_MAX).collect()
+    }
+
+    /// Returns whether a domain leads to the cluster, or `None` if the answer is inconclusive.
+    pub(super) fn is_reached(&self, answer: &Answer) -> Option<bool> {
+        let Answer { addresses, cluster, has_failed, .. } = answer;
+        // A load balancer's name can resolve to different addresses in each response.
+        let is_alias = self.aliased(answer).is_some();
+        let is_reached = addresses.iter().any(|ip| is_alias || cluster.contains(ip));
+        let is_known = !has_failed && (addresses.is_empty() || !cluster.is_empty());
+        (is_reached || is_known).then_some(is_reached)
+    }
+
+    /// Returns whether a record names an endpoint of `tenant`. Addresses prove nothing, because
+    /// all tenants share them.
+    pub(super) fn proves(&self, answer: &Answer, tenant: &str) -> bool {
+        let texts = answer.texts.iter().filter_map(|text| text.trim().parse::<EndpointId>().ok());
+        texts.chain(self.aliased(answer)).any(|endpoint| owner(endpoint.as_str()) == tenant)
+    }
+
+    /// Returns the endpoint to whose host name the domain's CNAME record points.
+    fn aliased(&self, answer: &Answer) -> Option<EndpointId> {
+        let alias = answer.alias.as_ref()?;
+        // Anybody's domain may point to a name of the server itself, such as www.pico.example.com.
+        let is_shared = self.acme_domains.iter().any(|own| own.eq_ignore_ascii_case(alias));
+        self.public_url.as_ref()?.endpoint(alias.as_bytes())?.ok().filter(|_| !is_shared)
+    }
+}
+
+/// Returns the name of the TXT record that proves a claim to `host`.
+pub(super) fn proof_name(host: &str) -> String {
+    format!("_pico-challenge.{host}")
+}
+
+/// The number of the cluster's names that one check resolves.
+const TARGETS_MAX: usize = 3;

@@ -1,0 +1,119 @@
+//! The status of a domain, and what its owner has to do next.
+
+use super::Checker;
+use super::certificates::Coverage;
+use super::site::proof_name;
+use crate::api::management::{DnsRecord, Domain};
+use crate::endpoints::passthrough;
+use crate::management::domain::Reach;
+use crate::routing::EndpointId;
+use crate::server::admin::Request;
+use crate::server::certificates::Row;
+use crate::server::snapshot::Snapshot;
+use crate::time::Instant;
+use alloc::format;
+use alloc::string::String;
+
+/// What the records state about a domain or claim.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::server) enum Standing {
+    Unproven,
+    /// DNS has the proof, but the name belongs to somebody else.
+    Blocked,
+    Assigned(Reach),
+}
+
+impl Checker {
+    /// Returns the fields `status`, `message` and `missing_records` for the response to `request`.
+    pub(in crate::server) fn status(
+        &self,
+        (host, endpoint): (&str, &EndpointId),
+        standing: Standing,
+        snapshot: &Snapshot,
+        (now, request): (Instant, &Request),
+    ) -> Domain {
+        let in_file = snapshot.rules.hosts.in_file(host);
+        let reach = match standing {
+            Standing::Unproven => return self.unproven(host, endpoint),
+            Standing::Blocked => return status(FAILED, BLOCKED),
+            Standing::Assigned(reach) => reach,
+        };
+        if in_file.is_some_and(|holder| holder != endpoint) {
+            return status(FAILED, OVERRIDDEN);
+        }
+        let target = self.site.targets(endpoint).into_iter().next();
+        if let Some(target) = target.as_ref().filter(|_| reach != Reach::Reached) {
+            let (state, finding) = if reach == Reach::Lost {
+                (FAILED, "no longer leads to this server")
+            } else {
+                (PENDING, "does not lead to this server yet")
+            };
+            let why = format!(
+                "{host} {finding}; create a CNAME record that points to {target}, or for an apex \
+                 name, A and AAAA records with the addresses of {target}"
+            );
+            let missing_records = [record(host, "CNAME", target)].into();
+            return Domain { missing_records, ..status(state, &why) };
+        }
+        if passthrough::applies(&snapshot.rules, endpoint) {
+            return status(ACTIVE, "the domain is ready, and the service provides its certificate");
+        }
+        match self.certificates.coverage(host, &snapshot.certificate_files, (now, request.unix)) {
+            Coverage::Valid => status(ACTIVE, "the domain is ready"),
+            Coverage::Pending if reach == Reach::Never && in_file.is_none() => {
+                status(FAILED, NO_TARGET)
+            }
+            Coverage::Pending => status(PENDING, "the certificate is being issued"),
+            Coverage::Unfit => status(FAILED, "the CA issues certificates only for public names"),
+            Coverage::Failed(row) => status(FAILED, &failure(row, request)),
+        }
+    }
+
+    fn unproven(&self, host: &str, endpoint: &EndpointId) -> Domain {
+        let alias = self.site.host_of(endpoint).map(|target| record(host, "CNAME", &target));
+        let text = record(&proof_name(host), "TXT", endpoint.as_str());
+        let first = alias.as_ref().map_or_else(String::new, |alias| {
+            format!("a CNAME record that points to {}, or for an apex name, ", alias.value)
+        });
+        let why = format!(
+            "to prove that {host} is yours, create {first}the TXT record {} with the value \
+             {endpoint}",
+            text.name
+        );
+        let missing_records = alias.into_iter().chain([text]).collect();
+        Domain { missing_records, ..status(PENDING, &why) }
+    }
+}
+
+fn failure(row: &Row, request: &Request) -> String {
+    // The error of a DNS challenge can include the output of the operator's command.
+    let is_private =
+        request.caller.tenant().is_some() && row.challenge.as_deref() != Some("http-01");
+    match &row.last_error {
+        None => "the certificate has expired".into(),
+        Some(_) if is_private => format!(
+            "ordering the certificate failed, and will be retried; ask the server's operator how \
+             to delegate _acme-challenge.{}",
+            row.name.trim_start_matches("*.")
+        ),
+        Some(error) => format!("ordering the certificate failed, and will be retried: {error}"),
+    }
+}
+
+fn status(status: &str, message: &str) -> Domain {
+    Domain { status: status.into(), message: message.into(), ..Domain::default() }
+}
+
+fn record(name: &str, kind: &str, value: &str) -> DnsRecord {
+    DnsRecord { name: name.into(), kind: kind.into(), value: value.into() }
+}
+
+const ACTIVE: &str = "active";
+const PENDING: &str = "pending";
+const FAILED: &str = "failed";
+
+const BLOCKED: &str = "DNS has the proof, but only the server's operator can assign this name";
+const OVERRIDDEN: &str =
+    "this domain has no effect, because a host in the server's endpoints file takes precedence";
+const NO_TARGET: &str = "no certificate is ordered, because the server has no host name to compare \
+    the DNS records with; its operator must set proxy.public-url";

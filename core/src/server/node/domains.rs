@@ -1,0 +1,35 @@
+//! Connects the checks of custom domains to the driver and to the ACME client.
+
+use super::{Lifecycle, Node};
+use crate::server::domains::Answer;
+use crate::server::message::ToDriver;
+
+impl Node {
+    /// Sends the DNS lookups that are due to the driver.
+    pub(super) fn start_domain_lookups(&mut self) {
+        let (now, peers) = (self.clock.now(), self.other_nodes());
+        let Some(management) = &mut self.management else { return };
+        while let Some(lookup) = management.poll_lookup(now, peers, &self.records) {
+            self.actions.push_back(ToDriver::LookUpDomain(lookup.into()).send());
+        }
+    }
+
+    pub(super) fn finish_domain_lookup(&mut self, id: u64, answer: &Answer) {
+        if let Some(management) = &mut self.management {
+            management.on_lookup(self.clock.now(), (id, answer), &mut self.records);
+            self.pump_records();
+        }
+    }
+
+    /// Updates the status of domains after a report of the ACME client.
+    pub(super) fn review_domain_certificates(&mut self) {
+        let is_shared = self.other_nodes() > 0 && !matches!(self.lifecycle, Lifecycle::Joining);
+        if let Some(management) = &mut self.management {
+            management.domains.certificates.update(self.clock.now(), &self.acme.report, is_shared);
+        }
+    }
+
+    fn other_nodes(&self) -> usize {
+        self.cluster.as_ref().map_or(0, |cluster| cluster.peers.len())
+    }
+}
