@@ -1253,6 +1253,31 @@
   find: admission.snapshot = Arc::clone(snapshot);
   replace: let _ = admission;
   killed-by: { tests: [simulator::scenarios] }
+- name: open-connections-keep-the-old-registry
+  file: core/src/server/connection.rs
+  find: self.registry != snapshot.registry.serial
+  replace: self.registry > snapshot.registry.serial
+  killed-by: { tests: [server::managed_rules] }
+- name: older-entry-nodes-bypass-managed-rules
+  file: core/src/server/tunnel/inbound.rs
+  find: headers.get(super::ENFORCES_OBJECTS).is_some()
+  replace: "true"
+  killed-by: { tests: [server::managed_rules] }
+- name: any-endpoint-proves-a-claim
+  file: core/src/server/domains/site.rs
+  find: owner(endpoint.as_str()) == tenant
+  replace: owner(endpoint.as_str()).len() + tenant.len() > 0
+  killed-by: { tests: [server::domains] }
+- name: a-late-proof-restores-a-claim
+  file: core/src/management/domain.rs
+  find: saturating_add(is_claim.into())
+  replace: saturating_sub(is_claim.into())
+  killed-by: { tests: [server::domains] }
+- name: certificates-are-ordered-before-dns-is-ready
+  file: core/src/server/acme_client/names.rs
+  find: registry.reached.iter()
+  replace: registry.domains.iter()
+  killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
   file: core/src/server/node/mod.rs
   find: self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
@@ -1260,7 +1285,7 @@
   killed-by: { tests: [simulator::scenarios] }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/server/acme_client/mod.rs
-  find: "!Arc::ptr_eq(&old.rules, &new.rules)"
+  find: new.changes_names(&old)
   replace: "false"
   killed-by: { tests: [simulator::scenarios] }
 - name: a-closed-connection-keeps-its-quota

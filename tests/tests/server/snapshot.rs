@@ -18,8 +18,8 @@ use pico_sim::laws::passwords::{ANN, rule};
 use std::sync::Arc;
 
 /// A node together with its ACME client.
-struct Site {
-    rig: Rig,
+pub(crate) struct Site {
+    pub(crate) rig: Rig,
     client: AcmeClient,
     skipped: Vec<String>,
     requests: usize,
@@ -30,7 +30,7 @@ impl Site {
         Self::on(Rig::new(1), domains)
     }
 
-    fn on(rig: Rig, domains: &[&str]) -> Self {
+    pub(crate) fn on(rig: Rig, domains: &[&str]) -> Self {
         let rig = rig.reassembled(|node| node.acme = true);
         let options = acme::Options::new("https://ca.example.org/dir".into(), "pico".into());
         let manager = Manager::new(
@@ -50,7 +50,7 @@ impl Site {
         Self { rig, client, skipped: Vec::new(), requests: 0 }
     }
 
-    fn send(&mut self, message: ToNode) {
+    pub(crate) fn send(&mut self, message: ToNode) {
         self.rig.write_to(Address::Node, Message::Node(message));
     }
 
@@ -77,7 +77,7 @@ impl Site {
         self.client.tick(self.rig.now);
     }
 
-    fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         self.poll();
         while self.rig.sent_to_driver.iter().any(|it| matches!(it, ToDriver::Acme(_))) {
             self.deliver(|_| true);
@@ -85,13 +85,13 @@ impl Site {
         }
     }
 
-    fn wanted(&self) -> Vec<(String, Method)> {
+    pub(crate) fn wanted(&self) -> Vec<(String, Method)> {
         self.client.manager().status().into_iter().map(|it| (it.name, it.method)).collect()
     }
 }
 
 /// Returns rules with these custom domains, without and with TLS passthrough.
-fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<EndpointRules> {
+pub(crate) fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<EndpointRules> {
     let mut hosts = Hosts::default();
     for (names, endpoint) in [(terminated, "web"), (passed_through, "db")] {
         for name in names {

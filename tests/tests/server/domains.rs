@@ -1,0 +1,255 @@
+//! Claims, DNS checks and the status of managed domains (`spec/domains.md`). The tests play DNS.
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::{response, settings};
+use crate::kit::Rig;
+use crate::management_kit::{UNIX, call, exchange, managed, ok, send, set_clock};
+use crate::snapshot::{Site, rules};
+use pico_core::auth::Grant;
+use pico_core::host::{Address, Port};
+use pico_core::internal::admin::Caller;
+use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
+use pico_core::internal::domains::{Answer, Lookup};
+use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::routing::PublicUrl;
+use pico_core::server::Settings;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+const HOST: &str = "shop.example.org";
+const GET: &str = "GET /domains/shop.example.org";
+const PUT: &str = "PUT /domains/shop.example.org";
+const DELETE: &str = "DELETE /domains/shop.example.org";
+
+/// Returns a node for `*.pico.test` with the tenants `acme` and `bob`.
+pub(crate) fn public_node(number: u16) -> Rig {
+    let public_url = PublicUrl::parse("https://*.pico.test");
+    let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(number) };
+    let mut rig = managed(Rig::with(2, settings));
+    ok(&mut rig, "PUT /tenants/acme", "");
+    ok(&mut rig, "PUT /tenants/bob", "");
+    rig
+}
+
+fn to(endpoint: &str) -> String {
+    json!({ "endpoint": endpoint }).to_string()
+}
+
+/// Sends a request that reaches the control plane as a tenant's.
+fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u16, Value) {
+    rig.deaf.insert(rig.workers.len());
+    let at = send(rig, line, "", body);
+    rig.deaf.clear();
+    for mut message in std::mem::take(&mut rig.unheard) {
+        if let Message::Node(ToNode::AdminRequest(request)) = &mut message {
+            let grant = Grant { name: tenant.into(), ..Grant::default() };
+            Arc::make_mut(request).caller = Caller::Tenant(grant.into());
+        }
+        rig.write_to(Address::Node, message);
+    }
+    let result = response(rig, at);
+    rig.eof(at);
+    result
+}
+
+fn lookups(rig: &mut Rig) -> Vec<Lookup> {
+    let all = rig.sent_to_driver.extract_if(.., |it| matches!(it, ToDriver::LookUpDomain(_)));
+    all.filter_map(|it| if let ToDriver::LookUpDomain(it) = it { Some(*it) } else { None })
+        .collect()
+}
+
+/// Answers the lookups that have started, and returns their number.
+fn resolve(rig: &mut Rig, answer: &Answer) -> usize {
+    let all = lookups(rig);
+    for lookup in &all {
+        let message = ToNode::DomainLookedUp(lookup.id, answer.clone().into());
+        rig.write_to(Address::Node, Message::Node(message));
+    }
+    all.len()
+}
+
+/// Returns an answer with this address. The cluster has the address 1.
+fn address(last: u8) -> Answer {
+    let [addresses, cluster] = [last, 1].map(|last| vec![[192, 0, 2, last].into()]);
+    Answer { addresses, cluster, ..Answer::default() }
+}
+
+fn alias(target: &str) -> Answer {
+    Answer { alias: Some(target.into()), ..address(1) }
+}
+
+fn routed(rig: &Rig) -> &str {
+    rig.node.snapshot().registry.domains.get(HOST).map_or("", |endpoint| endpoint.as_str())
+}
+
+#[test]
+fn operators_domain_routes_at_once_and_names_its_missing_record() {
+    let rig = &mut public_node(0);
+    let (status, domain) = call(rig, "PUT /domains/Shop.Example.org.", &to("web"));
+    assert_eq!((status, routed(rig), &domain["status"]), (201, "web", &json!("pending")));
+    let record = json!({ "name": HOST, "type": "CNAME", "value": "web.pico.test" });
+    assert_eq!(domain["missing_records"], json!([record]));
+    assert_eq!(ok(rig, PUT, &domain.to_string())["etag"], domain["etag"]);
+    resolve(rig, &address(1));
+    assert_eq!(ok(rig, "PATCH /domains/shop.example.org", &to("api"))["status"], "active");
+    for (line, body, status) in [
+        (PUT, "{}", 400),
+        (PUT, &*to("~tcp~a"), 400),
+        ("PATCH /domains/other.org", "{}", 404),
+        ("DELETE /domains/other.org", "", 404),
+        (DELETE, "", 200),
+        (DELETE, "", 200),
+        (GET, "", 404),
+    ] {
+        assert_eq!(call(rig, line, body).0, status, "{line} {body}");
+    }
+    assert_eq!(ok(rig, PUT, &to("web"))["status"], "pending");
+}
+
+#[test]
+fn claim_is_proved_only_by_a_record_that_names_an_endpoint_of_its_tenant() {
+    let rig = &mut public_node(0);
+    let text = |text: &str| Answer { texts: vec![text.into()], ..Answer::default() };
+    for (answer, expected) in [
+        (alias("ACME-web.pico.test"), "acme-api"),
+        (address(1), ""),
+        (alias("pico.test"), ""),
+        (alias("acme2.pico.test"), ""),
+        (alias("acme-api.other.test"), ""),
+        (text("bob"), ""),
+        (text("acme-api"), "acme-api"),
+    ] {
+        assert_eq!(call_as(rig, "acme", PUT, &to("acme-api")).0, 201);
+        assert_eq!(resolve(rig, &answer), 1);
+        assert_eq!(routed(rig), expected, "{answer:?}");
+        call_as(rig, "acme", DELETE, "");
+    }
+}
+
+#[test]
+fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
+    let [unused, rig] = &mut [public_node(0), public_node(0)];
+    call_as(rig, "acme", PUT, &to("acme"));
+    resolve(rig, &alias("acme.pico.test"));
+    for line in [GET, DELETE, "PATCH /domains/shop.example.org", PUT, "GET /domains", DELETE, PUT] {
+        let body = if line.starts_with('P') { to("bob") } else { String::new() };
+        assert_eq!(call_as(rig, "bob", line, &body), call_as(unused, "bob", line, &body));
+    }
+    set_clock(rig, UNIX - 10);
+    resolve(rig, &alias("bob.pico.test"));
+    assert_eq!(call_as(rig, "bob", GET, "").1["status"], "failed");
+    assert_eq!(routed(rig), "acme");
+    assert_eq!(call(unused, PUT, &to("acme")).0, 201);
+
+    ok(rig, PUT, &to("bob"));
+    assert_eq!((call_as(rig, "acme", GET, "").0, routed(rig)), (404, "bob"));
+    for _ in 0..2 {
+        assert_eq!((call_as(rig, "bob", DELETE, "").0, routed(rig)), (200, ""));
+    }
+}
+
+#[test]
+fn concurrent_proof_undoes_no_deletion_or_change() {
+    for (line, expected) in [(DELETE, ""), ("DELETE /tenants/acme", ""), (PUT, "acme-new")] {
+        let [one, other] = &mut [public_node(0), public_node(1)];
+        call_as(one, "acme", PUT, &to("acme"));
+        exchange(one, other);
+        if line == PUT {
+            call_as(other, "acme", PUT, &to("acme-new"));
+        } else {
+            ok(other, line, "");
+        }
+        set_clock(one, UNIX + 100);
+        resolve(one, &alias("acme.pico.test"));
+        assert_eq!(routed(one), "acme");
+        exchange(one, other);
+        assert_eq!([routed(one), routed(other)], [expected; 2], "{line}");
+        assert_eq!(call(one, GET, ""), call(other, GET, ""));
+    }
+}
+
+#[test]
+fn tenant_cannot_claim_reserved_names_or_for_other_endpoints() {
+    let rig = &mut public_node(0);
+    rig.write_to(Address::Node, Message::Node(ToNode::Rules(rules(&["*.file.org"], &[]))));
+    for name in
+        ["pico.test", "a.bob.pico.test", "a.file.org", "192.0.2.1", "*.a.org", "db", "a.org,bob"]
+    {
+        let line = format!("PUT /domains/{name}");
+        assert_eq!(call_as(rig, "acme", &line, &to("acme")).0, 400, "{name}");
+    }
+    assert_eq!(call_as(rig, "acme", PUT, &to("bob")).0, 403);
+}
+
+#[test]
+fn claims_are_limited_delay_no_other_tenant_and_vanish_with_their_own() {
+    let rig = &mut public_node(0);
+    for number in 0..=100 {
+        let (status, _) = call_as(rig, "acme", &format!("PUT /domains/n{number}.org"), &to("acme"));
+        assert_eq!(status, if number < 100 { 201 } else { 409 });
+    }
+    let answered = std::iter::repeat_with(|| resolve(rig, &Answer::default()));
+    assert_eq!(answered.take_while(|count| *count > 0).sum::<usize>(), 20);
+    rig.pass(Duration::from_secs(1));
+    assert_eq!(lookups(rig).len(), 2);
+    call_as(rig, "bob", PUT, &to("bob"));
+    assert_eq!(lookups(rig)[0].host, HOST);
+
+    ok(rig, "DELETE /tenants/acme", "");
+    ok(rig, "PUT /tenants/acme", "");
+    assert_eq!(ok(rig, "GET /domains", "")["domains"].as_array().unwrap().len(), 1);
+    assert_eq!(call_as(rig, "acme", "PUT /domains/n0.org", &to("acme")).0, 201);
+}
+
+#[test]
+fn checks_back_off_until_the_put_is_repeated() {
+    let rig = &mut public_node(0);
+    let checks = |rig: &mut Rig, seconds| {
+        let second = |_| {
+            rig.pass(Duration::from_secs(1));
+            resolve(rig, &address(2))
+        };
+        (0..seconds).map(second).sum::<usize>()
+    };
+    for _ in 0..2 {
+        ok(rig, PUT, &to("web"));
+        assert_eq!([checks(rig, 10), checks(rig, 590)], [4, 16]);
+    }
+    ok(rig, DELETE, "");
+    assert_eq!(checks(rig, 600), 0);
+}
+
+#[test]
+fn certificate_is_wanted_from_when_dns_leads_to_the_cluster_until_the_deletion() {
+    let rig = public_node(0);
+    let grant = rig.grant.clone();
+    let site = &mut Site::on(rig, &[]);
+    site.rig.grant = grant;
+    set_clock(&mut site.rig, UNIX);
+    site.settle();
+    for (answer, status, wanted) in [
+        (address(2), "pending", 0),
+        (address(1), "pending", 1),
+        (Answer { has_failed: true, ..Answer::default() }, "pending", 1),
+        (Answer::default(), "failed", 1),
+        (address(1), "pending", 1),
+    ] {
+        ok(&mut site.rig, PUT, &to("web"));
+        resolve(&mut site.rig, &answer);
+        site.settle();
+        assert_eq!(ok(&mut site.rig, GET, "")["status"], status, "{answer:?}");
+        assert_eq!(site.wanted().len(), wanted, "{answer:?}");
+    }
+    for (not_after, status) in [(None, "failed"), (Some(UNIX + 9), "active"), (Some(1), "failed")] {
+        let rows = vec![Row { name: HOST.into(), not_after, failures: 1, ..Row::default() }];
+        let report = AcmeReport { rows, ..AcmeReport::default() };
+        site.send(ToNode::Certificates(CertificateUpdate::Acme(report.into())));
+        assert_eq!(ok(&mut site.rig, GET, "")["status"], status);
+    }
+    for (line, wanted) in [("PUT /rules/web", 0), ("DELETE /rules/web", 1), (DELETE, 0)] {
+        ok(&mut site.rig, line, r#"{"passthrough": true}"#);
+        site.settle();
+        assert_eq!(site.wanted().len(), wanted, "{line}");
+    }
+}

@@ -1,0 +1,116 @@
+//! How a node enforces managed rules and domains (`spec/management.md`).
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::domains::public_node;
+use crate::kit::{Agent, At, Rig};
+use crate::management_kit::{node, ok};
+use crate::snapshot::rules;
+use pico_core::host::{Address, ConnectionInfo, Input, Port};
+use pico_core::internal::passthrough;
+use pico_core::internal::server::{Message, ToNode, ToWorker};
+use std::sync::Arc;
+
+const CLOSED: &str = r#"{"networks": ["10.0.0.0/8"]}"#;
+const CONNECT: &str = "CONNECT acme-api:1 HTTP/1.1\r\nhost: acme-api:1\r\n\r\n";
+
+fn get(host: &str) -> String {
+    format!("GET / HTTP/1.1\r\nhost: {host}\r\n\r\n")
+}
+
+fn status(rig: &mut Rig, client: At) -> u16 {
+    rig.text(client)[9..12].parse().unwrap()
+}
+
+fn ask(rig: &mut Rig, request: &str) -> u16 {
+    let client = rig.ask(1, request);
+    status(rig, client)
+}
+
+#[test]
+fn rule_applies_to_a_request_that_already_waits_on_an_open_connection() {
+    let rig = &mut node(0);
+    let mut agent = Agent::online(rig, 0, "acme-api");
+    ok(rig, "PUT /domains/shop.example.org", r#"{"endpoint": "acme-api"}"#);
+    let client = rig.ask(1, &get("Shop.Example.org.:80").repeat(2));
+    let (stream, _) = agent.called(rig);
+    ok(rig, "PUT /rules/acme-*", CLOSED);
+    agent.respond(rig, stream, &[], true);
+    assert!(rig.text(client).contains("HTTP/1.1 403"));
+    assert_eq!(ask(rig, CONNECT), 403);
+
+    ok(rig, "PUT /rules/acme-api", r#"{"users": {"ann": "secret"}}"#);
+    rig.receive(client, get("shop.example.org").as_bytes());
+    assert_eq!(status(rig, client), 401);
+}
+
+#[test]
+fn file_takes_precedence_and_its_reload_keeps_the_managed_rules() {
+    let rig = &mut node(0);
+    ok(rig, "PUT /rules/web", CLOSED);
+    ok(rig, "PUT /rules/acme", CLOSED);
+    ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "acme"}"#);
+    rig.write_to(Address::Node, Message::Node(ToNode::Rules(rules(&["*.example.org"], &[]))));
+    let found = ["web.x", "a.example.org", "acme.x"].map(|host| ask(rig, &get(host)));
+    assert_eq!(found, [401, 401, 403]);
+    assert_eq!(ok(rig, "GET /domains/a.example.org", "")["status"], "failed");
+}
+
+#[test]
+fn passthrough_selects_by_a_managed_domain_and_checks_the_networks() {
+    let rig = &mut node(0);
+    ok(rig, "PUT /rules/db", r#"{"passthrough": true, "networks": ["10.0.0.0/8"]}"#);
+    ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "db"}"#);
+    assert_eq!(ask(rig, &get("a.example.org")), 421);
+    let mut info = ConnectionInfo::default();
+    info.endpoint = passthrough::select(&rig.node.snapshot().rules, None, "a.example.org");
+    rig.accept_with(0, Port::Proxy, info);
+    assert!(rig.notes.iter().any(|it| matches!(it, pico_core::note::Note::Denied { .. })));
+}
+
+#[test]
+fn clients_are_refused_while_their_tenant_is_suspended_or_the_node_is_pending() {
+    let rig = &mut node(0);
+    let requests = [&*get("acme-api.x"), CONNECT, &*get("acme2.x")];
+    ok(rig, "PUT /tenants/acme", r#"{"suspended": true}"#);
+    assert_eq!(requests.map(|it| ask(rig, it)), [403, 403, 502]);
+    ok(rig, "DELETE /tenants/acme", "");
+    assert_eq!(requests.map(|it| ask(rig, it)), [502; 3]);
+
+    let mut snapshot = Arc::clone(rig.node.snapshot());
+    Arc::make_mut(&mut Arc::make_mut(&mut snapshot).registry).is_pending = true;
+    rig.input(1, Input::Letter(Message::Worker(ToWorker::Snapshot(snapshot))));
+    assert_eq!(requests.map(|it| ask(rig, it)), [503; 3]);
+}
+
+#[test]
+fn only_the_affected_agents_receive_new_urls_and_access_reports() {
+    let rig = &mut public_node(0);
+    let [own, other] = ["acme-api", "acme2"].map(|id| {
+        let path = format!("/pico/v1/listener/{id}");
+        Agent::open(rig, 1, Port::Upstream, &path, [("x-pico-access", "1")])
+    });
+    ok(rig, "PUT /domains/shop.example.org", r#"{"endpoint": "acme-api"}"#);
+    assert!(rig.text(own.at).contains("https://shop.example.org"));
+    for rule in ["PUT /rules/acme-*", "DELETE /rules/acme-*", "PUT /rules/acme-api"] {
+        ok(rig, rule, CLOSED);
+        assert!(!rig.bytes(own.at).is_empty(), "{rule}");
+    }
+    assert_eq!(rig.text(other.at), "");
+}
+
+#[test]
+fn entry_node_that_does_not_enforce_rules_reaches_only_endpoints_without_one() {
+    let rig = &mut node(0);
+    ok(rig, "PUT /rules/a", CLOSED);
+    let mut agents = ["a", "b"].map(|id| (id, Agent::online(rig, 0, id)));
+    for (header, expected) in [("x-other", [0, 1]), ("x-pico-objects", [1, 1])] {
+        let headers = [("x-pico-node", "0000000000000009"), (header, "1")];
+        let mut link = Agent::open(rig, 0, Port::Gossip, "/pico/v1/node", headers);
+        let calls = agents.each_mut().map(|(id, agent)| {
+            link.call(rig, &[("x-pico-endpoint", id)]);
+            agent.pump(rig);
+            agent.called.drain(..).count()
+        });
+        assert_eq!(calls, expected);
+    }
+}
