@@ -218,6 +218,19 @@ fn new_tenant_inherits_nothing_from_a_deleted_tenant_with_its_name() {
 }
 
 #[test]
+fn deletion_of_a_tenant_does_not_conflict_with_the_rules_of_its_successor() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "DELETE /tenants/acme", "");
+    ok(&mut other, "DELETE /tenants/acme", "");
+    ok(&mut other, "PUT /tenants/acme", "");
+    ok(&mut other, "PUT /rules/acme-api", r#"{"users": ["dan:4"]}"#);
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        assert_eq!(ok(rig, "GET /rules/acme-api", "")["users"], json!(["dan"]));
+    }
+}
+
+#[test]
 fn backup_fills_an_empty_node_and_undoes_no_deletion() {
     let (rig, empty) = (&mut node(0), &mut node(1));
     let credential = onboard(rig);

@@ -75,9 +75,12 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
         let (credentials, rules) = (keys(credentials), keys(owned_rules(tx.records, &name, "")));
         erase::<Credential>(tx, &credentials, entry.generation);
-        erase::<Rule>(tx, &rules, entry.generation);
+        // In the new epoch, these entries would conflict with the rules of the name's next tenant.
+        erase::<Rule>(tx, &rules, entry.generation - 1);
         super::domains::erase(tx, &name);
-        tx.written.truncate(1);
+        // The next request can assign one of the domains on another node.
+        tx.written.retain(|record| [Kind::TENANT, Kind::DOMAIN].contains(&record.kind));
+        tx.written.truncate(PUSHED_MAX);
     }
     Ok(Output::deleted())
 }
@@ -114,3 +117,5 @@ fn view(tx: &Transaction<'_>, name: &str, entry: Entry<Tenant>) -> Result<api::T
 const COUNT_MAX: u64 = 1_000_000_000;
 const BANDWIDTH_MAX: u64 = 1_000_000_000_000;
 const METADATA_MAX_BYTES: usize = 4_096;
+/// The number of records that a deletion pushes. That many empty entries fit into a sync request.
+const PUSHED_MAX: usize = 512;
