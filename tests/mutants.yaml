@@ -1466,6 +1466,11 @@
   find: "tenant.suspended || other.suspended"
   replace: "tenant.suspended"
   killed-by: { tests: [server::management] }
+- name: deleted-rule-merges-as-unrestricted
+  file: core/src/management/rule.rs
+  find: "later.zip(earlier)"
+  replace: "Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
+  killed-by: { tests: [server::management] }
 - name: new-tenant-inherits-credentials
   file: core/src/management/index.rs
   find: "it.epoch == entry.generation"

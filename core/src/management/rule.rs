@@ -130,7 +130,8 @@ impl Object for Rule {
         if later == earlier {
             return later;
         }
-        let rule = later.unwrap_or_default().narrow(earlier.unwrap_or_default());
+        // After a deletion, the rule for `NAME-*` applies, which can have any restriction.
+        let rule = later.zip(earlier).and_then(|(later, earlier)| later.narrow(earlier));
         Some(Self { conflict: true, ..rule.unwrap_or_else(Self::closed) })
     }
 }

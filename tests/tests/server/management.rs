@@ -202,6 +202,21 @@ fn disjoint_concurrent_allowlists_admit_nobody() {
 }
 
 #[test]
+fn concurrent_change_does_not_restore_a_deleted_exception_to_a_pattern() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "PUT /rules/acme-*", r#"{"networks": "10.0.0.0/8"}"#);
+    ok(&mut one, "PUT /rules/acme-web", r#"{"access": "public"}"#);
+    exchange(&mut one, &mut other);
+    ok(&mut one, "DELETE /rules/acme-web", "");
+    ok(&mut other, "PATCH /rules/acme-web", r#"{"methods": "GET"}"#);
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        let rule = ok(rig, "GET /rules/acme-web", "");
+        assert_eq!(json!([rule["access"], rule["users"]]), json!(["basic", null]));
+    }
+}
+
+#[test]
 fn new_tenant_inherits_nothing_from_a_deleted_tenant_with_its_name() {
     let (mut one, mut other, _) = partitioned();
     ok(&mut one, "DELETE /tenants/acme", "");
