@@ -1471,6 +1471,11 @@
   find: "later.zip(earlier)"
   replace: "Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
   killed-by: { tests: [server::management] }
+- name: unchanged-object-is-not-written
+  file: core/src/server/management/transaction.rs
+  find: "return self.reaffirm(key, entry);"
+  replace: "return Ok(());"
+  killed-by: { tests: [server::management] }
 - name: new-tenant-inherits-credentials
   file: core/src/management/index.rs
   find: "it.epoch == entry.generation"

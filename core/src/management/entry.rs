@@ -5,6 +5,7 @@
 
 use super::{Credential, Domain, Rule, Tenant};
 use crate::records::{self, Kind, Record};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};
 use serde::de::DeserializeOwned;
@@ -31,6 +32,9 @@ pub(crate) struct Entry<T> {
     pub(crate) created: u64,
     pub(crate) updated: u64,
     pub(crate) deleted: u64,
+    /// The entity tag of the last change, if a later write has only repeated that change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) etag: Option<String>,
     /// The object, unless it was deleted.
     pub(crate) object: Option<T>,
 }
@@ -44,7 +48,15 @@ impl<T: Object> Entry<T> {
     pub(crate) fn read(records: &records::Machine, key: &str) -> Self {
         records.record(T::KIND, key.as_bytes()).and_then(Self::decode).unwrap_or_else(|| {
             let seen = VersionVector::default();
-            Self { generation: 0, seen, created: 0, updated: 0, deleted: 0, object: None }
+            Self {
+                generation: 0,
+                seen,
+                created: 0,
+                updated: 0,
+                deleted: 0,
+                etag: None,
+                object: None,
+            }
         })
     }
 
@@ -64,6 +76,7 @@ impl<T: Object> Entry<T> {
             Ordering::Equal if later.seen.covers(&earlier.seen) => None,
             Ordering::Equal if earlier.seen.covers(&later.seen) => Some(earlier),
             Ordering::Equal => {
+                later.etag = None;
                 earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
                 let object = T::intersect(later.object, earlier.object);
                 Some(Self { object, deleted: later.deleted.max(earlier.deleted), ..later })

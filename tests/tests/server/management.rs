@@ -191,6 +191,23 @@ fn concurrent_changes_keep_the_restrictions_of_both_sides() {
 }
 
 #[test]
+fn removal_on_a_node_that_missed_the_grant_is_not_lost() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    ok(&mut one, "PUT /rules/acme-api", r#"{"users": ["ann"]}"#);
+    exchange(&mut one, &mut other);
+    ok(&mut other, "PATCH /tenants/acme", r#"{"suspended": false}"#);
+    ok(&mut other, "PUT /rules/acme-api", r#"{"users": ["ann", "dan:4"]}"#);
+    ok(&mut one, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    ok(&mut one, "PUT /rules/acme-api", r#"{"users": ["ann"]}"#);
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        assert_eq!(ok(rig, "GET /tenants/acme", "")["suspended"], true);
+        assert_eq!(ok(rig, "GET /rules/acme-api", "")["users"], json!(["ann"]));
+    }
+}
+
+#[test]
 fn disjoint_concurrent_allowlists_admit_nobody() {
     let (mut one, mut other, _) = partitioned();
     ok(&mut one, "PUT /rules/db", r#"{"networks": "10.0.0.0/8"}"#);

@@ -5,7 +5,7 @@ use super::{Body, Command, Error, Output, Surroundings};
 use crate::api::management::{Change, Common};
 use crate::management::{Entry, Index, Object, Registry, epoch, owner};
 use crate::reason::Reason;
-use crate::records::{self, NEVER, Record};
+use crate::records::{self, Kind, NEVER, Record};
 use crate::seed::{Dice, fnv1a};
 use crate::server::admin::Request;
 use crate::server::cluster_query::Parameters;
@@ -159,7 +159,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Sets or deletes the object of `entry`, which `endpoint` assigns to a tenant, and records the
-    /// change for the audit log. An equal object is not written again.
+    /// change for the audit log. An equal object is not a change.
     pub(super) fn save<T: Object>(
         &mut self,
         (key, endpoint): (&str, &str),
@@ -167,7 +167,7 @@ impl<'a> Transaction<'a> {
         object: Option<T>,
     ) -> Result<(), Error> {
         if entry.object == object {
-            return Ok(());
+            return self.reaffirm(key, entry);
         }
         let (old, new) = (fields(&entry.object), fields(&object));
         let (action, names) = match (&entry.object, &object) {
@@ -201,7 +201,26 @@ impl<'a> Transaction<'a> {
         } else if entry.object.is_none() {
             entry.created = unix;
         }
-        (entry.object, entry.updated) = (object, unix);
+        (entry.object, entry.updated, entry.etag) = (object, unix, None);
+        self.store(key, entry, expires)
+    }
+
+    /// Writes an unchanged tenant or rule again. Another node may have granted access that this
+    /// request removes, and only a new version takes part in the merge.
+    fn reaffirm<T: Object>(&mut self, key: &str, entry: &mut Entry<T>) -> Result<(), Error> {
+        if ![Kind::TENANT, Kind::RULE].contains(&T::KIND) {
+            return Ok(());
+        }
+        entry.etag = Some(common(entry).etag);
+        self.store(key, entry, NEVER)
+    }
+
+    fn store<T: Object>(
+        &mut self,
+        key: &str,
+        entry: &mut Entry<T>,
+        expires: Wall,
+    ) -> Result<(), Error> {
         entry.seen.advance(self.writer);
         let value = entry.encode();
         // Deeply nested metadata can exceed the parser's depth limit once it is part of an entry.
@@ -233,7 +252,7 @@ impl Listing {
 pub(super) fn common<T: Object>(entry: &Entry<T>) -> Common {
     // The tag must not depend on the object, which can contain hashes of passwords.
     let version = format!("{}", json!([entry.generation, entry.seen]));
-    let etag = format!("{:016x}", fnv1a(version.as_bytes()));
+    let etag = entry.etag.clone().unwrap_or_else(|| format!("{:016x}", fnv1a(version.as_bytes())));
     Common { created: entry.created, updated: entry.updated, etag, warnings: Vec::new() }
 }
 
