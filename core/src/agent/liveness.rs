@@ -45,7 +45,14 @@ impl Liveness {
         if calls != self.calls && tunnel.rpc().has_default_heartbeat() {
             (self.calls, self.probes) = (calls, PROBES);
         }
-        self.timer = (self.probes > 0).then(|| (now + PROBE_DELAY, Step::Probe));
+        if matches!(self.timer, Some((_, Step::Report(Change::Stranded))))
+            && tunnel.rpc().awaits_pong()
+        {
+            // The data may have been in the socket since before the network changed.
+            self.await_pong(now, tunnel);
+        } else {
+            self.timer = (self.probes > 0).then(|| (now + PROBE_DELAY, Step::Probe));
+        }
         if core::mem::take(&mut self.is_stalled) {
             self.change = Some(Change::Recovered);
         }
@@ -54,6 +61,11 @@ impl Liveness {
     /// Pings the node after sleep or a route change.
     pub(super) fn on_network_changed(&mut self, now: Instant, tunnel: &mut Tunnel) {
         tunnel.handle(now, tunnel::Input::Rpc(rpc::Input::Ping));
+        self.await_pong(now, tunnel);
+    }
+
+    #[cold]
+    fn await_pong(&mut self, now: Instant, tunnel: &Tunnel) {
         let rtt = tunnel.rpc().min_rtt().unwrap_or_default();
         let due = now + STRANDED_TIMEOUT + rtt.saturating_mul(2);
         self.timer = Some((due, Step::Report(Change::Stranded)));

@@ -40,6 +40,17 @@ fn network_change_replaces_only_a_tunnel_that_does_not_respond() {
 }
 
 #[test]
+fn data_from_before_a_network_change_does_not_delay_the_replacement() {
+    let (mut rig, mut node) = up();
+    rig.wait(Duration::from_secs(5));
+    rig.stuck.push(node.conn);
+    change_network(&mut rig);
+    node.rpc(&mut rig, rpc::Input::Ping);
+    rig.wait(Duration::from_secs(2));
+    rig.online();
+}
+
+#[test]
 fn network_change_restarts_a_dial_and_skips_the_backoff() {
     let (mut rig, _) = up();
     rig.wait(Duration::from_mins(5));
