@@ -2,8 +2,9 @@
 
 use crate::kit::words::{GET, POST, body};
 use crate::kit::{Agent, At, Rig, data};
-use pico_core::host::Host as _;
-use pico_core::id::StreamId;
+use pico_core::host::{Address, Host as _};
+use pico_core::id::{StreamId, WorkerId};
+use pico_core::internal::server::{Message, ToWorker};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
@@ -96,6 +97,16 @@ fn silent_tunnel_closes_when_the_node_drains_or_its_last_session_ends() {
         pass(&mut rig, 3);
         assert!(rig.closed.contains(&agent.at));
     }
+}
+
+#[test]
+fn operator_can_disconnect_a_retired_tunnel() {
+    let (mut rig, agent, client, _) = session(Settings::default());
+    pass(&mut rig, 30);
+    let message = Message::Worker(ToWorker::Disconnect("a".parse().unwrap()));
+    rig.write_to(Address::Worker(WorkerId(0)), message);
+    pass(&mut rig, 4);
+    assert!(rig.closed.contains(&client) && rig.closed.contains(&agent.at));
 }
 
 #[test]
