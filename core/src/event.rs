@@ -14,6 +14,18 @@ use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+/// What has happened to a resumable TCP connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ConnectionChange {
+    /// The path to the client is lost or silent. The service's socket stays open.
+    Suspended,
+    /// The client is reachable again.
+    Resumed,
+    /// The client has not returned in time, so the service's socket is reset.
+    Expired,
+}
+
 /// An event in a node or an agent, for logs and embedding programs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -49,6 +61,16 @@ pub enum Event {
         endpoint: EndpointId,
         /// The name of the tunnel's node.
         node: String,
+    },
+    /// A resumable TCP connection of an agent has lost or regained its path to the client.
+    #[non_exhaustive]
+    ConnectionChanged {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The address from which the client opened the connection.
+        client: core::net::SocketAddr,
+        /// What has happened.
+        change: ConnectionChange,
     },
     /// An agent can no longer resolve a name, and keeps using its last known addresses. The event
     /// is not repeated until a lookup has succeeded.

@@ -149,6 +149,11 @@ pub mod server {
     pub use crate::traffic::Counts as TrafficCounts;
 }
 
+/// The two ends of a resumable TCP connection.
+pub mod resume {
+    pub use crate::resume::{Action, Budget, End, Machine, Role, TIMEOUT, WINDOW_MIN_BYTES};
+}
+
 /// The client's side of a connection to a TCP endpoint.
 pub mod tcp {
     pub use crate::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};

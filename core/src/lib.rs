@@ -332,6 +332,7 @@ mod proxy_protocol;
 pub mod quotas;
 pub mod reason;
 mod records;
+mod resume;
 pub mod routing;
 pub mod rpc;
 pub mod seed;

@@ -272,6 +272,14 @@ impl Io {
         lost
     }
 
+    /// Closes a socket, but keeps its ID and timer until [`close`](Self::close).
+    pub(super) fn close_socket(&mut self, conn: ConnId, cut: bool) {
+        if let Some(socket) = self.sockets.get_mut(conn).filter(|socket| socket.lost.is_none()) {
+            socket.lost = Some(Fault::Other);
+            host::close(conn, cut, &mut self.actions);
+        }
+    }
+
     /// Records that the driver has closed a socket after an I/O error.
     pub(super) fn set_lost(&mut self, conn: ConnId, fault: Fault) {
         if let Some(socket) = self.sockets.get_mut(conn) {

@@ -26,6 +26,12 @@ use http::Method;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct ListenerKey(ConnId);
 
+impl ListenerKey {
+    pub(super) fn number(self) -> u64 {
+        self.0.number()
+    }
+}
+
 /// The state that one part of the agent keeps for each listener. A lookup is an index operation.
 ///
 /// A listener's entries are removed only after its last connection and call, so a key that is

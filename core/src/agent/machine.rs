@@ -97,7 +97,7 @@ impl Agent {
             tunnels: Tunnels::new(&mut io, &options, Uplinks::new(&options, seed)),
             shortcuts: Shortcuts::default(),
             calls: Calls::new(&options),
-            services: Services::new(&io.limits, options.unresponsive_timeout),
+            services: Services::new(&io.limits, &options),
             health: Health::new(&io.limits),
             io,
             handovers: Handovers::default(),
@@ -209,7 +209,9 @@ impl Agent {
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
-            && (self.tunnels.is_online(key) || self.calls.any_of(key))
+            && (self.tunnels.is_online(key)
+                || self.calls.any_of(key)
+                || self.services.has_resumable(key))
             && self.listeners.update(key, &options)
         {
             self.tunnels.update(&mut self.io, key, self.listeners.get(key));
@@ -243,6 +245,7 @@ impl Agent {
         let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
         let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
         self.serve(|services, cx| replay::abort_all(services, cx, Some(key)));
+        self.serve(|services, cx| services.end_resumable(cx, Some(key)));
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
         self.check(|health, cx| health.remove(cx, key));
         let io = &mut self.io;
@@ -312,10 +315,14 @@ impl Agent {
         if let Some(recorder) = &mut self.calls.recorder {
             recorder.flush(&mut self.io);
         }
+        let is_kept = self.keep_running && self.phase == Phase::Running;
+        let is_finished = self.tunnels.is_finished() && !is_kept;
+        if is_finished {
+            self.serve(|services, cx| services.end_resumable(cx, None));
+        }
         // A client has seen its TCP connection end cleanly, so the service must get the last bytes.
         let is_flushing = self.services.has_tcp() && !self.grace_expired;
-        let is_kept = self.keep_running && self.phase == Phase::Running;
-        if self.tunnels.is_finished() && !is_kept && !is_flushing {
+        if is_finished && !is_flushing {
             self.end();
         }
     }
@@ -485,7 +492,8 @@ impl Agent {
                     *cut = self.calls.len();
                     self.grace_expired = true;
                 }
-                self.tunnels.uplinks.close_all(io, listener, Reason::Draining);
+                self.serve(|services, cx| services.end_resumable(cx, listener));
+                self.tunnels.uplinks.close_all(&mut self.io, listener, Reason::Draining);
             }
             Timer::Conn(conn) => {
                 if self.connection_mut(conn).is_some_and(|(io, state)| io.tick(conn, state)) {

@@ -57,6 +57,8 @@ pub struct Options {
     pub grace: Duration,
     /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
     pub unresponsive_timeout: Duration,
+    /// How long a TCP connection may be suspended. Zero disables resumption.
+    pub resume_timeout: Duration,
     /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
     pub log_requests: bool,
     /// Whether to ask the nodes who can reach each listener, and report that in events.
@@ -90,6 +92,7 @@ impl Options {
             tunnels: 2,
             grace: Duration::from_mins(1),
             unresponsive_timeout: crate::http2::UNRESPONSIVE_TIMEOUT,
+            resume_timeout: crate::resume::TIMEOUT,
             log_requests: false,
             log_queries: false,
             report_access: false,

@@ -16,6 +16,7 @@ use crate::note::Why;
 use crate::outbox::Outbox;
 use crate::protection::AccessReport;
 use crate::reason::Reason;
+use crate::resume::handshake::Secret;
 use crate::seed::Seed;
 use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
 use crate::time::Instant;
@@ -190,6 +191,11 @@ impl Uplinks {
         self.get(conn).map(|uplink| uplink.node.clone()).unwrap_or_default()
     }
 
+    /// Returns the key by which nodes recognize the tunnels of a TCP listener.
+    pub(super) fn resumption_key(&self, listener: ListenerKey) -> Secret {
+        Secret::generate(&mut self.seed.fork_at("resumption", listener.number()).roll())
+    }
+
     /// Sets the deadline of a connection, replacing any previous one.
     pub(super) fn set_due(&mut self, conn: ConnId, due: Option<Instant>) {
         if let Some(uplink) = self.get_mut(conn) {
@@ -230,6 +236,9 @@ impl Uplinks {
         tcp: Option<TcpOptions>,
         mut more: Fields,
     ) {
+        if let Some(at) = tcp.and(self.registration(conn)) {
+            self.resumption_key(at.listener).write(&mut more);
+        }
         let Some(uplink) = self.conns.get_mut(conn) else { return };
         uplink.tcp = tcp.is_some();
         let suffix =

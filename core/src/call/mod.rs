@@ -11,6 +11,7 @@ mod credit;
 mod record;
 mod remainder;
 mod response;
+mod resumable;
 mod retry;
 mod trail;
 

@@ -44,6 +44,10 @@ pub(crate) struct Record {
     first: Option<Duration>,
     /// The target of the most recent attempt.
     pub(crate) place: Option<Place>,
+    /// Whether the call asks to resume a TCP connection, so that only one agent can accept it.
+    pub(crate) resumes: bool,
+    /// Whether the agent has accepted the call as part of a resumable connection.
+    pub(crate) is_resumable: bool,
 }
 
 /// The metrics of a finished client request.
@@ -85,7 +89,11 @@ impl Record {
     #[inline]
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
-        let was_served = self.status == 101 && self.bytes_out > 0 && self.is_tcp();
+        if self.is_resumable && reason == crate::resume::MOVED {
+            return None;
+        }
+        let was_served =
+            self.status == 101 && (self.bytes_out > 0 || self.resumes) && self.is_tcp();
         (!(was_served && matches!(reason, Reason::Canceled | Reason::ServiceReset)))
             .then_some(reason)
     }

@@ -4,6 +4,7 @@ use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_
 use crate::head::ResponseHead;
 use crate::http1::rules;
 use crate::reason::Reason;
+use crate::resume::handshake::Grant;
 use crate::rpc::Word;
 use crate::time::Instant;
 use crate::varint::wide;
@@ -118,6 +119,9 @@ impl Call {
             return;
         }
         self.response = Response::Begun;
+        if switching && self.record.is_tcp() {
+            self.record.is_resumable = Grant::read(&head.fields).is_some();
+        }
         self.return_credit(out);
         self.duplex = for_client && !self.upload.is_over() && rules::accepts_request_body(&head);
         self.due = None;

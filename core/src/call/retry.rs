@@ -69,6 +69,11 @@ impl Call {
         self.started |= reset.started;
         self.trail.reset_attempt(now, reset.reason);
         let failed = Failed { place, reset };
+        if self.record.resumes && self.response == Response::None {
+            return self.continue_search(failed, out);
+        } else if self.record.is_resumable && self.caller != Caller::Node {
+            return self.pass_reset(reset, out);
+        }
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
         let tried = match self.holder {
             Some(holder) => failed.tried_on_substitute(holder),

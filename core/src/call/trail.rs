@@ -25,6 +25,8 @@ pub(crate) struct Trail {
     pub(super) uploaded: Instant,
     /// When the headers of the service's final response arrived.
     pub(super) responded: Option<Instant>,
+    /// Whether the service's FIN has passed in a record of a resumable connection.
+    pub(super) has_fin: bool,
     reported: Reported,
 }
 
@@ -126,7 +128,7 @@ impl Call {
         }
         if cause == Cause::Pico(Reason::ServiceReset) {
             // After its FIN, a service's reset only shows that it has closed its socket.
-            return (self.response < Response::Ended).then_some(Cause::StreamReset);
+            return self.is_service_sending().then_some(Cause::StreamReset);
         }
         Some(if self.is_upgraded() && cause.is_error() { Cause::StreamReset } else { cause })
     }
@@ -139,7 +141,11 @@ impl Call {
             reset.zip(self.trail.responded).is_some_and(|((at, _), opened)| at < opened + NEW_FOR);
         let failure = self.record.failure().filter(|_| self.record.is_tcp());
         failure == Some(Reason::BadResponse)
-            || failure == Some(Reason::ServiceReset) && is_new && self.response < Response::Ended
+            || failure == Some(Reason::ServiceReset) && is_new && self.is_service_sending()
+    }
+
+    fn is_service_sending(&self) -> bool {
+        self.response < Response::Ended && !self.trail.has_fin
     }
 
     /// Returns how long the service took to respond. If it never did, returns how long the client

@@ -8,6 +8,8 @@ use crate::host::race::{ATTEMPT_DELAY, Race};
 use crate::host::{Action, Event, Fault, Wire};
 use crate::id::{AskId, ConnId};
 use crate::reason::Reason;
+use crate::resume::REFUSALS;
+use crate::resume::handshake::{Grant, PATH_SUFFIX, Request, Ticket};
 use crate::tcp::{self, Stream};
 use crate::time::Instant;
 use crate::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
@@ -17,6 +19,7 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 /// Races the server's addresses. Only one socket at a time carries an opening handshake, because
 /// each handshake opens a connection to the service. Retrying is safe, because none of the client's
@@ -24,12 +27,26 @@ use core::net::SocketAddr;
 #[derive(Debug)]
 pub(super) struct Dialer {
     session: SessionId,
+    /// The ID of the DNS lookup.
+    ask: u64,
+    /// The ticket, if the WebSocket resumes a connection.
+    ticket: Option<Ticket>,
+    is_refusal_final: bool,
     stage: Stage,
     /// The deadline of the current stage. Parallel attempts share the deadline of the latest one.
     due: Instant,
     race: Race,
     /// The latest failure of an opening handshake, which is more informative than a failed dial.
     failure: Option<Failure>,
+}
+
+/// An open WebSocket.
+#[derive(Debug)]
+pub(super) struct Opened {
+    pub(super) conn: ConnId,
+    pub(super) stream: Stream,
+    /// The agent's grant, if the connection is resumable.
+    pub(super) grant: Option<Grant>,
 }
 
 #[derive(Debug)]
@@ -46,14 +63,18 @@ enum Stage {
 
 impl Dialer {
     /// Starts the DNS lookup of the server, or of the proxy if there is one.
-    pub(super) fn start(io: &mut Io, session: SessionId) -> Self {
+    pub(super) fn start(io: &mut Io, session: SessionId, ticket: Option<Ticket>) -> Self {
         let (host, port) = match &io.options.proxy {
             Some(proxy) => (proxy.host.clone(), proxy.port),
             None => (io.options.server.host.clone(), io.options.server.port),
         };
-        io.actions.push_back(Action::Resolve { ask: AskId(session), host, port });
+        io.resolved += 1;
+        let ask = io.resolved;
+        io.lookups.insert(ask, session);
+        io.actions.push_back(Action::Resolve { ask: AskId(ask), host, port });
         let due = io.now() + io.limits.dial_timeout;
-        Self { session, stage: Stage::Resolving, due, race: Race::new(&[]), failure: None }
+        let (stage, race) = (Stage::Resolving, Race::new(&[]));
+        Self { session, ask, ticket, is_refusal_final: false, stage, due, race, failure: None }
     }
 
     pub(super) fn resolved(&mut self, io: &mut Io, result: Result<Vec<SocketAddr>, Fault>) {
@@ -95,9 +116,14 @@ impl Dialer {
         };
         let (options, now) = (&io.options, io.now());
         let host = authority(&options.server.host, options.server.port, options.wire);
-        let target = format!("{}{}{}", options.server.prefix, tcp::PATH, options.endpoint);
+        let suffix = self.ticket.map_or("", |_| PATH_SUFFIX);
+        let target = format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH, options.endpoint);
         let mut fields = Fields::new();
         fields.push(b"x-pico-endpoint", tcp::NO_ENDPOINT.as_bytes());
+        io.handshakes += 1;
+        self.ticket
+            .map_or(Request::New, |it| Request::Resume(it, io.handshakes))
+            .write(&mut fields);
         if let Some(token) = &options.token {
             fields.push(b"Authorization", format!("Bearer {}", token.0).as_bytes());
         }
@@ -105,7 +131,7 @@ impl Dialer {
         let handshake =
             ClientHandshake::for_tcp(now, &mut io.dice, &host, &target, &fields, limits);
         self.stage = Stage::Upgrading(conn, to, Box::new(handshake));
-        self.due = now + io.limits.handshake_timeout;
+        self.due = now + self.ticket.map_or(io.limits.handshake_timeout, |_| RESUME_TIMEOUT);
     }
 
     pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
@@ -128,15 +154,23 @@ impl Dialer {
             Stage::Connecting { .. } if io.now() < self.due => self.try_next(io),
             Stage::Connecting { .. } => self.fail(io, Failure::Unreachable(Fault::TimedOut)),
             Stage::Upgrading(..) => self.give_up(io, Failure::NoResponse),
-            Stage::Resolving | Stage::Failed => self.end(Fault::TimedOut),
+            Stage::Resolving | Stage::Failed => {
+                io.lookups.remove(&self.ask);
+                self.end(Fault::TimedOut);
+            }
         }
     }
 
     /// Returns the open WebSocket, or the failure once no attempt is left.
-    pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<(ConnId, Stream), Failure>> {
+    pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<Opened, Failure>> {
         while let Stage::Upgrading(conn, _, handshake) = &mut self.stage {
             match handshake.poll(io.now()) {
-                Some(HandshakeEvent::Agreed(_)) => return self.open(io).map(Ok),
+                Some(HandshakeEvent::Agreed(head)) => {
+                    match (Grant::read(&head.fields), self.ticket) {
+                        (None, Some(_)) => self.fail(io, Failure::Handshake(Reason::BadResponse)),
+                        (grant, _) => return self.open(io, grant).map(Ok),
+                    }
+                }
                 Some(HandshakeEvent::Refused(refusal)) => self.refused(io, &refusal),
                 Some(HandshakeEvent::Failed(reason)) => self.fail(io, Failure::Handshake(reason)),
                 Some(HandshakeEvent::Finish) => io.finish(*conn),
@@ -151,6 +185,7 @@ impl Dialer {
 
     /// Closes the sockets of all attempts in progress.
     pub(super) fn cancel(&mut self, io: &mut Io, fault: Fault) {
+        io.lookups.remove(&self.ask);
         while let Some(&(conn, _)) = self.race.running().first() {
             io.close(conn, false);
             self.race.on_failure(conn, fault);
@@ -169,7 +204,12 @@ impl Dialer {
         if let Stage::Upgrading(_, _, handshake) = &self.stage { Some(handshake) } else { None }
     }
 
-    fn open(&mut self, io: &mut Io) -> Option<(ConnId, Stream)> {
+    /// Returns whether the server has refused a ticket for good.
+    pub(super) const fn is_refusal_final(&self) -> bool {
+        self.is_refusal_final
+    }
+
+    fn open(&mut self, io: &mut Io, grant: Option<Grant>) -> Option<Opened> {
         let Stage::Upgrading(conn, to, handshake) =
             core::mem::replace(&mut self.stage, Stage::Failed)
         else {
@@ -178,8 +218,8 @@ impl Dialer {
         io.preferred = Some(to);
         let (input, outbox) = handshake.into_raw();
         let mut stream = Stream::new(input, outbox, Arc::clone(&io.limits));
-        stream.open_websocket(io.now(), ws::Role::Client, &io.seed.fork_at("masks", self.session));
-        Some((conn, stream))
+        stream.open_websocket(io.now(), ws::Role::Client, &io.seed.fork_at("masks", self.ask));
+        Some(Opened { conn, stream, grant })
     }
 
     /// Ends the current attempt. A partly received error response takes the place of `failure`.
@@ -194,12 +234,15 @@ impl Dialer {
 
     fn refused(&mut self, io: &mut Io, refusal: &Refusal) {
         let code = refusal.code();
-        // The endpoint ID in the path is valid, so the node has rejected `tcp::NO_ENDPOINT`.
+        // The endpoint ID in the path is valid, so the node has rejected `tcp::NO_ENDPOINT`, or the
+        // path for resuming.
         if code == Reason::InvalidEndpoint.told().code {
             return self.fail(io, Failure::Unsupported);
         }
+        self.is_refusal_final = REFUSALS.iter().any(|reason| code == reason.told().code);
         // Other nodes would send the same response, unless this node is stopping or overloaded.
-        if refusal.status != 503 {
+        // A suspended connection also tries them in case this node is cut off from the agent.
+        if refusal.status != 503 && (self.ticket.is_none() || self.is_refusal_final) {
             self.race.truncate(0);
         }
         self.fail(io, Failure::Refused { status: refusal.status, body: refusal.body.to_vec() });
@@ -242,3 +285,5 @@ impl Dialer {
 
 /// The maximum number of addresses tried per connection. A client would not wait for more.
 const ADDRESSES_MAX: usize = 8;
+/// The timeout of a handshake that resumes a connection, which involves no dial by the agent.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,11 +7,11 @@ use crate::limits::Limits;
 use crate::outbox::Outbox;
 use crate::seed::{Dice, Seed};
 use crate::time::{Instant, Monotonic};
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use core::net::SocketAddr;
 
-/// Identifies a forwarded connection. It is also the ID of the connection's DNS lookup.
+/// Identifies a forwarded connection.
 pub(super) type SessionId = u64;
 
 /// The forwarder's side of its interface to the driver.
@@ -26,6 +26,12 @@ pub(super) struct Io {
     pub(super) preferred: Option<SocketAddr>,
     pub(super) actions: VecDeque<Action<Message>>,
     pub(super) reports: VecDeque<Report>,
+    /// The connection that waits for each DNS lookup.
+    pub(super) lookups: BTreeMap<u64, SessionId>,
+    /// The number of DNS lookups so far.
+    pub(super) resolved: u64,
+    /// The number of opening handshakes so far, which orders the attempts to resume.
+    pub(super) handshakes: u64,
     ids: ConnIds,
     /// The sockets that are open in the driver.
     sockets: ConnMap<Socket>,
@@ -49,6 +55,9 @@ impl Io {
             preferred: None,
             actions: VecDeque::new(),
             reports: VecDeque::new(),
+            lookups: BTreeMap::new(),
+            resolved: 0,
+            handshakes: 0,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
         }

@@ -4,7 +4,7 @@ use super::dialer::Dialer;
 use super::io::{Io, SessionId};
 use super::session::Session;
 use super::{Failure, Message, Options, Outcome, Report};
-use crate::host::{Action, Event, Host, Input, Port};
+use crate::host::{Action, Event, Fault, Host, Input, Notice, Port};
 use crate::id::{AskId, ConnId};
 use crate::limits::Limits;
 use crate::machine::{Machine, next_action};
@@ -74,6 +74,15 @@ impl Forwarder {
         self.io.actions.push_back(Action::Close(conn));
         let outcome = Outcome { peer, sent: 0, received: 0, failure: Some(failure) };
         self.io.reports.push_back(Report::Closed(outcome));
+    }
+
+    fn resolved(&mut self, AskId(ask): AskId, result: Result<Vec<SocketAddr>, Fault>) {
+        let Some(id) = self.io.lookups.remove(&ask) else { return };
+        self.with(id, |session, io| {
+            if let Some(dialer) = session.dialer() {
+                dialer.resolved(io, result);
+            }
+        });
     }
 
     fn with_dialer(&mut self, conn: ConnId, act: fn(&mut Dialer, &mut Io, ConnId)) {
@@ -149,11 +158,7 @@ impl Machine for Forwarder {
         self.io.clock.advance(now);
         match input {
             Input::Accepted { conn, peer, .. } => self.accept(conn, peer),
-            Input::Resolved { ask: AskId(id), result } => self.with(id, |session, io| {
-                if let Some(dialer) = session.dialer() {
-                    dialer.resolved(io, result);
-                }
-            }),
+            Input::Resolved { ask, result } => self.resolved(ask, result),
             Input::Connected { conn, .. } => self.with_dialer(conn, Dialer::connected),
             Input::Negotiated { conn, .. } => self.with_dialer(conn, Dialer::established),
             Input::Received { conn, bytes } => self.event(conn, Event::Received(bytes)),
@@ -165,12 +170,21 @@ impl Machine for Forwarder {
             }
             Input::Unlistened(_) => self.listening = false,
             Input::Letter(Message::Drain) => self.drain(),
+            Input::Letter(Message::Stop) => {
+                self.drain();
+                self.state = State::Draining(self.io.now());
+            }
+            Input::Letter(Message::NetworkChanged) => {
+                for id in self.sessions.keys().copied().collect::<Vec<_>>() {
+                    self.with(id, Session::probe);
+                }
+            }
             Input::Letter(Message::Token(token)) => {
                 if token.is_well_formed() {
                     self.io.options.token = Some(token);
                 }
             }
-            // A TCP connection cannot move to a new socket, so it stays on an expiring one.
+            // A connection stays on an expiring socket until that socket fails.
             Input::Expiring { .. } | Input::Datagram { .. } | Input::Wall(_) => {}
         }
         self.continue_shutdown();
@@ -208,6 +222,14 @@ impl Host for Forwarder {
 
     fn room(&self, conn: ConnId) -> usize {
         self.session(conn).and_then(|session| session.socket(conn)).map_or(0, |(_, room)| room)
+    }
+
+    fn watches_route(&self, conn: ConnId) -> bool {
+        !self.is_raw(conn)
+    }
+
+    fn notice(&self, notice: Notice) -> Option<Message> {
+        matches!(notice, Notice::NetworkChanged).then_some(Message::NetworkChanged)
     }
 
     fn is_forwarded(&self, _conn: ConnId) -> bool {

@@ -4,6 +4,7 @@
 mod dialer;
 mod io;
 mod machine;
+mod resumable;
 mod session;
 
 pub use machine::Forwarder;
@@ -12,7 +13,9 @@ use crate::agent::message::Token;
 use crate::agent::{Proxy, Server};
 use crate::host::{Fault, Wire};
 use crate::reason::Reason;
+use crate::resume::Budget;
 use crate::routing::EndpointId;
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -32,6 +35,8 @@ pub struct Options {
     pub token: Option<Token>,
     /// How long open connections may continue after [`Message::Drain`].
     pub grace: Duration,
+    /// The memory for the buffers of resumable connections, which forwarders can share.
+    pub budget: Budget,
 }
 
 /// A control message for a [`Forwarder`].
@@ -39,6 +44,10 @@ pub struct Options {
 pub enum Message {
     /// Stop accepting connections, and reset those that outlast the grace period.
     Drain,
+    /// Like `Drain`, without a grace period.
+    Stop,
+    /// The machine has slept or has a new address, so sockets to the server may be dead.
+    NetworkChanged,
     /// Use this token for new connections.
     Token(Token),
 }
@@ -48,6 +57,10 @@ pub enum Message {
 pub enum Report {
     /// The service has accepted the connection of the client at this address.
     Opened(SocketAddr),
+    /// A resumable connection has lost its path to the agent, for this reason.
+    Suspended(SocketAddr, Failure),
+    /// A connection continues after it was suspended for this long.
+    Resumed(SocketAddr, Duration),
     /// Both sockets of a connection have closed.
     Closed(Outcome),
     /// A shutdown is waiting for this many connections.
@@ -72,7 +85,7 @@ pub struct Outcome {
 pub enum Failure {
     /// The DNS lookup, the connection to the server or its TLS handshake failed.
     Unreachable(Fault),
-    /// The opening handshake timed out.
+    /// The opening handshake or a ping timed out.
     NoResponse,
     /// The server closed the connection during the opening handshake, or its response was invalid.
     Handshake(Reason),
@@ -87,6 +100,8 @@ pub enum Failure {
     Unsupported,
     /// The server reset an established connection, or the connection to the server was lost.
     Reset(Reason),
+    /// A suspended connection was refused or has expired. Contains the last attempt's failure.
+    NotResumed(Box<Failure>),
     /// The client reset its connection.
     Canceled,
     /// The connection outlasted the grace period.

@@ -1,7 +1,8 @@
 //! One forwarded connection: the client's socket and the WebSocket that carries its bytes.
 
-use super::dialer::Dialer;
+use super::dialer::{Dialer, Opened};
 use super::io::{Io, SessionId};
+use super::resumable::Resumable;
 use super::{Failure, Outcome, Report};
 use crate::host::{Event, Fault};
 use crate::id::ConnId;
@@ -15,9 +16,11 @@ use bytes::BytesMut;
 use core::net::SocketAddr;
 
 /// Relays data between two streams. Each is granted credit only for bytes that the other's socket
-/// has accepted, so at most one window waits in each direction.
+/// has accepted, so at most one window waits in each direction. A resumable connection has its own
+/// windows instead.
 #[derive(Debug)]
 pub(super) struct Session {
+    id: SessionId,
     /// The client's socket, until it has closed.
     client: Option<(ConnId, Stream)>,
     server: Server,
@@ -26,10 +29,10 @@ pub(super) struct Session {
 
 /// The connection to the server.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "`Open` is the usual state")]
 enum Server {
     Dialing(Box<Dialer>),
-    Open(ConnId, Stream),
+    Open(ConnId, Box<Stream>),
+    Resumable(Box<Resumable>),
     Closed,
 }
 
@@ -38,8 +41,9 @@ impl Session {
         io.accept(id, conn);
         let stream = Stream::new(BytesMut::new(), Outbox::new(), Arc::clone(&io.limits));
         Self {
+            id,
             client: Some((conn, stream)),
-            server: Server::Dialing(Box::new(Dialer::start(io, id))),
+            server: Server::Dialing(Box::new(Dialer::start(io, id, None))),
             outcome: Outcome { peer, sent: 0, received: 0, failure: None },
         }
     }
@@ -50,6 +54,7 @@ impl Session {
             (Some((own, stream)), _) if *own == conn => stream.event(io.now(), event),
             (_, Server::Open(_, stream)) => stream.event(io.now(), event),
             (_, Server::Dialing(dialer)) => dialer.event(io, conn, event),
+            (_, Server::Resumable(server)) => server.event(io, conn, event),
             (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
         }
     }
@@ -59,14 +64,21 @@ impl Session {
         match &mut self.server {
             Server::Dialing(dialer) => dialer.tick(io),
             Server::Open(_, stream) => stream.tick(io.now()),
+            Server::Resumable(server) => server.tick(io),
             Server::Closed => {}
+        }
+    }
+
+    /// Checks at once whether the path of a resumable connection still works.
+    pub(super) fn probe(&mut self, io: &mut Io) {
+        if let Server::Resumable(server) = &mut self.server {
+            server.probe(io.now());
         }
     }
 
     /// Resets both sockets.
     pub(super) fn abort(&mut self, io: &mut Io, failure: Failure) {
         let end = if failure == Failure::Stopped { Stream::abort } else { Stream::reset };
-        self.outcome.failure.get_or_insert(failure);
         self.client.iter_mut().for_each(|(_, stream)| end(stream, io.now(), Reason::Canceled));
         match &mut self.server {
             Server::Dialing(dialer) => {
@@ -74,8 +86,10 @@ impl Session {
                 self.server = Server::Closed;
             }
             Server::Open(_, stream) => end(stream, io.now(), Reason::Canceled),
+            Server::Resumable(server) => server.abort(io, &failure),
             Server::Closed => {}
         }
+        self.outcome.failure.get_or_insert(failure);
     }
 
     /// Processes all pending actions. Returns the outcome once both sockets have closed.
@@ -92,13 +106,18 @@ impl Session {
     }
 
     pub(super) fn dialer(&mut self) -> Option<&mut Dialer> {
-        if let Server::Dialing(dialer) = &mut self.server { Some(dialer) } else { None }
+        match &mut self.server {
+            Server::Dialing(dialer) => Some(dialer),
+            Server::Resumable(server) => server.dialer(),
+            Server::Open(..) | Server::Closed => None,
+        }
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let server = match &self.server {
             Server::Dialing(dialer) => Some(dialer.deadline()),
             Server::Open(_, stream) => stream.deadline(),
+            Server::Resumable(server) => server.deadline(),
             Server::Closed => None,
         };
         self.client.iter().filter_map(|(_, stream)| stream.deadline()).chain(server).min()
@@ -110,6 +129,7 @@ impl Session {
             (Some((own, stream)), _) if *own == conn => Some((stream.outbox(), stream.room())),
             (_, Server::Open(_, stream)) => Some((stream.outbox(), stream.room())),
             (_, Server::Dialing(dialer)) => dialer.handshake().map(|it| (it.outbox(), it.room())),
+            (_, Server::Resumable(server)) => server.socket(conn),
             (_, Server::Closed) => None,
         }
     }
@@ -124,9 +144,21 @@ impl Session {
             Server::Open(conn, stream) => (*conn, stream),
             Server::Dialing(dialer) => {
                 match dialer.poll(io) {
-                    Some(Ok((conn, stream))) => self.open(io, conn, stream),
+                    Some(Ok(opened)) => self.open(io, opened),
                     Some(Err(failure)) => self.abort(io, failure),
                     None => return false,
+                }
+                return true;
+            }
+            Server::Resumable(server) => {
+                match (server.poll(io), &mut self.client) {
+                    (Some(Ok(action)), Some((conn, client))) => {
+                        self.outcome.received += relay(io, *conn, action, Some(client))
+                    }
+                    (Some(Ok(_)), None) => {}
+                    (Some(Err(failure)), _) => self.abort(io, failure),
+                    (None, _) if server.is_closed() => self.server = Server::Closed,
+                    (None, _) => return false,
                 }
                 return true;
             }
@@ -154,17 +186,27 @@ impl Session {
         } else if action == Action::Closed {
             io.close(*conn, stream.was_cut());
             self.client = None;
+        } else if let (Server::Resumable(server), false) =
+            (&mut self.server, action == Action::Finish)
+        {
+            self.outcome.sent += server.relay(io.now(), action);
         } else {
-            let server = if let Server::Open(_, it) = &mut self.server { Some(it) } else { None };
+            let server =
+                if let Server::Open(_, it) = &mut self.server { Some(&mut **it) } else { None };
             self.outcome.sent += relay(io, *conn, action, server);
         }
         true
     }
 
-    fn open(&mut self, io: &mut Io, conn: ConnId, mut server: Stream) {
-        let (now, window) = (io.now(), io.limits.window_bytes);
-        server.credit(now, window);
-        self.server = Server::Open(conn, server);
+    fn open(&mut self, io: &mut Io, mut opened: Opened) {
+        let (now, window) = (io.now(), opened.grant.map_or(io.limits.window_bytes, |_| 0));
+        self.server = if let Some(grant) = opened.grant {
+            let server = Resumable::new(io, (self.id, self.outcome.peer), grant, opened);
+            Server::Resumable(Box::new(server))
+        } else {
+            opened.stream.credit(now, window);
+            Server::Open(opened.conn, Box::new(opened.stream))
+        };
         if let Some((_, client)) = &mut self.client {
             client.open(now);
             client.credit(now, window);

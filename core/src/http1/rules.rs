@@ -214,9 +214,14 @@ pub(crate) const DUPLEX: &str = "x-pico-duplex";
 /// the node can send a browser its error page instead.
 pub(crate) const ERROR: &str = "x-pico-error";
 
+/// The header that negotiates and resumes a TCP connection (`spec/resumption.md`).
+pub(crate) const RESUME: &str = "x-pico-resume";
+
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX].iter().any(|known| is(name, known.as_bytes()))
+    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX, RESUME]
+        .iter()
+        .any(|known| is(name, known.as_bytes()))
 }
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).

@@ -24,6 +24,7 @@ use crate::id::Boot;
 use crate::limits::Limits;
 use crate::protection::{self, Protection};
 use crate::reason::Reason;
+use crate::resume::handshake::Secret;
 use crate::routing::{EndpointId, HEADER};
 use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
 use crate::tunnel::node;
@@ -154,6 +155,7 @@ impl Admission {
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
             private: is_private,
+            listener: Secret::read(&request.head.fields).map(Secret::digest),
             protection: match (is_private, key.tcp_name()) {
                 (true, _) => Protection::Exclusive,
                 (false, Some(_)) => Protection::Unstated,
@@ -267,6 +269,10 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
     let endpoint = match (values.next(), values.next()) {
         (Some(value), None) => EndpointId::parse(value)?,
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
+        // This call omits the header, so that a node that cannot check tickets rejects it.
+        (None, _) if call::resumes(head) => {
+            EndpointId::parse(head.target())?.tcp_key().ok_or(Reason::InvalidEndpoint)?
+        }
         (None, _) => return Err(Reason::MissingEndpoint),
     };
     // Nodes of version 0.1.0 forward an HTTP request that names a TCP endpoint's routing key.

@@ -303,6 +303,8 @@ pub(super) struct AgentOrigin {
     pub(super) introduction: Introduction,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(super) private: bool,
+    /// The digest of the listener's key, which the tickets of its TCP connections name.
+    pub(super) listener: Option<crate::resume::handshake::Digest>,
     pub(super) protection: Protection,
     /// Whether the agent has requested access reports.
     pub(super) wants_reports: bool,

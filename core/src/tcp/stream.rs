@@ -307,6 +307,11 @@ impl Stream {
         matches!(self.state, State::Waiting | State::Open)
     }
 
+    /// Returns whether [`Action::Closed`] has been emitted.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state == State::Closed
+    }
+
     /// Returns whether the socket was closed with unsent output. If so, the owner must cancel an
     /// [`Action::Finish`] that the driver has not processed yet.
     pub fn was_cut(&self) -> bool {

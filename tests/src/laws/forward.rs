@@ -14,6 +14,7 @@ use pico_core::agent::Server;
 use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
 use pico_core::id::{AskId, ConnId, ConnIds, Side};
 use pico_core::internal::forward::{Forwarder as Machine, Message, Options};
+use pico_core::internal::resume::Budget;
 use pico_core::{Instant, Limits, Outbox, Seed};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ pub struct Forward {
     nodes: Vec<(ConnId, Option<Vec<u8>>)>,
     /// Whether the node has ever sent the end of its data.
     node_ended: bool,
+    /// Whether the agent grants resumption.
+    resumes: bool,
     listening: bool,
 }
 
@@ -76,6 +79,7 @@ pub fn options() -> Options {
         proxy: None,
         token: None,
         grace: Duration::from_secs(10),
+        budget: Budget::default(),
     }
 }
 
@@ -89,7 +93,11 @@ impl Forward {
             return Some(Event::Input(Input::Connected { conn, peer: PEER }));
         }
         self.nodes.iter_mut().find_map(|(conn, request)| {
-            let response = accept_handshake(request.as_ref()?)?;
+            let mut response = accept_handshake(request.as_ref()?)?;
+            if self.resumes {
+                response.truncate(response.len() - 2);
+                response.extend(format!("x-pico-resume: {0:032}.{0:032}.60000\r\n\r\n", 0).bytes());
+            }
             *request = None;
             Some(Event::Bytes(*conn, response))
         })
@@ -110,7 +118,7 @@ impl Subject for Forward {
     const ENDS_SILENT: bool = true;
     const WAIT_MAX: Duration = Duration::from_mins(10);
 
-    fn new(_choices: &mut Choices, _now: Instant) -> (Self, Machine) {
+    fn new(choices: &mut Choices, _now: Instant) -> (Self, Machine) {
         let limits = Limits { connections: CONNECTIONS, window_bytes: WINDOW, ..Limits::default() };
         let world = Self {
             ids: ConnIds::new(Side::Accepted),
@@ -119,6 +127,7 @@ impl Subject for Forward {
             clients: Vec::new(),
             nodes: Vec::new(),
             node_ended: false,
+            resumes: choices.chance(1, 2),
             listening: true,
         };
         (world, Machine::new(options(), Seed::from_u64(1), Arc::new(limits)))
@@ -156,7 +165,8 @@ impl Subject for Forward {
             }
             Step::Client(at, len) => pick(&self.clients, at).map(|c| Event::Bytes(c, vec![7; len])),
             Step::Node(at, bytes) => {
-                self.node_ended |= bytes.ends_with(b"eof");
+                self.node_ended |=
+                    if self.resumes { bytes == FIN } else { bytes.ends_with(b"eof") };
                 pick(&all[self.clients.len()..], at).map(|conn| Event::Bytes(conn, bytes.into()))
             }
             Step::Eof(at) => pick(&all, at).map(Event::Eof),
@@ -216,12 +226,14 @@ impl Subject for Forward {
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
         // A client can have a dial in progress for each of the two addresses.
-        if self.nodes.len() + self.dials.len().div_ceil(2) > CONNECTIONS {
+        // A resumable connection also keeps its silent socket, and has a second window.
+        let factor = 1 + usize::from(self.resumes);
+        if self.nodes.len() + self.dials.len().div_ceil(2) > factor * CONNECTIONS {
             return Err(format!("more than {CONNECTIONS} connections to the node"));
         }
         // In the worst case, each byte of the window has its own frame with six more bytes.
         let queued = self.wires().into_iter().filter_map(|conn| machine.outbox(conn));
-        match queued.map(Outbox::len).find(|len| *len > 7 * WINDOW + 1024) {
+        match queued.map(Outbox::len).find(|len| *len > factor * 7 * WINDOW + 1024) {
             Some(len) => Err(format!("{len} bytes queued with a window of {WINDOW}")),
             None => Ok(()),
         }
@@ -232,7 +244,13 @@ const CONNECTIONS: usize = 3;
 const WINDOW: usize = 256;
 const PEER: SocketAddr = SocketAddr::new(core::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 80);
 
-const FROM_NODE: [&[u8]; 9] = [
+/// The FIN record of a resumable connection.
+const FIN: &[u8] = b"\x82\x05\x01\0\0\0\0";
+const FROM_NODE: [&[u8]; 13] = [
+    FIN,
+    b"\x82\x07\0\0\0\0\x02hi",
+    b"\x82\x0a\x03\0\0\0\0\x04\0\0\x10\0",
+    b"\x82\x05\x03\0\0\0\x01",
     b"\x82\x05hello",
     b"\x82\x00",
     b"\x81\x03eof",

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+mod resumption;
+
 use crate::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use pico_core::Reason;
 use pico_core::auth::EndpointPattern;

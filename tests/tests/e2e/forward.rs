@@ -33,6 +33,7 @@ pico_sim::once!(
     stdio_fails_writes_after_a_reset_while_output_is_unread,
     local_port_listens_on_both_loopback_addresses,
     invalid_arguments_are_usage_errors,
+    stdio_survives_a_killed_node_and_resets_on_a_signal,
 );
 
 const SIZE: u64 = 2 << 20;
@@ -161,6 +162,30 @@ fn stdio_carries_data_and_half_closes(on: &'static Runtime) {
         let output = child.wait_with_output().unwrap();
         assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     }
+}
+
+fn stdio_survives_a_killed_node_and_resets_on_a_signal(on: &'static Runtime) {
+    let mut server = Server::start(on, &[]);
+    let (_agent, service) = agent(on, &server, "db");
+    let mut child = stdio(on, "db", server.proxy);
+    let mut local = patient(service.accept().unwrap().0);
+    child.stdin.as_mut().unwrap().write_all(b"x").unwrap();
+    local.read_exact(&mut [0]).unwrap();
+    server.process.kill();
+    let _server = std::thread::scope(|scope| {
+        scope.spawn(|| transfer(&local, finish, child.stdout.take().unwrap()));
+        let ports =
+            [("proxy", server.proxy), ("upstream", server.upstream), ("admin", server.admin)];
+        let [proxy, upstream, admin] = ports.map(|(port, at)| format!("--{port}.bind-addr={at}"));
+        on.run(&["server", &proxy, &upstream, &admin, "--gossip.bind-addr=127.0.0.1:0"])
+    });
+    std::process::Command::new("sh")
+        .args(["-c", &format!("kill {}", child.id())])
+        .status()
+        .unwrap();
+    assert!(is_reset(&local));
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.code().is_none() && output.stderr.is_empty(), "{output:?}");
 }
 
 fn stdio_reports_failures_only_on_standard_error(on: &'static Runtime) {

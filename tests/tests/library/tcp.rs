@@ -49,7 +49,7 @@ fn streams_support_half_close_and_outlive_their_client() {
 fn a_reset_or_a_crash_never_looks_like_a_clean_end() {
     run(async {
         let mut cluster = Cluster::start(1).await.unwrap();
-        let client = cluster.client().build().unwrap();
+        let client = cluster.client().set("service.resume-for", "100ms").build().unwrap();
         let mut listener = client.listen_tcp("db").await.unwrap();
         let mut pair = async || tokio::try_join!(client.connect("db"), listener.accept()).unwrap();
         let is_reset = async |mut stream: pico::Stream| {
@@ -64,6 +64,27 @@ fn a_reset_or_a_crash_never_looks_like_a_clean_end() {
         let (near, (far, _)) = pair().await;
         cluster.kill(0);
         tokio::join!(is_reset(near), is_reset(far));
+    });
+}
+
+#[test]
+fn a_stream_survives_a_crash_and_a_restart_of_its_node() {
+    run(async {
+        let mut cluster = Cluster::start(1).await.unwrap();
+        let client = cluster.client().build().unwrap();
+        let mut listener = client.listen_tcp("db").await.unwrap();
+        let (mut near, (mut far, _)) =
+            tokio::try_join!(client.connect("db"), listener.accept()).unwrap();
+        for round in 0..3 {
+            tokio::try_join!(near.write_u8(round), far.write_u8(round)).unwrap();
+            if round > 0 {
+                cluster.restart(0).await.unwrap();
+            }
+            assert_eq!(tokio::try_join!(near.read_u8(), far.read_u8()).unwrap(), (round, round));
+            if round == 0 {
+                cluster.kill(0);
+            }
+        }
     });
 }
 

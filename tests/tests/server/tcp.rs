@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
+mod resumption;
+
 use crate::kit::words::{GET, body, credit, fields};
 use crate::kit::{Agent, At, Cluster, Rig, boot, data};
 use http::{Method, StatusCode};

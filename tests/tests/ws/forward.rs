@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod resumption;
+
 use pico_core::agent::Proxy;
 use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, Side};

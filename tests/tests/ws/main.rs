@@ -3,5 +3,6 @@
 mod forward;
 mod machine;
 mod oracle;
+mod resumption;
 mod spec;
 mod tcp;

@@ -65,6 +65,8 @@ pub struct Agent {
     pub(crate) access_log: AccessLog,
     /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
     pub(crate) unresponsive_timeout: Duration,
+    /// How long a TCP connection may be suspended.
+    resume_timeout: Duration,
     /// The file from which the token is read, if any.
     pub(crate) token_file: Option<PathBuf>,
     /// TLS and proxy settings for outbound connections. Each [`Wire::Profile`] is an index into
@@ -216,6 +218,7 @@ impl Agent {
     pub(crate) fn options(&self) -> Options {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
+        options.resume_timeout = self.resume_timeout;
         (options.report_access, options.password_wins) = (self.report_access, self.password_wins);
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
@@ -304,6 +307,7 @@ impl Default for Agent {
             workers: 1,
             access_log: AccessLog::default(),
             unresponsive_timeout: Duration::from_secs(20),
+            resume_timeout: pico_core::internal::resume::TIMEOUT,
             token_file: None,
             profiles: Vec::new(),
             secure: false,

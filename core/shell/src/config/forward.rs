@@ -20,6 +20,7 @@ use pico_core::head::valid_target;
 use pico_core::host::Wire;
 use pico_core::internal::agent::Token;
 use pico_core::internal::forward::Options;
+use pico_core::internal::resume::Budget;
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
@@ -46,6 +47,8 @@ pub(crate) struct Forward {
     tls: ClientTls,
     proxy_url: ProxyUrl,
     grace: Duration,
+    /// Shared by all forwarders with this configuration or a clone of it.
+    budget: Budget,
 }
 
 impl Forward {
@@ -109,6 +112,7 @@ impl Forward {
             proxy,
             token: self.token.clone().map(Token),
             grace: self.grace,
+            budget: self.budget.clone(),
         }
     }
 
@@ -176,6 +180,7 @@ impl Default for Forward {
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),
             grace: Duration::from_secs(10),
+            budget: Budget::default(),
         }
     }
 }

@@ -73,7 +73,7 @@ pub(crate) async fn run<P: Platform>(
             match report {
                 Report::Opened(_) => on_open(),
                 Report::Closed(outcome) => return Poll::Ready(outcome.failure.map_or(Ok(()), Err)),
-                Report::Draining(_) => {}
+                Report::Suspended(..) | Report::Resumed(..) | Report::Draining(_) => {}
             }
         }
         stopped.map(|()| Err(Failure::Stopped))

@@ -93,7 +93,9 @@ impl Error {
         use forward::Failure as F;
         let kind = match failure {
             F::Unreachable(fault) => of_fault(*fault),
-            F::NoResponse | F::Handshake(_) | F::Reset(_) => ErrorKind::Unreachable,
+            F::NoResponse | F::Handshake(_) | F::Reset(_) | F::NotResumed(_) => {
+                ErrorKind::Unreachable
+            }
             F::Refused { status, .. } => of_status(*status),
             F::Unsupported => ErrorKind::Rejected,
             F::Canceled | F::Stopped => ErrorKind::Closed,

@@ -45,6 +45,14 @@ pub(crate) fn report(
 ) {
     match report {
         Report::Opened(peer) => info!(target: REQUEST, %endpoint, %peer, "connection opened"),
+        Report::Suspended(peer, failure) => {
+            let why = describe_interruption(failure, server);
+            info!(target: REQUEST, %endpoint, %peer, why, "connection suspended");
+        }
+        Report::Resumed(peer, pause) => {
+            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+            info!(target: REQUEST, %endpoint, %peer, pause_ms, "connection resumed");
+        }
         Report::Closed(Outcome { peer, sent, received, failure: None }) => {
             info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
         }
@@ -80,6 +88,11 @@ pub(crate) fn describe(failure: &Failure, server: &str) -> String {
         }
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
+        Failure::Reset(Reason::NotFound) => format!("the connection was reset: {GONE}"),
+        Failure::NotResumed(last) => {
+            let why = describe_interruption(last, server);
+            format!("the connection was reset because it could not be resumed: {why}")
+        }
         Failure::Reset(reason) => {
             format!("the connection was reset: {reason} ({})", reason.told().code)
         }
@@ -100,6 +113,21 @@ pub(crate) fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
             format!("; if you exposed it yourself with --name, its full name is {name}")
         }
         Ok(_) | Err(_) => String::new(),
+    }
+}
+
+/// Explains why a connection is suspended, or why an attempt to resume it has failed.
+fn describe_interruption(failure: &Failure, server: &str) -> String {
+    if *failure == Failure::Reset(Reason::Draining) {
+        "a node is shutting down".into()
+    } else if matches!(failure, Failure::Reset(reason) if *reason != Reason::ConnectionLost) {
+        "a node lost its connection to the agent".into()
+    } else if *failure == Failure::Unsupported {
+        format!("{server} does not support resumption; upgrade it to a newer version")
+    } else if matches!(failure, Failure::Refused { status: 404, .. }) {
+        GONE.into()
+    } else {
+        describe(failure, server)
     }
 }
 
@@ -124,5 +152,6 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
 }
 
 const REQUEST: &str = Part::Request.name();
+const GONE: &str = "the agent has closed it, for example on shutdown or after service.resume-for";
 const WRONG_PORT: &str =
     "check that --url has the right scheme and points to the proxy port of a Pico server";

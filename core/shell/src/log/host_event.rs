@@ -2,7 +2,7 @@
 
 use super::Part;
 use super::event::PROCESS;
-use pico_core::event::{AgentState, Event, Restriction, Shortcut, StrandedCause};
+use pico_core::event::{AgentState, ConnectionChange, Event, Restriction, Shortcut, StrandedCause};
 use pico_core::routing::EndpointId;
 use tracing::{info, warn};
 
@@ -114,6 +114,15 @@ pub fn agent_event(event: &Event) {
         warn!(target: PROCESS, host, %fault, hint, "DNS lookup failed");
     } else if let Event::TunnelStalled { endpoint, node, .. } = event {
         info!(target: Part::Tunnel.name(), endpoint = %name(endpoint), node, "tunnel stalled");
+    } else if let Event::ConnectionChanged { endpoint, client, change, .. } = event {
+        if *change == ConnectionChange::Suspended {
+            info!(target: Part::Tunnel.name(), %endpoint, %client, "connection suspended");
+        } else if *change == ConnectionChange::Resumed {
+            info!(target: Part::Tunnel.name(), %endpoint, %client, "connection resumed");
+        } else {
+            let hint = "the client has exited, or was unreachable for service.resume-for";
+            info!(target: Part::Tunnel.name(), %endpoint, %client, hint, "connection expired");
+        }
     } else if let Event::AccessChanged { endpoint, service, access, .. } = event {
         if access.standby {
             let hint = "another agent serves the endpoint with a password or as private";

@@ -144,11 +144,16 @@ pub fn ignores_hangup() -> bool {
     if crate::sys::hangup::is_installed() {
         return true;
     }
+    // SIGHUP is signal 1.
+    ignores(1)
+}
+
+/// Returns whether the process ignores the signal with this number. Always `false` except on Linux.
+pub(crate) fn ignores(signal: i32) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is signal 1, the lowest bit of the mask.
-    ignored.is_some_and(|mask| mask & 1 == 1)
+    ignored.is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
 }
 
 /// Maximum number of bytes returned by one socket read.

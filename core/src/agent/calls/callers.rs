@@ -18,6 +18,7 @@ use crate::http1::{Cause, Defect, framing, rules};
 use crate::id::{ConnId, StreamId};
 use crate::note::Note;
 use crate::reason::Reason;
+use crate::resume::handshake::{Secret, Ticket};
 use crate::rpc::{self, Reset, Word};
 use crate::varint::{narrow, wide};
 use crate::{tcp, tunnel};
@@ -69,6 +70,7 @@ impl<'a> Callers<'a> {
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
+        let resumes = is_tcp && tcp::call::resumes(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed =
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
@@ -89,6 +91,7 @@ impl<'a> Callers<'a> {
             tunnel: Some(tunnel),
             stream,
             tcp_client: address.filter(|_| is_tcp),
+            is_resumable: false,
             retry_until: self.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,
@@ -102,6 +105,8 @@ impl<'a> Callers<'a> {
         self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
         match allowed {
             _ if !is_match => self.reset(id, Reason::NotImplemented, false),
+            // A refusal must also end the suspended connection, so its holder checks the rule.
+            _ if resumes => return Some(id),
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
             _ if is_withdrawn => self.deny_tcp(id),
             Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
@@ -110,6 +115,28 @@ impl<'a> Callers<'a> {
             Ok(None) => return Some(id),
         }
         None
+    }
+
+    /// Returns whether the listener of a TCP call admits its client, and otherwise resets the call.
+    pub(crate) fn admit_tcp(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        let listener = self.listeners.get(call.route.listener);
+        let allows = |rule| {
+            call.request
+                .head()
+                .is_some_and(|head| matches!(access::check(rule, &mut head.clone()), Ok(None)))
+        };
+        let is_admitted = !listener.withdrawn && listener.rule.as_deref().is_none_or(allows);
+        if !is_admitted {
+            self.deny_tcp(id);
+        }
+        is_admitted
+    }
+
+    /// Generates the ticket of a new resumable connection.
+    pub(crate) fn issue_ticket(&mut self, listener: ListenerKey) -> Ticket {
+        let listener = self.uplinks.resumption_key(listener).digest();
+        Ticket { listener, secret: Secret::generate(&mut self.io.dice) }
     }
 
     /// Decides a call from the cache of passwords, or makes it wait for a hash.
@@ -215,7 +242,10 @@ impl<'a> Callers<'a> {
         if !interim && call.tunnel.is_some() {
             self.calls.outcomes.statuses.add(head.status.as_u16());
         }
-        rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+        // The response for a resumable connection is the agent's own, and contains the ticket.
+        if !call.is_resumable {
+            rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+        }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
         if end && call.must_defer_end() {
             return self.defer_end(id, Word::Response { head, end });
@@ -227,7 +257,7 @@ impl<'a> Callers<'a> {
     /// Forwards a chunk of the response body. Returns `true` if that finishes the call.
     pub(crate) fn data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
-        if let Some(record) = &mut call.record {
+        if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
             record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
         }
         if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
@@ -440,8 +470,10 @@ impl<'a> Callers<'a> {
         let is_waiting = call.request.is_complete() && call.response < Response::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
-        self.calls.conclude(self.io, id, &mut call, Some(reason));
         detach(self, call.route, reason);
+        let has_departed = call.is_resumable && reason == crate::resume::DEPARTED;
+        let reason = if has_departed { Reason::Canceled } else { reason };
+        self.calls.conclude(self.io, id, &mut call, Some(reason));
         self.log(call.record, call.route.listener, Some(reason));
     }
 

@@ -83,6 +83,8 @@ pub(super) struct Call {
     stream: StreamId,
     /// The client of a TCP call, if it is known.
     tcp_client: Option<IpAddr>,
+    /// Whether the call carries a resumable connection, whose session counts the transferred bytes.
+    pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
     retry_until: Instant,
     /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
@@ -185,10 +187,18 @@ impl Calls {
         if let Some(end) = &mut call.deferred_end {
             end.on_received(io.now(), count, &io.limits);
         }
-        if let Some(record) = &mut call.record {
+        if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
             record.bytes_in = record.bytes_in.saturating_add(wide(count));
         }
         Some(call)
+    }
+
+    /// Adds the bytes of a resumable connection to the access log record of its current call.
+    pub(super) fn count_payload(&mut self, id: Option<CallId>, received: usize, sent: usize) {
+        if let Some(record) = id.and_then(|id| self.get_mut(id)?.record.as_mut()) {
+            record.bytes_in = record.bytes_in.saturating_add(wide(received));
+            record.bytes_out = record.bytes_out.saturating_add(wide(sent));
+        }
     }
 
     /// Captures the trailers of a call's request or response, if the call is captured.
@@ -238,6 +248,7 @@ impl Calls {
             }
         }
         match reason.filter(|_| call.response < Response::Ended) {
+            Some(crate::resume::MOVED) if call.is_resumable => self.outcomes.answered += 1,
             Some(reason) => self.outcomes.failed.add(reason, 1),
             None => self.outcomes.answered += 1,
         }

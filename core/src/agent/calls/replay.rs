@@ -37,6 +37,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             tunnel: None,
             stream: StreamId(0),
             tcp_client: None,
+            is_resumable: false,
             retry_until: cx.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,

@@ -44,6 +44,7 @@ mod http1;
 mod http2;
 mod persistence;
 mod pool;
+mod resumable;
 mod route;
 mod tcp;
 
@@ -54,6 +55,7 @@ use super::capture::Direction;
 use super::io::{Change, Connection, Io};
 use super::listeners::ListenerKey;
 use super::names::{NameId, Resolved, Waiter};
+use super::options::Options;
 use crate::host::Fault;
 use crate::id::ConnId;
 use crate::limits::Limits;
@@ -76,11 +78,11 @@ pub(super) struct Services {
 }
 
 impl Services {
-    pub(super) fn new(limits: &Limits, unresponsive_timeout: Duration) -> Self {
+    pub(super) fn new(limits: &Limits, options: &Options) -> Self {
         // The server enforces the response timeout, by resetting the call.
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        let http2 = Http2::new(Arc::clone(&limits), unresponsive_timeout);
-        Self { http1: Http1::new(limits), http2, tcp: Tcp::default() }
+        let http2 = Http2::new(Arc::clone(&limits), options.unresponsive_timeout);
+        Self { http1: Http1::new(limits), http2, tcp: Tcp::new(options.resume_timeout) }
     }
 
     pub(super) fn add(&mut self, listener: ListenerKey) {
@@ -118,6 +120,16 @@ impl Services {
     /// bytes of a finished call.
     pub(super) fn has_tcp(&self) -> bool {
         !self.tcp.is_empty()
+    }
+
+    /// Returns `true` if a listener has resumable connections, which may have no call.
+    pub(super) fn has_resumable(&self, listener: ListenerKey) -> bool {
+        self.tcp.resumable(Some(listener)).next().is_some()
+    }
+
+    /// Resets the resumable connections of one listener, or of all listeners.
+    pub(super) fn end_resumable(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
+        self.tcp.end_resumable(cx, listener);
     }
 
     pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {

@@ -1,24 +1,36 @@
-//! Connections to TCP services, each of which belongs to one call (`spec/tcp.md`).
+//! Connections to TCP services, each of which belongs to one call at a time (`spec/tcp.md`).
 
+use super::resumable::Session;
 use super::route::{Next, Path, Route};
 use crate::agent::calls::{CallId, Callers};
 use crate::agent::io::{Change, Connection, Io, next_deadline};
+use crate::agent::listeners::ListenerKey;
 use crate::agent::options::ProxyProtocol;
 use crate::host::{Action, Event, Fault};
 use crate::id::{ConnId, ConnMap};
 use crate::outbox::Outbox;
 use crate::proxy_protocol::{Addresses, encode_v1, encode_v2};
+use crate::reason::Reason;
+use crate::resume::handshake::{Digest, Grant, Request, Ticket};
+use crate::resume::{self, Budget};
 use crate::rpc::Word;
 use crate::tcp::{self, Stream};
 use crate::time::Instant;
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::BytesMut;
+use core::time::Duration;
 
 /// The connections to all TCP services.
 #[derive(Default, Debug)]
 pub(super) struct Tcp {
     conns: ConnMap<Box<Conn>>,
+    /// The resumable connections, by the digests of their secrets.
+    tickets: BTreeMap<Digest, ConnId>,
+    budget: Budget,
+    resume_timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -27,11 +39,18 @@ struct Conn {
     call: Option<CallId>,
     /// The state of the socket, or `None` while connecting.
     stream: Option<Stream>,
-    /// The deadline for connecting or, after the call, for the service to read more.
+    /// The deadline for connecting or, after the call, for the service to read more. With a
+    /// session, it is the session's deadline.
     due: Option<Instant>,
+    /// The state of a resumable connection, which can outlive both the call and the socket.
+    session: Option<Box<Session>>,
 }
 
 impl Tcp {
+    pub(super) fn new(resume_timeout: Duration) -> Self {
+        Self { resume_timeout, ..Self::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.conns.is_empty()
     }
@@ -47,8 +66,65 @@ impl Tcp {
     /// Starts connecting for a new call.
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
+        if let Some(Request::Resume(ticket, attempt)) =
+            call.request.head().and_then(|head| Request::read(&head.fields))
+        {
+            let listener = call.route.listener;
+            return self.resume(cx, (id, listener), ticket, attempt);
+        }
         let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
         self.dial(cx, id, route, next);
+    }
+
+    /// Moves a connection to a new call, even if its previous call still seems to be open.
+    fn resume(
+        &mut self,
+        cx: &mut Callers<'_>,
+        (id, listener): (CallId, ListenerKey),
+        ticket: Ticket,
+        attempt: u64,
+    ) {
+        let conn = self.tickets.get(&ticket.secret.digest()).copied();
+        // The connection may have ended earlier in this step.
+        conn.into_iter().for_each(|conn| self.poll(cx, conn));
+        let found = conn.and_then(|conn| {
+            let Conn { call, session, .. } = &mut **self.conns.get_mut(conn)?;
+            Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))
+        });
+        let Some((conn, current, session)) = found else {
+            return cx.reset(id, resume::GONE, false);
+        };
+        if !session.resume(cx.io.now(), attempt) {
+            return cx.reset(id, resume::MOVED, false);
+        }
+        cx.io.mark(conn);
+        if !cx.admit_tcp(id) {
+            return session.machine.detach(cx.io.now(), Reason::Forbidden);
+        }
+        current.replace(id).into_iter().for_each(|old| cx.reset(old, resume::MOVED, true));
+        if let Some(call) = cx.calls.get_mut(id) {
+            call.route.path = Path::Open { conn, stream: 0 };
+        }
+        session.accept(cx, id);
+    }
+
+    /// Iterates over the resumable connections of one listener, or of all listeners.
+    pub(super) fn resumable(&self, listener: Option<ListenerKey>) -> impl Iterator<Item = ConnId> {
+        let owner = |conn| Some(self.conns.get(conn)?.session.as_ref()?.listener);
+        self.tickets
+            .values()
+            .copied()
+            .filter(move |it| listener.is_none() || owner(*it) == listener)
+    }
+
+    /// Resets those connections.
+    pub(super) fn end_resumable(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
+        for conn in self.resumable(listener).collect::<Vec<_>>() {
+            if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
+                session.machine.detach(cx.io.now(), resume::GONE);
+            }
+            self.poll(cx, conn);
+        }
     }
 
     /// Takes the next step toward a connection for a call.
@@ -58,7 +134,8 @@ impl Tcp {
             Next::Fail(fault) => cx.unreachable(id, fault),
             Next::Dial(conn, to) => {
                 let due = Some(cx.io.dial(conn, to, route.wire));
-                self.conns.insert(conn, Box::new(Conn { call: Some(id), stream: None, due }));
+                let local = Conn { call: Some(id), stream: None, due, session: None };
+                self.conns.insert(conn, Box::new(local));
             }
         }
     }
@@ -66,7 +143,14 @@ impl Tcp {
     pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
         let Some(local) = self.conns.get_mut(conn) else { return };
         match (change, &mut local.stream) {
-            (Change::Connected, _) => local.open(cx, conn),
+            (Change::Connected, _) => {
+                // Suspended connections occupy no stream, so they need a limit of their own.
+                if !self.resume_timeout.is_zero() && self.tickets.len() < cx.io.limits.connections {
+                    let digest = local.make_resumable(cx, self.resume_timeout, &self.budget);
+                    self.tickets.extend(digest.map(|digest| (digest, conn)));
+                }
+                local.open(cx, conn);
+            }
             (Change::Lost(fault), None) => {
                 cx.io.set_lost(conn, fault);
                 self.on_dial_failed(cx, conn, fault);
@@ -77,7 +161,10 @@ impl Tcp {
                 self.poll(cx, conn);
             }
             (Change::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
-            (Change::Timeout, Some(_)) => _ = self.close(cx.io, conn),
+            (Change::Timeout, Some(_)) => match &mut local.session {
+                Some(session) => session.machine.tick(cx.io.now()),
+                None => _ = self.close(cx.io, conn),
+            },
             (Change::Expiring, _) => {}
         }
     }
@@ -93,9 +180,10 @@ impl Tcp {
 
     /// Passes a stream event from the caller to a connection.
     pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
-        match self.conns.get_mut(conn).and_then(|local| local.stream.as_mut()) {
-            Some(stream) => send(stream, io.now(), word),
-            None => debug_assert!(false, "a call ends when its connection closes"),
+        match self.conns.get_mut(conn).map(|local| &mut **local) {
+            Some(Conn { session: Some(session), .. }) => session.on_call_event(io.now(), word),
+            Some(Conn { stream: Some(stream), .. }) => send(stream, io.now(), word),
+            Some(_) | None => debug_assert!(false, "a call ends when its connection closes"),
         }
         io.mark(conn);
     }
@@ -110,6 +198,22 @@ impl Tcp {
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
     pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
+        while let Conn { session: Some(session), stream: Some(stream), call, due } = &mut **local {
+            if session.run(cx, *call, stream) {
+                self.tickets.remove(&session.grant.ticket.secret.digest());
+                (local.session, local.call, local.due) = (None, None, None);
+                break;
+            }
+            match stream.poll() {
+                Some(tcp::Action::Finish) => cx.io.push(Action::Finish(conn)),
+                Some(tcp::Action::Closed) => cx.io.close_socket(conn, stream.was_cut()),
+                Some(action) => session.on_socket_event(cx, *call, action),
+                None => {
+                    *due = session.machine.deadline();
+                    return cx.io.settle(conn, Some(&**local));
+                }
+            }
+        }
         while let Some(action) = local.stream.as_mut().and_then(Stream::poll) {
             match (action, local.call) {
                 (tcp::Action::Finish, _) => cx.io.push(Action::Finish(conn)),
@@ -129,6 +233,10 @@ impl Tcp {
                 }
             }
         }
+        if local.stream.as_ref().is_some_and(Stream::is_closed) {
+            self.close(cx.io, conn);
+            return;
+        }
         // Without a call, no client can end the connection, so a stalled service needs a timeout.
         if local.call.is_none() {
             local.due.get_or_insert(cx.io.now() + cx.io.limits.write_timeout);
@@ -139,6 +247,7 @@ impl Tcp {
     /// Closes a connection immediately. Returns the call that was using it.
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
         let local = self.conns.remove(conn)?;
+        debug_assert!(local.session.is_none(), "a connection outlives its session");
         let unsent = local.outbox().is_some_and(|outbox| !outbox.is_empty());
         io.close(conn, false, unsent || local.was_cut());
         local.call
@@ -146,6 +255,21 @@ impl Tcp {
 }
 
 impl Conn {
+    /// Creates a session if the caller has offered resumption. Returns the digest of its secret.
+    fn make_resumable(
+        &mut self,
+        cx: &mut Callers<'_>,
+        timeout: Duration,
+        budget: &Budget,
+    ) -> Option<Digest> {
+        let call = cx.calls.get_mut(self.call?)?;
+        let head = call.request.head().filter(|head| Request::read(&head.fields).is_some())?;
+        let (listener, client) = (call.route.listener, tcp::call::addresses(head).source);
+        let grant = Grant { ticket: cx.issue_ticket(listener), timeout };
+        self.session = Some(Box::new(Session::new(cx.io.now(), grant, (listener, client), budget)));
+        Some(grant.ticket.secret.digest())
+    }
+
     /// Reports a newly established connection to the caller, and starts forwarding.
     fn open(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
         let Some((id, route)) = self.call.and_then(|id| Some((id, cx.calls.get_mut(id)?.route)))
@@ -168,11 +292,14 @@ impl Conn {
         let stream =
             self.stream.insert(Stream::new(BytesMut::new(), outbox, Arc::clone(&cx.io.limits)));
         stream.open(now);
+        self.due = None;
+        cx.io.mark(conn);
+        if let Some(session) = &mut self.session {
+            return session.accept(cx, id);
+        }
         stream.credit(now, call.request.credit());
         call.request.accept_upgrade(|word| send(stream, now, word));
-        self.due = None;
         cx.response(id, tcp::call::response(), false);
-        cx.io.mark(conn);
     }
 }
 

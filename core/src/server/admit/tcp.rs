@@ -5,6 +5,7 @@ use crate::head::{Fields, RequestHead, ResponseHead, elements};
 use crate::http1::framing;
 use crate::http1::server::Request;
 use crate::reason::Reason;
+use crate::resume::handshake::{self, PATH_SUFFIX};
 use crate::routing::{EndpointId, endpoint_by_authority};
 use crate::{tcp, ws};
 use alloc::boxed::Box;
@@ -20,6 +21,8 @@ pub(in crate::server) struct TcpRequest {
     pub(in crate::server) head: RequestHead,
     /// The response that accepts a WebSocket.
     pub(in crate::server) accept: Option<Box<ResponseHead>>,
+    /// The forwarder's request for a resumable connection.
+    pub(in crate::server) resumption: Option<handshake::Request>,
 }
 
 /// How a client reaches a TCP endpoint.
@@ -35,7 +38,7 @@ impl TcpRequest {
     /// Creates the request of a connection whose endpoint the driver has determined.
     pub(in crate::server) fn direct(endpoint: EndpointId) -> Self {
         let head = RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), Fields::new());
-        Self { way: Way::Direct, endpoint: valid(endpoint), head, accept: None }
+        Self { way: Way::Direct, endpoint: valid(endpoint), head, accept: None, resumption: None }
     }
 }
 
@@ -69,15 +72,25 @@ impl Admission {
             let (hosts, public) = (&self.snapshot.rules.hosts, self.settings.public_url.as_ref());
             let endpoint = endpoint_by_authority(hosts, public, request.head.target());
             let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
-            return TcpRequest { way, endpoint, head: request.head, accept: None };
+            return TcpRequest {
+                way,
+                endpoint,
+                head: request.head,
+                accept: None,
+                resumption: None,
+            };
         }
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+        let resumption = handshake::Request::read(&request.head.fields);
+        let suffix =
+            if resumption.is_some_and(handshake::Request::resumes) { PATH_SUFFIX } else { "" };
+        let path = path.strip_suffix(suffix.as_bytes()).unwrap_or_default();
         let endpoint = EndpointId::parse(path.get(tcp::PATH.len()..).unwrap_or_default());
         let (endpoint, accept) = match accept_websocket(&request) {
             Ok(accept) => (endpoint.and_then(valid), Some(Box::new(accept))),
             Err(reason) => (Err(reason), None),
         };
-        TcpRequest { way: Way::WebSocket, endpoint, head: request.head, accept }
+        TcpRequest { way: Way::WebSocket, endpoint, head: request.head, accept, resumption }
     }
 }
 

@@ -12,6 +12,9 @@ use crate::machine::next_action;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::resume;
+use crate::resume::handshake::Grant;
+use crate::resume::record::Readers;
 use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::seed::Seed;
@@ -43,7 +46,18 @@ pub(in crate::server) struct TcpConnection {
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
     postgres: Option<Negotiation>,
+    resumption: Resumption,
+    /// Whether the node has stopped listening, so that a resumable connection must move.
+    must_move: bool,
     wall: Option<Wall>,
+}
+
+/// The result of negotiating resumption (`spec/resumption.md`).
+#[derive(Debug)]
+enum Resumption {
+    Off,
+    Requested,
+    Granted(Readers),
 }
 
 #[derive(Debug)]
@@ -82,7 +96,18 @@ impl TcpConnection {
         };
         let (exchange, postgres) =
             (Exchange::default(), info.is_postgres.then(Negotiation::default));
-        Self { stream, exchange, client, way: Way::Direct, stage, postgres, wall: None }
+        let (resumption, must_move) = (Resumption::Off, false);
+        Self {
+            stream,
+            exchange,
+            client,
+            way: Way::Direct,
+            stage,
+            postgres,
+            resumption,
+            must_move,
+            wall: None,
+        }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -99,8 +124,19 @@ impl TcpConnection {
             stream.event(client.clock.now(), event);
         }
         let request = client.admission.tcp_request(request);
+        let resumption = request.resumption.map_or(Resumption::Off, |_| Resumption::Requested);
         let (way, stage) = (request.way, Stage::New(Box::new(request)));
-        Self { stream, exchange, client, way, stage, postgres: None, wall: None }
+        Self {
+            stream,
+            exchange,
+            client,
+            way,
+            stage,
+            postgres: None,
+            resumption,
+            must_move: false,
+            wall: None,
+        }
     }
 
     /// Returns whether the client would take a FIN for the end of the service's data.
@@ -142,18 +178,14 @@ impl TcpConnection {
             }
             let (exchange, client) = (&mut self.exchange, &mut self.client);
             match self.stream.poll() {
-                Some(tcp::Action::Data { bytes, end }) => {
-                    client.active = now;
-                    exchange.caller_event(client, Word::Data { bytes, end });
-                }
+                Some(tcp::Action::Data { bytes, end }) => self.receive_data(now, bytes, end),
                 Some(tcp::Action::Written(count)) => {
-                    client.active = now;
+                    if !matches!(self.resumption, Resumption::Granted(_)) {
+                        client.active = now;
+                    }
                     exchange.on_written(client, count);
                 }
-                Some(tcp::Action::Reset(Reason::ConnectionLost)) => {
-                    exchange.give_up(client, Reason::Canceled);
-                }
-                Some(tcp::Action::Reset(reason)) => exchange.give_up(client, reason),
+                Some(tcp::Action::Reset(reason)) => self.on_client_reset(reason),
                 Some(tcp::Action::Finish) => client.actions.push_back(Action::Finish),
                 Some(tcp::Action::Closed) => {
                     exchange.close(client);
@@ -162,6 +194,42 @@ impl TcpConnection {
                 }
                 None => return,
             }
+        }
+    }
+
+    /// Forwards the client's data. Pings and acknowledgments do not count as activity.
+    fn receive_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+        let records = match &mut self.resumption {
+            Resumption::Granted(readers) => Some((bytes.len(), readers.caller.scan(&bytes))),
+            Resumption::Off | Resumption::Requested => None,
+        };
+        if records.is_none_or(|(_, summary)| summary.is_active) {
+            self.client.active = now;
+        }
+        self.exchange.caller_event(&mut self.client, Word::Data { bytes, end });
+        if let Some((call, (length, summary))) = self.exchange.call_mut().zip(records) {
+            call.count_caller_records(length, summary);
+        }
+    }
+
+    fn on_client_reset(&mut self, reason: Reason) {
+        self.reset_resumable(if resume::is_final(reason) { reason } else { resume::DEPARTED });
+        let reason = if reason == Reason::ConnectionLost { Reason::Canceled } else { reason };
+        self.exchange.give_up(&mut self.client, reason);
+    }
+
+    /// Resets a call for a resumable connection with `reason`, instead of the usual `Canceled`,
+    /// which would end the connection. Returns `false` for any other call.
+    fn reset_resumable(&mut self, reason: Reason) -> bool {
+        let call = self.exchange.call_mut();
+        let call = call.filter(|call| call.record.is_resumable || call.record.resumes);
+        call.map(|call| call.cancel(reason, &mut self.client.call_actions)).is_some()
+    }
+
+    /// Makes the forwarder resume its connection through another node, if this node is stopping.
+    fn move_if_draining(&mut self) {
+        if self.must_move && self.reset_resumable(resume::MOVED) {
+            self.abort(resume::MOVED);
         }
     }
 
@@ -174,7 +242,14 @@ impl TcpConnection {
                 let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
                 self.stream.credit(now, usable);
             }
-            Word::Response { head, .. } if tcp::call::is_response(&head) => self.establish(now),
+            Word::Response { head, .. } if tcp::call::is_response(&head) => {
+                let grant = Grant::read(&head.fields);
+                if grant.is_some() && matches!(self.resumption, Resumption::Off) {
+                    return self.abort(Reason::BadResponse);
+                }
+                self.establish(now, grant);
+                self.move_if_draining();
+            }
             Word::Reset(reset) if reset.reason == Reason::ServiceReset => {
                 self.exchange.give_up(&mut self.client, reset.reason);
                 self.stream.reset(now, reset.reason);
@@ -195,6 +270,15 @@ impl TcpConnection {
 
     /// Forwards the service's data, except an answer that the client already has from the node.
     fn send_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+        if let (Resumption::Granted(readers), Some(call)) =
+            (&mut self.resumption, self.exchange.call_mut())
+        {
+            let summary = readers.callee.scan(&bytes);
+            call.count_callee_records(now, bytes.len(), summary);
+            if summary.is_active {
+                self.client.active = now;
+            }
+        }
         let Some(negotiation) = self.postgres.take_if(|_| end || !bytes.is_empty()) else {
             return self.stream.send(now, bytes, end);
         };
@@ -210,7 +294,7 @@ impl TcpConnection {
     }
 
     /// Tells the client that the agent has connected to the service, and starts forwarding.
-    fn establish(&mut self, now: Instant) {
+    fn establish(&mut self, now: Instant, grant: Option<Grant>) {
         let Stage::Connecting(accept) = core::mem::replace(&mut self.stage, Stage::Established)
         else {
             return debug_assert!(false, "a call has one final response");
@@ -219,7 +303,11 @@ impl TcpConnection {
         if let Some(negotiation) = &mut self.postgres {
             negotiation.deadline = Some(now + self.client.settings.limits.handshake_timeout);
         }
-        if let Some(accept) = accept {
+        if let Some(mut accept) = accept {
+            if let Some(grant) = grant {
+                grant.write(&mut accept.fields);
+                self.resumption = Resumption::Granted(Readers::default());
+            }
             self.write_head(&accept, b"Connection: Upgrade\r\n");
             // A server does not mask its frames, so the seed is not used.
             return self.stream.open_websocket(now, ws::Role::Server, &Seed::from_u64(0));
@@ -265,6 +353,10 @@ impl TcpConnection {
     /// Resets the connection at both ends.
     fn abort(&mut self, reason: Reason) {
         self.exchange.give_up(&mut self.client, reason);
+        let reason = match (&self.resumption, reason) {
+            (Resumption::Granted(_), Reason::IdleTimeout) => resume::IDLE,
+            _ => reason,
+        };
         self.stream.abort(self.client.clock.now(), reason);
     }
 
@@ -339,6 +431,11 @@ impl Connection for TcpConnection {
 
     fn drain(&mut self, now: Instant, step: Step) {
         self.client.clock.advance(now);
+        if matches!(step, Step::Finish | Step::Close) {
+            self.must_move = true;
+            self.move_if_draining();
+            self.pump();
+        }
         match step {
             Step::Finish => _ = self.client.admission.drain(),
             Step::Close => {

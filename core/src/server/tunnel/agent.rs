@@ -240,7 +240,7 @@ impl AgentConnection {
                         tag: Some(call),
                         mut word,
                     }) => {
-                        self.streams.attribute_reset(stream, &mut word, tunnel);
+                        self.streams.attribute_reset(stream, &mut word, tunnel, &self.admission);
                         self.streams.callee_event(stream, &word);
                         return Some(Action::Answer(call, word));
                     }

@@ -90,6 +90,10 @@ impl HeldResets {
         self.timers.deadline()
     }
 
+    pub(super) fn holds(&self, stream: StreamId) -> bool {
+        self.held.contains_key(&stream)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.held.is_empty()
     }

@@ -13,6 +13,7 @@ use crate::machine::{Machine as _, next_action};
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
+use crate::resume::MOVED;
 use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admin;
@@ -54,6 +55,8 @@ pub(in crate::server) struct InboundLink {
     drained: bool,
     /// Whether the peer applies the managed rules to the calls that it forwards.
     peer_enforces_objects: bool,
+    /// Whether the node has stopped listening, so that resumable connections must move.
+    must_move: bool,
     /// The other node, if agents may be offered shortcuts to it.
     pub(in crate::server) entry_node: Option<Boot>,
 }
@@ -80,6 +83,7 @@ impl InboundLink {
             admission,
             drained: false,
             peer_enforces_objects: false,
+            must_move: false,
             entry_node: None,
         }
     }
@@ -194,7 +198,14 @@ impl InboundLink {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
-            rpc::Action::Said { stream, word: Word::Reset(reset), .. } => {
+            rpc::Action::Said { stream, word: Word::Reset(mut reset), .. } => {
+                // The agent would take the end of this link for an operator's `disconnect`.
+                let record = self.calls.get(stream).map(|call| &call.record);
+                if reset.reason == Reason::Closed
+                    && record.is_some_and(|it| it.is_resumable || it.resumes)
+                {
+                    reset.reason = Reason::ConnectionLost;
+                }
                 self.on_reset(stream, Sender::Caller, reset);
             }
             rpc::Action::Said { stream, word, .. } => {
@@ -232,7 +243,8 @@ impl InboundLink {
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
-                let record = Record::new(now, String::new(), method);
+                let mut record = Record::new(now, String::new(), method);
+                record.resumes = tcp::call::resumes(&head);
                 let window = self.admission.settings.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
@@ -269,6 +281,17 @@ impl InboundLink {
             self.update_held_reset(stream);
         } else {
             self.apply_reset(stream, (sender, reset));
+        }
+    }
+
+    /// Resets a call at both sides if its connection can resume through another node.
+    #[cold]
+    fn move_resumable(&mut self, stream: StreamId) {
+        let is_resumable = self.calls.get(stream).is_some_and(|call| call.record.is_resumable);
+        if is_resumable && !self.resets.holds(stream) {
+            let reset = Reset { reason: MOVED, started: true };
+            self.send_event(stream, Word::Reset(reset));
+            self.apply_reset(stream, (Sender::Caller, reset));
         }
     }
 
@@ -395,6 +418,12 @@ impl Connection for InboundLink {
 
     fn drain(&mut self, now: Instant, step: Step) {
         let now = self.clock.advance(now);
+        if matches!(step, Step::Finish) {
+            self.must_move = true;
+            for stream in self.calls.iter().map(|(stream, _)| stream).collect::<Vec<_>>() {
+                self.move_resumable(stream);
+            }
+        }
         match (step, &mut self.stage) {
             (Step::Finish, Stage::Open(_)) => self.stage.rpc(now, rpc::Input::Drain),
             (Step::Close, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
@@ -434,6 +463,9 @@ impl Connection for InboundLink {
         self.with_call(StreamId(serial), |call, call_actions| {
             call.on_callee_event(now, word, full, call_actions);
         });
+        if self.must_move {
+            self.move_resumable(StreamId(serial));
+        }
     }
 
     fn replied(&mut self, now: Instant, reply: Reply) {

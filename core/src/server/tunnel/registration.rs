@@ -6,6 +6,7 @@ use crate::history::Cause;
 use crate::http1::rules;
 use crate::id::Boot;
 use crate::note::Note;
+use crate::resume::handshake::Request;
 use crate::routing::{AgentState, EndpointId};
 use crate::rpc;
 use crate::server::access::Lease;
@@ -65,6 +66,18 @@ impl Registration {
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
         fields.retain_by_name(|name| name != rules::USER.as_bytes());
         is_admitted
+    }
+
+    /// Returns `false` if a TCP call resumes a connection of another listener. Withdraws the offer
+    /// of resumption if no later call could find this listener.
+    pub(super) fn admit_ticket(&self, fields: &mut Fields) -> bool {
+        if let Some(Request::Resume(ticket, _)) = Request::read(fields) {
+            return self.origin.listener == Some(ticket.listener);
+        }
+        if self.origin.listener.is_none() {
+            fields.retain_by_name(|name| name != rules::RESUME.as_bytes());
+        }
+        true
     }
 
     /// Returns how long the agent may take to respond: two round trips plus 500 ms.

@@ -3,8 +3,10 @@
 use crate::http1::{framing, rules};
 use crate::id::StreamId;
 use crate::reason::Reason;
+use crate::resume::{DEPARTED, handshake::Grant};
 use crate::rpc::{self, Reset, Word};
 use crate::seed::splitmix64;
+use crate::server::admit::Admission;
 use crate::server::message::CallId;
 use crate::stream_map::StreamMap;
 use crate::time::Instant;
@@ -47,12 +49,21 @@ struct Open {
     request_done: bool,
     /// Whether the callee has finished sending.
     response_done: bool,
-    /// Whether the call has become a raw stream. Tracked only on an agent's tunnel.
-    upgraded: bool,
+    /// Tracked only on an agent's tunnel.
+    content: Content,
     /// The number of request body bytes still to forward, after which further data is dropped. Set
     /// only if the request's `Upgrade` header was removed because the callee does not support
     /// upgrades with a body.
     left: Option<u64>,
+}
+
+/// What a call carries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Content {
+    Http,
+    Raw,
+    /// The records of a resumable TCP connection.
+    Resumable,
 }
 
 impl Streams {
@@ -178,7 +189,13 @@ impl Streams {
             if tunnel.is_open() {
                 self.open.insert(
                     stream,
-                    Open { call, request_done: end, response_done: false, upgraded: false, left },
+                    Open {
+                        call,
+                        request_done: end,
+                        response_done: false,
+                        content: Content::Http,
+                        left,
+                    },
                 );
             }
             return Some(rpc::Input::Open { stream, tag: call, head, end });
@@ -199,23 +216,35 @@ impl Streams {
 
     /// Gives a service's reset of a raw stream its own reason. Agents report that reset as a lost
     /// connection, which is also the reason of all calls on a tunnel that has been lost.
+    ///
+    /// For a resumable connection, the reason also states whether the agent can be expected back.
     #[inline]
     pub(super) fn attribute_reset(
         &mut self,
         stream: StreamId,
         word: &mut Word,
         tunnel: &tunnel::Machine<CallId>,
+        admission: &Admission,
     ) {
         if let Word::Response { head, .. } = word
             && head.status == http::StatusCode::SWITCHING_PROTOCOLS
             && let Some(open) = self.open.get_mut(stream)
         {
-            open.upgraded = true;
+            open.content = Grant::read(&head.fields).map_or(Content::Raw, |_| Content::Resumable);
         } else if let Word::Reset(Reset { reason: reason @ Reason::ConnectionLost, .. }) = word
             && tunnel.is_open()
-            && self.open.get(stream).is_some_and(|open| open.upgraded)
+            && self.open.get(stream).is_some_and(|open| open.content != Content::Http)
         {
             *reason = Reason::ServiceReset;
+        } else if let Word::Reset(Reset { reason, .. }) = word
+            && !tunnel.is_open()
+            && self.open.get(stream).is_some_and(|open| open.content == Content::Resumable)
+        {
+            *reason = match (*reason, admission.is_draining()) {
+                (Reason::ConnectionLost | Reason::Draining, false) => DEPARTED,
+                (Reason::Closed, _) => Reason::Forbidden,
+                (other, _) => other,
+            };
         }
     }
 

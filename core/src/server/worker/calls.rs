@@ -13,7 +13,9 @@ use crate::rpc::{Reset, Word};
 use crate::server::check::Decision;
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
+use crate::varint::{narrow, wide};
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 impl Worker {
@@ -49,6 +51,7 @@ impl Worker {
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
         let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
+        let resumes = known.is_some_and(|call| call.record.resumes);
         let holder = known.and_then(Call::holder_of_lost_substitute);
         if !forwarded {
             self.extend_drain_delay();
@@ -58,6 +61,9 @@ impl Worker {
         }
         let now = self.clock.now();
         self.loads.expire(now);
+        if resumes {
+            return self.begin_resuming(*pending, &refused_at, forwarded);
+        }
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
@@ -120,6 +126,27 @@ impl Worker {
             if let Some(watched) = watched {
                 self.health.watch_attempt(now, watched, chosen, (place, holder), sticky);
             }
+            self.tally.sent_to(place);
+            self.send_to_callee(place, call, Word::Request { head, end });
+        }
+    }
+
+    /// Sends a call that resumes a TCP connection to an upstream that it has not `tried` yet. The
+    /// choice ignores the load, which would favor a dead tunnel on every attempt.
+    #[cold]
+    fn begin_resuming(&mut self, pending: PendingCall, tried: &[Tried], forwarded: bool) {
+        let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
+        let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
+        let places = self.routes.get(&endpoint).iter().map(|upstream| upstream.place);
+        let (healthy, others): (Vec<_>, Vec<_>) = places
+            .filter(|place| !(tried.contains(place) || forwarded && place.is_remote()))
+            .partition(|place| self.links.is_healthy(now, *place, &self.loads));
+        let places = if healthy.is_empty() { others } else { healthy };
+        let place = places.get(narrow(self.dice.below(wide(places.len())))).copied();
+        let found =
+            place.map(|place| Placement { place, holder: None, endpoint, head: head.clone() });
+        if let (true, Some(place)) = (self.placed(call, found), place) {
+            self.loads.begin(place);
             self.tally.sent_to(place);
             self.send_to_callee(place, call, Word::Request { head, end });
         }

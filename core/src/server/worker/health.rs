@@ -6,6 +6,8 @@
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
 use crate::http1::rules;
 use crate::id::{Boot, ConnId};
+use crate::resume::handshake::Grant;
+use crate::resume::record::Readers;
 use crate::routing::{
     EarlyEnds, Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream,
     Verdict,
@@ -13,6 +15,7 @@ use crate::routing::{
 use crate::rpc::Word;
 use crate::server::message::{CallId, PendingCall};
 use crate::time::Instant;
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -44,6 +47,8 @@ struct Attempt {
     /// When the head or the latest part of the body was sent.
     sent: Instant,
     stage: Stage,
+    /// The parsers of a resumable connection, whose records must not count as the service's data.
+    readers: Option<Box<Readers>>,
 }
 
 /// The ranks of one call's targets. It is empty, and needs no allocation, if all are healthy.
@@ -149,8 +154,15 @@ impl Health {
         let upstream = (chosen, outliers.begin(sent, &endpoint, chosen.place));
         let shortcut = holder.map(|_| (place, outliers.begin(sent, &endpoint, place)));
         self.early_ends.begin(&endpoint, chosen);
-        let attempt =
-            Attempt { endpoint, upstream, shortcut, sticky, sent, stage: Stage::Requested };
+        let attempt = Attempt {
+            endpoint,
+            upstream,
+            shortcut,
+            sticky,
+            sent,
+            stage: Stage::Requested,
+            readers: None,
+        };
         let before = self.attempts.insert((call.conn, call.serial), attempt);
         debug_assert!(before.is_none(), "a call has one attempt at a time");
     }
@@ -173,7 +185,12 @@ impl Health {
                 // Restart the response timer, so that upload time does not count as latency.
                 attempt.sent = now;
             }
-            let outcome = attempt.stage.on_caller_event(word, now.since(attempt.sent));
+            let outcome = match (&mut attempt.readers, word) {
+                (Some(readers), Word::Data { bytes, .. }) => {
+                    attempt.stage.on_caller_records(readers.caller.scan(bytes))
+                }
+                _ => attempt.stage.on_caller_event(word, now.since(attempt.sent)),
+            };
             if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
                 self.attempts.remove(&key);
             }
@@ -185,11 +202,19 @@ impl Health {
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
         let is_tcp = || endpoint.tcp_name().is_some();
-        let outcome =
-            attempt.stage.on_callee_event(word, is_tcp, || self.early_ends.sends_data(endpoint));
+        let expects_data = || self.early_ends.sends_data(endpoint);
+        let outcome = match (&mut attempt.readers, word) {
+            (Some(readers), Word::Data { bytes, .. }) => {
+                attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
+            }
+            _ => attempt.stage.on_callee_event(word, is_tcp, expects_data),
+        };
         if attempt.stage.is_connection() && attempt.stage != before {
             if before == Stage::Requested {
                 self.young.push_back((now + LASTING, key));
+                if let Word::Response { head, .. } = word {
+                    attempt.readers = Grant::read(&head.fields).map(|_| Box::default());
+                }
             } else {
                 self.early_ends.record_data(endpoint);
             }

@@ -2,9 +2,11 @@
 
 use crate::head::ResponseHead;
 use crate::reason::Reason;
+use crate::resume::record::Summary;
 use crate::routing::Verdict;
-use crate::rpc::Word;
+use crate::rpc::{Reset, Word};
 use crate::tcp::postgres;
+use bytes::BytesMut;
 use core::time::Duration;
 use http::StatusCode;
 
@@ -110,6 +112,36 @@ impl Stage {
             }
             _ => (None, None),
         }
+    }
+
+    /// Handles records from the agent of a resumable connection like the events that they replace.
+    #[cold]
+    pub(super) fn on_callee_records(
+        &mut self,
+        summary: Summary,
+        expects_data: impl FnOnce() -> bool,
+    ) -> Outcome {
+        // Two bytes are enough to tell data from PostgreSQL's one-byte answer.
+        let bytes = summary.first.into_iter().cycle().take(summary.payload.min(2)).collect();
+        let data = Word::Data { bytes, end: summary.fin };
+        match self.on_callee_event(&data, || true, expects_data) {
+            (None, None) if summary.reset => {
+                let reset = Reset { reason: Reason::ServiceReset, started: true };
+                self.on_callee_event(&Word::Reset(reset), || true, || true)
+            }
+            (verdict, end) => (verdict, end.or(summary.reset.then_some(End::Early))),
+        }
+    }
+
+    /// Handles records from the forwarder of a resumable connection likewise.
+    #[cold]
+    pub(super) fn on_caller_records(&mut self, summary: Summary) -> Outcome {
+        let word = if summary.reset {
+            Word::Reset(Reset { reason: Reason::Canceled, started: true })
+        } else {
+            Word::Data { bytes: BytesMut::new(), end: summary.fin }
+        };
+        self.on_caller_event(&word, Duration::ZERO)
     }
 
     /// Ends the observation. `verdict` applies unless the attempt already has one.

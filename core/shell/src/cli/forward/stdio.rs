@@ -23,10 +23,17 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     let input = Arc::clone(&output);
     spawn("pico-stdin", move || send_stdin(&input))?;
     let writer = spawn("pico-stdout", move || fill_stdout(&output))?;
+    let post = Post::new(1);
+    #[cfg(unix)]
+    let signal = stop_on_signal(post.clone())?;
     let result = P::block_on(async {
-        let driver = connection::forwarder::<P>(config, endpoint, (&Post::new(1), 0), Vec::new())?;
+        let driver = connection::forwarder::<P>(config, endpoint, (&post, 0), Vec::new())?;
         io::Result::Ok(connection::run(driver, end, || ()).await)
     })??;
+    #[cfg(unix)]
+    if let Ok(signal) = signal.try_recv() {
+        signal_hook::low_level::emulate_default_handler(signal)?;
+    }
     // The data that precedes a reset often explains it, so wait for the output in any case.
     let is_written = writer.join().is_ok_and(|written| written.is_ok());
     let why = match result {
@@ -39,6 +46,28 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
         }
     };
     Err(io::Error::other(format!("{endpoint}: {}", log::escape(&why))).into())
+}
+
+/// Resets the connection before a signal ends the process, because the agent would otherwise wait
+/// for the connection to be resumed. Returns a channel that receives the signal.
+#[cfg(unix)]
+#[expect(clippy::disallowed_methods, reason = "this thread runs no driver")]
+fn stop_on_signal(post: Post<forward::Message>) -> io::Result<std::sync::mpsc::Receiver<i32>> {
+    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+    /// How long the reset may delay the exit.
+    const DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
+    let fatal =
+        [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|it| !crate::sys::platform::ignores(*it));
+    let mut signals = signal_hook::iterator::Signals::new(fatal)?;
+    let (sender, receiver) = std::sync::mpsc::channel();
+    spawn("pico-signals", move || {
+        let Some(signal) = signals.forever().next() else { return };
+        _ = sender.send(signal);
+        post.send_to_workers(forward::Message::Stop);
+        std::thread::sleep(DELAY_MAX);
+        _ = signal_hook::low_level::emulate_default_handler(signal);
+    })?;
+    Ok(receiver)
 }
 
 fn send_stdin(stream: &Stream) {

@@ -154,6 +154,14 @@ const SERVICE: &[Key<Agent>] = &[
                example during a restart",
         set: |a, text| a.forwarding.set_retry_for(text),
     },
+    Key {
+        name: "service.resume-for",
+        value: "DURATION",
+        default: "5m",
+        help: "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
+               it; 0s disables resumption",
+        set: |a, text| duration(text).map(|found| a.resume_timeout = found),
+    },
 ];
 
 /// The key that disables certificate verification. It exists only for connections to services, not

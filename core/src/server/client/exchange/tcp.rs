@@ -4,6 +4,7 @@ use super::{Exchange, PendingRequest};
 use crate::call::Record;
 use crate::quotas::Quota;
 use crate::reason::Reason;
+use crate::resume::handshake::Request;
 use crate::routing::EndpointId;
 use crate::rpc::Word;
 use crate::server::admit::TcpRequest;
@@ -18,7 +19,7 @@ impl Exchange {
         client: &mut Client,
         request: TcpRequest,
     ) {
-        let TcpRequest { way, endpoint, mut head, .. } = request;
+        let TcpRequest { way, endpoint, mut head, resumption, .. } = request;
         let (peer, local) = (client.peer, client.local);
         let origin =
             Origin { peer, local, client: client.settings.client(peer.ip(), &head.fields) };
@@ -29,6 +30,7 @@ impl Exchange {
             record.path = way.name().into();
         }
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
+        record.resumes = resumption.is_some_and(Request::resumes);
         self.open(client, false, true, record);
         self.describe(endpoint.as_ref().ok().and_then(EndpointId::tcp_key), b"");
         let rate_limit_key = client.admission.rate_limit_key(&head.fields, peer.ip());
@@ -42,7 +44,10 @@ impl Exchange {
                 let known = self.presented.as_ref().map(|presented| presented.token());
                 let credentials =
                     client.admission.check_tcp(&endpoint, &mut head, peer.ip(), known);
-                let head = call::request(&endpoint, origin, &id);
+                let mut head = call::request(&endpoint, origin, &id);
+                if let Some(request) = resumption {
+                    request.write(&mut head.fields);
+                }
                 PendingRequest::Call(endpoint, credentials, head, false)
             }
         };

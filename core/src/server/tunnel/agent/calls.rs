@@ -32,6 +32,12 @@ impl AgentConnection {
             }
             if let Word::Request { head, .. } = &mut word
                 && is_request(head)
+                && !registration.admit_ticket(&mut head.fields)
+            {
+                return self.bounce(call, Reason::NotMine);
+            }
+            if let Word::Request { head, .. } = &mut word
+                && is_request(head)
                 && !registration.admit_user(&mut head.fields)
             {
                 let refusal = Word::Response { head: private_refusal(), end: true };

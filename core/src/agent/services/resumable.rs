@@ -1,0 +1,162 @@
+//! The agent's end of a resumable TCP connection (`spec/resumption.md`).
+
+use crate::agent::calls::{CallId, Callers};
+use crate::agent::listeners::ListenerKey;
+use crate::event::{ConnectionChange, Event};
+use crate::reason::Reason;
+use crate::resume::handshake::Grant;
+use crate::resume::{self, Action, Budget, End, Machine, Role};
+use crate::rpc::Word;
+use crate::tcp::{self, Stream};
+use crate::time::Instant;
+use bytes::BytesMut;
+use core::net::SocketAddr;
+
+/// Connects a service's socket to whichever call currently carries its connection.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) machine: Machine,
+    pub(super) grant: Grant,
+    pub(super) listener: ListenerKey,
+    /// The address from which the client opened the connection.
+    client: SocketAddr,
+    /// The number of the latest accepted attempt to resume.
+    attempt: u64,
+    /// The number of bytes from the current call for which no credit has been returned yet.
+    received: usize,
+    /// Whether the forwarder has ended its side of the call.
+    has_call_ended: bool,
+    /// Whether the connection was last reported as suspended.
+    is_suspended: bool,
+}
+
+impl Session {
+    pub(super) fn new(
+        now: Instant,
+        grant: Grant,
+        (listener, client): (ListenerKey, SocketAddr),
+        budget: &Budget,
+    ) -> Self {
+        let machine = Machine::new(now, Role::Agent, grant.timeout, budget);
+        Self {
+            machine,
+            grant,
+            listener,
+            client,
+            attempt: 0,
+            received: 0,
+            has_call_ended: false,
+            is_suspended: false,
+        }
+    }
+
+    /// Switches to the call of an attempt. Returns `false` if a later attempt has overtaken it.
+    pub(super) fn resume(&mut self, now: Instant, attempt: u64) -> bool {
+        let is_latest = attempt > self.attempt;
+        if is_latest {
+            (self.attempt, self.received) = (attempt, 0);
+            self.machine.attach(now);
+        }
+        is_latest
+    }
+
+    /// Responds to the call that carries the connection from now on.
+    pub(super) fn accept(&mut self, cx: &mut Callers<'_>, id: CallId) {
+        let Some(call) = cx.calls.get_mut(id) else { return };
+        call.is_resumable = true;
+        self.machine.credit(call.request.credit());
+        call.request.accept_upgrade(|word| self.on_call_event(cx.io.now(), word));
+        let mut head = tcp::call::response();
+        self.grant.write(&mut head.fields);
+        cx.response(id, head, false);
+    }
+
+    pub(super) fn on_call_event(&mut self, now: Instant, word: Word) {
+        match word {
+            Word::Data { bytes, end } => {
+                self.received += bytes.len();
+                self.has_call_ended = end;
+                self.machine.receive(now, bytes, end);
+            }
+            Word::Credit(count) => self.machine.credit(count),
+            Word::Reset(reset) => self.machine.detach(now, reset.reason),
+            Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {
+                debug_assert!(false, "a raw stream carries only data");
+            }
+        }
+    }
+
+    pub(super) fn on_socket_event(
+        &mut self,
+        cx: &mut Callers<'_>,
+        call: Option<CallId>,
+        action: tcp::Action,
+    ) {
+        let io = &*cx.io;
+        match action {
+            tcp::Action::Data { bytes, end } => {
+                cx.calls.count_payload(call, 0, bytes.len());
+                self.machine.send(io.now(), bytes, end);
+            }
+            tcp::Action::Written(count) => self.machine.written(io.now(), count),
+            tcp::Action::Reset(_) => self.machine.reset(io.now(), &io.limits),
+            tcp::Action::Finish | tcp::Action::Closed => {
+                debug_assert!(false, "the caller handles these");
+            }
+        }
+    }
+
+    /// Performs the pending actions. Returns `true` if the connection and its call have ended.
+    pub(super) fn run(
+        &mut self,
+        cx: &mut Callers<'_>,
+        call: Option<CallId>,
+        stream: &mut Stream,
+    ) -> bool {
+        let now = cx.io.now();
+        while let Some(action) = self.machine.poll(now) {
+            match (action, call) {
+                (Action::Transmit(bytes), Some(id)) => _ = cx.data(id, bytes, false),
+                (Action::Transmit(_), None) => debug_assert!(false, "only a call has credit"),
+                (Action::Deliver { bytes, end }, _) => {
+                    cx.calls.count_payload(call, bytes.len(), 0);
+                    stream.send(now, bytes, end);
+                }
+                (Action::Read(count), _) => stream.credit(now, count),
+                (Action::Closed(end), _) => {
+                    self.end(cx, call, stream, end);
+                    return true;
+                }
+            }
+        }
+        call.into_iter().for_each(|id| cx.taken(id, core::mem::take(&mut self.received)));
+        let is_suspended = self.machine.is_suspended();
+        match (core::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
+            (false, true) => self.report(cx, ConnectionChange::Suspended),
+            (true, false) => self.report(cx, ConnectionChange::Resumed),
+            (false, false) | (true, true) => {}
+        }
+        false
+    }
+
+    fn end(&self, cx: &mut Callers<'_>, call: Option<CallId>, stream: &mut Stream, end: End) {
+        if end == End::Expired {
+            self.report(cx, ConnectionChange::Expired);
+        }
+        if end != End::Complete {
+            stream.reset(cx.io.now(), Reason::Canceled);
+        }
+        let Some(id) = call else { return };
+        match end {
+            End::Complete if self.has_call_ended => _ = cx.data(id, BytesMut::new(), true),
+            End::Reset(Reason::ServiceReset) => cx.service_reset(id),
+            End::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
+            End::Complete | End::Reset(_) | End::Expired => cx.reset(id, resume::GONE, true),
+        }
+    }
+
+    fn report(&self, cx: &mut Callers<'_>, change: ConnectionChange) {
+        let endpoint = cx.listeners.get(self.listener).endpoint.clone();
+        cx.io.events.push(Event::ConnectionChanged { endpoint, client: self.client, change });
+    }
+}

@@ -1,0 +1,59 @@
+//! How calls that carry a resumable TCP connection differ (`spec/resumption.md`).
+
+use super::retry::{Failed, reason_for_client};
+use super::{Action, Call, Caller, Stage};
+use crate::reason::Reason;
+use crate::resume::record::Summary;
+use crate::resume::{GONE, MOVED};
+use crate::routing::{Failure, Tried};
+use crate::rpc::{Reset, Word};
+use crate::time::Instant;
+use crate::varint::wide;
+use alloc::collections::VecDeque;
+
+impl Call {
+    /// Corrects the statistics for `length` bytes of records from the caller.
+    pub(crate) fn count_caller_records(&mut self, length: usize, summary: Summary) {
+        self.record.bytes_in = self.record.bytes_in.saturating_sub(wide(length - summary.payload));
+    }
+
+    /// Corrects the statistics for `length` bytes of records from the callee.
+    pub(crate) fn count_callee_records(&mut self, now: Instant, length: usize, summary: Summary) {
+        self.record.bytes_out =
+            self.record.bytes_out.saturating_sub(wide(length - summary.payload));
+        self.trail.has_fin |= summary.fin;
+        if summary.reset {
+            self.trail.reset_attempt(now, Reason::ServiceReset);
+        }
+    }
+
+    /// Handles a target that has not resumed the connection. Each target is tried once, until the
+    /// agent that issued the ticket decides.
+    #[cold]
+    pub(super) fn continue_search(&mut self, failed: Failed, out: &mut VecDeque<Action>) {
+        let Failed { place, reset } = failed;
+        let is_decided = matches!(reset.reason, GONE | Reason::Forbidden);
+        self.leave(out);
+        if let Some((endpoint, head)) = self.retry_request.take().filter(|_| !is_decided) {
+            let tried = Tried { place, failure: Failure::Stale };
+            self.refused_at.push(tried);
+            self.stage = Stage::Seeking(None);
+            let end = self.upload.restart();
+            out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
+        } else if self.caller == Caller::Node {
+            out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(false)]);
+        } else {
+            self.fail(reset.reason, out);
+        }
+    }
+
+    /// Passes a reset to the forwarder unchanged, because its reason decides about resuming.
+    #[cold]
+    pub(super) fn pass_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
+        let is_ordinary = matches!(reset.reason, MOVED | Reason::Canceled | Reason::ServiceReset);
+        self.record.reason =
+            Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });
+        self.leave(out);
+        out.push_back(Action::ToCaller(Word::Reset(reset)));
+    }
+}

@@ -1,0 +1,67 @@
+//! The memory that the buffers of resumable connections share.
+
+use super::{WINDOW_MAX_BYTES, WINDOW_MIN_BYTES};
+use alloc::sync::Arc;
+use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// Bounds the total by which buffers exceed [`WINDOW_MIN_BYTES`]. Clones share one total.
+#[derive(Clone, Debug)]
+pub struct Budget {
+    total: usize,
+    used: Arc<AtomicUsize>,
+}
+
+impl Budget {
+    /// Creates a budget of `total` bytes.
+    pub fn new(total: usize) -> Self {
+        Self { total, used: Arc::default() }
+    }
+
+    /// Returns the number of bytes in use.
+    pub fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
+    pub(super) fn share(&self) -> Share {
+        Share { budget: self.clone(), bytes: 0 }
+    }
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(TOTAL_BYTES)
+    }
+}
+
+/// One buffer's part of a [`Budget`], which is returned on drop.
+#[derive(Debug)]
+pub(super) struct Share {
+    budget: Budget,
+    bytes: usize,
+}
+
+impl Share {
+    /// Records the size of the buffer, including the data that it has promised to accept.
+    pub(super) fn set(&mut self, size: usize) {
+        let bytes = size.saturating_sub(WINDOW_MIN_BYTES);
+        if bytes != self.bytes {
+            self.budget.used.fetch_add(bytes, Relaxed);
+            self.budget.used.fetch_sub(core::mem::replace(&mut self.bytes, bytes), Relaxed);
+        }
+    }
+
+    /// Returns the size that the buffer may reach. It gets an eighth of what the other buffers
+    /// leave (dynamic thresholds; Choudhury and Hahne, 1998).
+    pub(super) fn limit(&self) -> usize {
+        let spare = self.budget.total.saturating_sub(self.budget.used() - self.bytes);
+        (WINDOW_MIN_BYTES + spare / 8).min(WINDOW_MAX_BYTES)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+const TOTAL_BYTES: usize = 256 * 1024 * 1024;

@@ -1,0 +1,129 @@
+//! The values of the header that negotiates and resumes a connection.
+
+use crate::head::Fields;
+use crate::http1::rules::RESUME;
+use crate::seed::Dice;
+use alloc::format;
+use alloc::string::String;
+use blake2::{Blake2s256, Digest as _};
+use core::time::Duration;
+use data_encoding::HEXLOWER;
+
+/// The end of the path at which a forwarder resumes. A node without resumption rejects the path.
+pub(crate) const PATH_SUFFIX: &str = "/resume";
+
+/// 128 random bits. The `Debug` output omits them.
+#[derive(Clone, Copy)]
+pub(crate) struct Secret([u8; 16]);
+
+/// The public name of a [`Secret`]. Comparing digests reveals nothing about the secrets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Digest([u8; 16]);
+
+/// What a forwarder needs to resume a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ticket {
+    /// The digest of the key of the listener that holds the connection.
+    pub(crate) listener: Digest,
+    pub(crate) secret: Secret,
+}
+
+/// What a forwarder asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Request {
+    /// A new connection, which should be resumable.
+    New,
+    /// An existing connection. The number increases with each attempt.
+    Resume(Ticket, u64),
+}
+
+/// An agent's confirmation that a call carries a resumable connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Grant {
+    pub(crate) ticket: Ticket,
+    /// How long the connection may be suspended.
+    pub(crate) timeout: Duration,
+}
+
+impl Secret {
+    pub(crate) fn generate(rng: &mut Dice) -> Self {
+        Self((u128::from(rng.long()) << 64 | u128::from(rng.long())).to_be_bytes())
+    }
+
+    /// Reads a listener's key from its registration.
+    pub(crate) fn read(fields: &Fields) -> Option<Self> {
+        decode(text(fields)?).map(Self)
+    }
+
+    pub(crate) fn write(self, fields: &mut Fields) {
+        fields.push(RESUME.as_bytes(), HEXLOWER.encode(&self.0).as_bytes());
+    }
+
+    pub(crate) fn digest(self) -> Digest {
+        let digest: [u8; 32] = Blake2s256::digest(self.0).into();
+        Digest(*digest.first_chunk().expect("the digest has 32 bytes"))
+    }
+}
+
+impl core::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+impl Request {
+    pub(crate) fn read(fields: &Fields) -> Option<Self> {
+        match text(fields)? {
+            OFFER => Some(Self::New),
+            other => Ticket::parse(other).map(|(ticket, attempt)| Self::Resume(ticket, attempt)),
+        }
+    }
+
+    pub(crate) fn write(self, fields: &mut Fields) {
+        let value = match self {
+            Self::New => OFFER.into(),
+            Self::Resume(ticket, attempt) => ticket.format(attempt),
+        };
+        fields.push(RESUME.as_bytes(), value.as_bytes());
+    }
+
+    pub(crate) const fn resumes(self) -> bool {
+        matches!(self, Self::Resume(..))
+    }
+}
+
+impl Grant {
+    pub(crate) fn read(fields: &Fields) -> Option<Self> {
+        let (ticket, millis) = Ticket::parse(text(fields)?)?;
+        Some(Self { ticket, timeout: Duration::from_millis(millis) })
+    }
+
+    pub(crate) fn write(self, fields: &mut Fields) {
+        let millis = self.timeout.as_millis().try_into().unwrap_or(u64::MAX);
+        fields.push(RESUME.as_bytes(), self.ticket.format(millis).as_bytes());
+    }
+}
+
+impl Ticket {
+    fn parse(text: &str) -> Option<(Self, u64)> {
+        let (listener, rest) = text.split_once('.')?;
+        let (secret, number) = rest.split_once('.')?;
+        let ticket = Self { listener: Digest(decode(listener)?), secret: Secret(decode(secret)?) };
+        Some((ticket, number.parse().ok()?))
+    }
+
+    fn format(self, number: u64) -> String {
+        let [listener, secret] = [self.listener.0, self.secret.0].map(|it| HEXLOWER.encode(&it));
+        format!("{listener}.{secret}.{number}")
+    }
+}
+
+fn text(fields: &Fields) -> Option<&str> {
+    str::from_utf8(fields.only(RESUME)?).ok()
+}
+
+fn decode(text: &str) -> Option<[u8; 16]> {
+    HEXLOWER.decode(text.as_bytes()).ok()?.try_into().ok()
+}
+
+const OFFER: &str = "v1";

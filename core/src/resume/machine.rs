@@ -1,0 +1,310 @@
+//! The state machine of one end of a resumable connection.
+
+use super::liveness::Liveness;
+use super::receiver::Receiver;
+use super::record::{self, HEADER_BYTES, Item, Reader};
+use super::sender::Sender;
+use super::{Budget, DEPARTED, MOVED, is_final};
+use crate::limits::Limits;
+use crate::outbox::split_front;
+use crate::reason::Reason;
+use crate::tcp::flush_timeout;
+use crate::time::Instant;
+use crate::varint::narrow;
+use alloc::collections::VecDeque;
+use bytes::BytesMut;
+use core::time::Duration;
+
+/// Carries the bytes of a local socket over a sequence of calls, exactly once and in order.
+///
+/// The owner must call [`poll`](Self::poll) until it returns `None` after each input.
+#[derive(Debug)]
+pub struct Machine {
+    role: Role,
+    sender: Sender,
+    receiver: Receiver,
+    liveness: Liveness,
+    call: Option<Call>,
+    /// When data was last sent.
+    sent_at: Instant,
+    /// After a local reset, how long the peer's socket may stall.
+    flush_timeout: Option<Duration>,
+    flush_deadline: Option<Instant>,
+    is_closed: bool,
+    actions: VecDeque<Action>,
+}
+
+/// The end of the connection at which a [`Machine`] runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// The client's end, which opens the calls.
+    Forwarder,
+    /// The service's end.
+    Agent,
+}
+
+/// An output of a [`Machine`].
+#[derive(PartialEq, Eq, Debug)]
+pub enum Action {
+    /// Send these bytes on the current call. They are within its credit.
+    Transmit(BytesMut),
+    /// Write to the local socket, and report the progress with [`Machine::written`].
+    Deliver {
+        /// The peer's bytes.
+        bytes: BytesMut,
+        /// Whether the peer's direction has ended.
+        end: bool,
+    },
+    /// This many more bytes may be passed to [`Machine::send`].
+    Read(usize),
+    /// The connection is over. This is the last action.
+    Closed(End),
+}
+
+/// How a resumable connection has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum End {
+    /// Both directions have ended and are acknowledged. The owner must end its side of the call.
+    Complete,
+    /// The client (`Canceled`) or the service (`ServiceReset`) has reset the connection, a node or
+    /// the peer has ended it, or the peer has violated the protocol.
+    Reset(Reason),
+    /// The connection was suspended for too long.
+    Expired,
+}
+
+/// The state that is lost with a call.
+#[derive(Default, Debug)]
+struct Call {
+    reader: Reader,
+    /// Encoded records that wait for credit.
+    output: BytesMut,
+    credit: usize,
+    owes_ping: bool,
+}
+
+impl Machine {
+    /// Creates an end on the connection's first call. It may be suspended for `timeout`.
+    pub fn new(now: Instant, role: Role, timeout: Duration, budget: &Budget) -> Self {
+        let mut receiver = Receiver::new(now, budget.share());
+        if role == Role::Forwarder {
+            receiver.schedule(now, true);
+        }
+        Self {
+            role,
+            sender: Sender::new(budget.share()),
+            receiver,
+            liveness: Liveness::new(now, role, timeout),
+            call: Some(Call::default()),
+            sent_at: now,
+            flush_timeout: None,
+            flush_deadline: None,
+            is_closed: false,
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Handles data from the local socket, followed by its FIN if `end` is set.
+    pub fn send(&mut self, now: Instant, bytes: BytesMut, end: bool) {
+        self.sender.push(bytes, end);
+        self.liveness.on_data(now);
+    }
+
+    /// Handles a reset of the local socket, which the peer receives after the data before it.
+    pub fn reset(&mut self, now: Instant, limits: &Limits) {
+        self.flush_timeout = Some(flush_timeout(limits, self.sender.has_ended()));
+        self.sender.reset();
+        self.liveness.on_data(now);
+    }
+
+    /// Records that the local socket has accepted `count` delivered bytes.
+    pub fn written(&mut self, now: Instant, count: usize) {
+        self.receiver.on_written(now, count);
+    }
+
+    /// Continues on a new call. Nothing from an earlier call may be passed in afterward.
+    pub fn attach(&mut self, now: Instant) {
+        self.detach(now, MOVED);
+        self.call = Some(Call::default());
+        self.receiver.schedule(now, true);
+        self.liveness.on_attached(now);
+    }
+
+    /// Handles the reset of the current call, which suspends or ends the connection.
+    pub fn detach(&mut self, now: Instant, reason: Reason) {
+        (self.call, self.flush_deadline) = (None, None);
+        self.sender.restart();
+        self.receiver.restart();
+        if is_final(reason) {
+            self.close(End::Reset(reason));
+        } else {
+            self.liveness.suspend(now, reason == DEPARTED);
+        }
+    }
+
+    /// Allows `count` more bytes to be transmitted on the current call.
+    pub const fn credit(&mut self, count: usize) {
+        if let Some(call) = &mut self.call {
+            call.credit = call.credit.saturating_add(count);
+        }
+    }
+
+    /// Handles bytes from the current call, followed by the end of its direction if `end` is set.
+    pub fn receive(&mut self, now: Instant, mut bytes: BytesMut, end: bool) {
+        while let Some(call) = self.call.as_mut().filter(|_| !bytes.is_empty() && !self.is_closed) {
+            let (count, item) = call.reader.read(&bytes);
+            self.liveness.on_received(now);
+            if let Err(reason) = self.on_item(now, &item, split_front(&mut bytes, count)) {
+                self.close(End::Reset(reason));
+            }
+        }
+        if end {
+            let early = End::Reset(Reason::ProtocolError);
+            self.close(if self.is_complete() { End::Complete } else { early });
+        }
+    }
+
+    /// Makes a forwarder send a ping, unless it already waits for an answer.
+    pub fn probe(&mut self, now: Instant) {
+        self.liveness.ping_by(now);
+        self.tick(now);
+    }
+
+    /// Fires expired timers.
+    pub fn tick(&mut self, now: Instant) {
+        if let (true, Some(call)) = (self.liveness.tick(now), &mut self.call) {
+            call.owes_ping = true;
+        }
+        if self.liveness.has_expired(now) {
+            // The forwarder leaves after its last acknowledgment, which can get lost.
+            let has_ended = self.sender.has_ended() && self.receiver.has_ended();
+            self.close(if has_ended && self.role == Role::Agent {
+                End::Complete
+            } else {
+                End::Expired
+            });
+        } else if self.flush_deadline.is_some_and(|at| at <= now) {
+            self.close(End::Reset(reset_reason(self.role == Role::Forwarder)));
+        }
+    }
+
+    /// Returns the next action.
+    pub fn poll(&mut self, now: Instant) -> Option<Action> {
+        if self.is_closed || !self.actions.is_empty() {
+            return self.actions.pop_front();
+        }
+        self.actions.shrink_to(ACTIONS_KEPT);
+        if let Some(bytes) = self.transmit(now) {
+            return Some(Action::Transmit(bytes));
+        }
+        // The agent waits for the end of the call, in case its last acknowledgment is lost.
+        let is_flushed = |call: &Call| call.output.is_empty() && self.receiver.ack_at().is_none();
+        if self.role == Role::Forwarder
+            && self.is_complete()
+            && self.call.as_ref().is_none_or(is_flushed)
+        {
+            self.is_closed = true;
+            return Some(Action::Closed(End::Complete));
+        }
+        let timeout = self.flush_timeout.filter(|_| self.sender.is_blocked());
+        self.flush_deadline = timeout.map(|timeout| self.flush_deadline.unwrap_or(now + timeout));
+        Some(self.sender.request()).filter(|count| *count > 0).map(Action::Read)
+    }
+
+    /// Returns when [`tick`](Self::tick) must next be called.
+    pub fn deadline(&self) -> Option<Instant> {
+        let has_credit = self.call.as_ref().is_some_and(|call| call.credit > 0);
+        let ack_at = self.receiver.ack_at().filter(|_| has_credit);
+        let all = [ack_at, self.flush_deadline, self.liveness.deadline()];
+        all.into_iter().flatten().min().filter(|_| !self.is_closed)
+    }
+
+    /// Returns whether nothing has arrived since a call was lost or became silent.
+    pub const fn is_suspended(&self) -> bool {
+        self.liveness.is_suspended()
+    }
+
+    /// Returns whether the forwarder should open another call.
+    pub const fn needs_call(&self) -> bool {
+        self.liveness.needs_call()
+    }
+
+    fn is_complete(&self) -> bool {
+        self.sender.is_complete() && self.receiver.has_ended()
+    }
+
+    fn on_item(&mut self, now: Instant, item: &Item, bytes: BytesMut) -> Result<(), Reason> {
+        match *item {
+            Item::Incomplete | Item::Header(record::DATA, _) => {}
+            Item::Payload => {
+                self.receiver.on_data(now, bytes.len())?;
+                self.liveness.on_data(now);
+                self.actions.push_back(Action::Deliver { bytes, end: false });
+            }
+            // An acknowledgment would let the peer report a clean end.
+            Item::Header(record::FIN, 0) if self.sender.is_reset() => {}
+            Item::Header(record::FIN, 0) => {
+                self.receiver.on_fin(now)?;
+                self.actions.push_back(Action::Deliver { bytes: BytesMut::new(), end: true });
+            }
+            Item::Header(record::RESET, 0) => return Err(reset_reason(self.role == Role::Agent)),
+            Item::Header(record::ACK, position) => {
+                self.sender.on_ack(position)?;
+                if self.sender.is_busy() {
+                    self.liveness.on_data(now);
+                }
+            }
+            Item::Header(record::CREDIT, count) => {
+                self.sender.on_credit(narrow(count.into()))?;
+                self.liveness.on_data(now);
+            }
+            Item::Header(record::RELEASE, count) => {
+                self.receiver.on_release(narrow(count.into()))?;
+            }
+            Item::Header(record::PING, 0) => self.receiver.schedule(now, true),
+            Item::Header(..) => return Err(Reason::ProtocolError),
+        }
+        Ok(())
+    }
+
+    /// Returns the next bytes for the call. Records are encoded only when they can leave, so a peer
+    /// that sends pings without reading cannot make them pile up.
+    fn transmit(&mut self, now: Instant) -> Option<BytesMut> {
+        let is_complete = self.is_complete();
+        let call = self.call.as_mut().filter(|call| call.credit > 0)?;
+        let out = &mut call.output;
+        if out.is_empty() {
+            let has_data = self.sender.is_ready();
+            if self.receiver.ack_at().is_some_and(|at| at <= now || has_data || is_complete) {
+                self.receiver.write(now, out);
+            }
+            if core::mem::take(&mut call.owes_ping) {
+                record::put(out, record::PING, 0);
+            }
+            if has_data {
+                self.sent_at = now;
+                self.sender.write(out, call.credit.saturating_sub(out.len() + HEADER_BYTES).max(1));
+            } else if !out.is_empty() && now.since(self.sent_at) >= RELEASE_AFTER {
+                self.sender.release(out);
+            }
+        }
+        let bytes = split_front(out, call.credit);
+        call.credit -= bytes.len();
+        Some(bytes).filter(|bytes| !bytes.is_empty())
+    }
+
+    fn close(&mut self, end: End) {
+        if !core::mem::replace(&mut self.is_closed, true) {
+            self.actions.push_back(Action::Closed(end));
+        }
+    }
+}
+
+const fn reset_reason(is_by_client: bool) -> Reason {
+    if is_by_client { Reason::Canceled } else { Reason::ServiceReset }
+}
+
+/// How long a direction must be idle before it gives back its credit.
+const RELEASE_AFTER: Duration = Duration::from_secs(5);
+/// The largest capacity that the action queue keeps while it is empty.
+const ACTIONS_KEPT: usize = 4;

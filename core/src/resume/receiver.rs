@@ -1,0 +1,129 @@
+//! The inbound direction of a resumable connection: acknowledgments and the receive window.
+
+use super::WINDOW_MIN_BYTES;
+use super::budget::Share;
+use super::record::{self, ACK, CREDIT};
+use crate::reason::Reason;
+use crate::time::Instant;
+use bytes::BytesMut;
+use core::time::Duration;
+
+/// Grants the peer only as much credit as this end can buffer. The call is therefore always read,
+/// and a stalled socket never delays the acknowledgments of the opposite direction.
+#[derive(Debug)]
+pub(super) struct Receiver {
+    /// The number of bytes received, plus one for the FIN, modulo 2^32.
+    position: u32,
+    has_ended: bool,
+    /// The number of bytes that the peer may still send on the current call.
+    credit: usize,
+    /// The number of received bytes that the local socket has not accepted yet.
+    backlog: usize,
+    /// The numbers of bytes received and written since the last acknowledgment.
+    received: usize,
+    written: usize,
+    ack_at: Option<Instant>,
+    /// The start of the current [`PERIOD`], and the bytes written in it and in the one before.
+    rate: (Instant, usize, usize),
+    share: Share,
+}
+
+impl Receiver {
+    pub(super) const fn new(now: Instant, share: Share) -> Self {
+        Self {
+            position: 0,
+            has_ended: false,
+            credit: WINDOW_MIN_BYTES,
+            backlog: 0,
+            received: 0,
+            written: 0,
+            ack_at: None,
+            rate: (now, 0, 0),
+            share,
+        }
+    }
+
+    /// Withdraws the credit of a call that has ended.
+    pub(super) fn restart(&mut self) {
+        (self.credit, self.written) = (0, 0);
+        self.share.set(self.backlog);
+    }
+
+    pub(super) fn on_data(&mut self, now: Instant, count: usize) -> Result<(), Reason> {
+        self.advance(count)?;
+        self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
+        self.backlog += count;
+        self.received += count;
+        self.schedule(now, self.received >= WINDOW_MIN_BYTES / 2);
+        Ok(())
+    }
+
+    pub(super) fn on_fin(&mut self, now: Instant) -> Result<(), Reason> {
+        self.advance(1)?;
+        self.has_ended = true;
+        self.schedule(now, true);
+        Ok(())
+    }
+
+    pub(super) fn on_release(&mut self, count: usize) -> Result<(), Reason> {
+        self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
+        self.share.set(self.credit + self.backlog);
+        Ok(())
+    }
+
+    pub(super) fn on_written(&mut self, now: Instant, count: usize) {
+        self.backlog = self.backlog.saturating_sub(count);
+        self.written = self.written.saturating_add(count);
+        let window = self.window(now);
+        self.rate.1 = self.rate.1.saturating_add(count);
+        self.schedule(now, self.written >= window / 4 || self.credit < window / 2);
+    }
+
+    /// Schedules an acknowledgment.
+    pub(super) fn schedule(&mut self, now: Instant, is_urgent: bool) {
+        let at = if is_urgent { now } else { now + ACK_DELAY };
+        self.ack_at = Some(self.ack_at.map_or(at, |earlier| earlier.min(at)));
+    }
+
+    /// Appends an acknowledgment, and any new credit.
+    pub(super) fn write(&mut self, now: Instant, out: &mut BytesMut) {
+        record::put(out, ACK, self.position);
+        // A window shrinks gradually, so that the peer sees a slow socket make progress.
+        let free = self.window(now).saturating_sub(self.credit + self.backlog);
+        let more = free.max(self.written / 2);
+        if more > 0 && !self.has_ended {
+            record::put(out, CREDIT, record::value(more));
+            self.credit += more;
+        }
+        self.share.set(self.credit + self.backlog);
+        (self.received, self.written, self.ack_at) = (0, 0, None);
+    }
+
+    pub(super) const fn ack_at(&self) -> Option<Instant> {
+        self.ack_at
+    }
+
+    pub(super) const fn has_ended(&self) -> bool {
+        self.has_ended
+    }
+
+    fn advance(&mut self, count: usize) -> Result<(), Reason> {
+        self.position = self.position.wrapping_add(record::value(count));
+        if self.has_ended { Err(Reason::ProtocolError) } else { Ok(()) }
+    }
+
+    /// Returns about what the local socket accepts in a second. A window that limits the peer
+    /// quadruples with each round trip, which outpaces TCP's slow start.
+    fn window(&mut self, now: Instant) -> usize {
+        let age = now.since(self.rate.0);
+        if age >= PERIOD {
+            self.rate = (now, 0, if age < PERIOD * 4 { self.rate.1 } else { 0 });
+        }
+        self.rate.1.max(self.rate.2).saturating_mul(4).clamp(WINDOW_MIN_BYTES, self.share.limit())
+    }
+}
+
+/// How long an acknowledgment waits for data with which it can share a packet.
+const ACK_DELAY: Duration = Duration::from_millis(200);
+/// The period over which the rate of the local socket is measured.
+const PERIOD: Duration = Duration::from_millis(250);

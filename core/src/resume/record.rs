@@ -1,0 +1,104 @@
+//! The records in which a call carries a resumable connection.
+
+use crate::varint::{narrow, wide};
+use bytes::{BufMut as _, BytesMut};
+
+pub(super) const DATA: u8 = 0;
+pub(super) const FIN: u8 = 1;
+pub(super) const RESET: u8 = 2;
+pub(super) const ACK: u8 = 3;
+pub(super) const CREDIT: u8 = 4;
+pub(super) const RELEASE: u8 = 5;
+pub(super) const PING: u8 = 6;
+
+/// The length of a record's type and value.
+pub(super) const HEADER_BYTES: usize = 5;
+
+/// Appends a record's type and value.
+pub(super) fn put(out: &mut BytesMut, kind: u8, value: u32) {
+    out.put_u8(kind);
+    out.put_u32(value);
+}
+
+/// Converts a number of bytes to a record's value, modulo 2^32.
+pub(super) fn value(count: usize) -> u32 {
+    let [.., a, b, c, d] = wide(count).to_be_bytes();
+    u32::from_be_bytes([a, b, c, d])
+}
+
+/// An incremental parser for one direction of a call. It buffers no payload.
+#[derive(Default, Debug)]
+pub(crate) struct Reader {
+    header: [u8; HEADER_BYTES],
+    filled: usize,
+    /// The number of payload bytes that the current DATA record still lacks.
+    payload: usize,
+}
+
+/// The meaning of the bytes that a [`Reader`] has consumed.
+pub(super) enum Item {
+    Incomplete,
+    Header(u8, u32),
+    Payload,
+}
+
+/// What a part of a call contains, as far as it matters to a node.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct Summary {
+    /// The number of the connection's own bytes.
+    pub(crate) payload: usize,
+    /// The first of those bytes.
+    pub(crate) first: Option<u8>,
+    pub(crate) fin: bool,
+    pub(crate) reset: bool,
+    /// Whether the client or the service has sent or read anything.
+    pub(crate) is_active: bool,
+}
+
+impl Reader {
+    /// Consumes the start of `bytes`, and returns its length and meaning.
+    pub(super) fn read(&mut self, bytes: &[u8]) -> (usize, Item) {
+        if self.payload > 0 {
+            let count = self.payload.min(bytes.len());
+            self.payload -= count;
+            return (count, Item::Payload);
+        }
+        let count = bytes.len().min(HEADER_BYTES - self.filled);
+        self.header.iter_mut().skip(self.filled).zip(bytes).for_each(|(to, from)| *to = *from);
+        self.filled += count;
+        if self.filled < HEADER_BYTES {
+            return (count, Item::Incomplete);
+        }
+        let [kind, value @ ..] = self.header;
+        let value = u32::from_be_bytes(value);
+        (self.filled, self.payload) = (0, if kind == DATA { narrow(value.into()) } else { 0 });
+        (count, Item::Header(kind, value))
+    }
+
+    /// Consumes all of `bytes`, without validating them.
+    pub(crate) fn scan(&mut self, mut bytes: &[u8]) -> Summary {
+        let mut summary = Summary::default();
+        while let Some(first) = bytes.first() {
+            let (count, item) = self.read(bytes);
+            summary.is_active |= matches!(item, Item::Payload | Item::Header(FIN | CREDIT, _));
+            match item {
+                Item::Payload => {
+                    summary.payload += count;
+                    summary.first.get_or_insert(*first);
+                }
+                Item::Header(FIN, _) => summary.fin = true,
+                Item::Header(RESET, _) => summary.reset = true,
+                Item::Header(..) | Item::Incomplete => {}
+            }
+            bytes = bytes.get(count..).unwrap_or_default();
+        }
+        summary
+    }
+}
+
+/// Observes both directions of a call, so that statistics count only the connection's own bytes.
+#[derive(Default, Debug)]
+pub(crate) struct Readers {
+    pub(crate) caller: Reader,
+    pub(crate) callee: Reader,
+}

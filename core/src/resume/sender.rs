@@ -1,0 +1,173 @@
+//! The outbound direction of a resumable connection, with its replay buffer.
+
+use super::WINDOW_MIN_BYTES;
+use super::budget::Share;
+use super::record::{self, DATA, FIN, HEADER_BYTES, RELEASE, RESET};
+use crate::outbox::Outbox;
+use crate::reason::Reason;
+use crate::varint::narrow;
+use bytes::{Buf as _, BytesMut};
+
+/// Keeps the local socket's bytes until the peer has acknowledged them.
+#[derive(Debug)]
+pub(super) struct Sender {
+    /// The peer's latest acknowledgment, which is the position of the first buffered byte.
+    acknowledged: u32,
+    in_flight: Outbox,
+    unsent: Outbox,
+    fin: Signal,
+    reset: Signal,
+    /// The number of bytes that the peer accepts, or `None` until it has stated its position on the
+    /// current call.
+    credit: Option<usize>,
+    /// The number of bytes that the local socket may still supply.
+    requested: usize,
+    share: Share,
+}
+
+/// The state of a FIN or RESET.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Signal {
+    None,
+    Queued,
+    Sent,
+    Acknowledged,
+}
+
+impl Sender {
+    pub(super) fn new(share: Share) -> Self {
+        Self {
+            acknowledged: 0,
+            in_flight: Outbox::new(),
+            unsent: Outbox::new(),
+            fin: Signal::None,
+            reset: Signal::None,
+            credit: Some(WINDOW_MIN_BYTES),
+            requested: 0,
+            share,
+        }
+    }
+
+    pub(super) fn push(&mut self, bytes: BytesMut, end: bool) {
+        self.requested = self.requested.saturating_sub(bytes.len());
+        if !bytes.is_empty() {
+            self.unsent.push(bytes);
+        }
+        if end {
+            (self.fin, self.requested) = (Signal::Queued, 0);
+        }
+    }
+
+    pub(super) const fn reset(&mut self) {
+        self.reset = Signal::Queued;
+    }
+
+    /// Stops sending until the first acknowledgment on a new call.
+    pub(super) const fn restart(&mut self) {
+        self.credit = None;
+    }
+
+    pub(super) fn on_ack(&mut self, position: u32) -> Result<(), Reason> {
+        let count = narrow(position.wrapping_sub(self.acknowledged).into());
+        match count.saturating_sub(self.in_flight.len()) {
+            0 => {}
+            1 if self.fin == Signal::Sent => self.fin = Signal::Acknowledged,
+            _ => return Err(Reason::ProtocolError),
+        }
+        self.in_flight.advance(count.min(self.in_flight.len()));
+        self.acknowledged = position;
+        if self.credit.is_none() {
+            self.credit = Some(0);
+            self.rewind();
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_credit(&mut self, count: usize) -> Result<(), Reason> {
+        self.credit = Some(self.credit.ok_or(Reason::ProtocolError)?.saturating_add(count));
+        Ok(())
+    }
+
+    /// Returns how many more bytes the local socket may supply. Little waits unsent, so the
+    /// backpressure of the call reaches the socket.
+    pub(super) fn request(&mut self) -> usize {
+        let waiting = self.unsent.len() + self.requested;
+        let room = self.share.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
+        let is_open = !self.has_ended() && !self.is_reset();
+        let more = if is_open { room.saturating_sub(waiting) } else { 0 };
+        self.requested += more;
+        self.share.set(self.in_flight.len() + waiting + more);
+        more
+    }
+
+    /// Appends the next record, with at most `most` bytes of payload.
+    pub(super) fn write(&mut self, out: &mut BytesMut, most: usize) {
+        debug_assert!(self.is_ready() && most > 0, "the record would be empty");
+        let credit = self.credit.unwrap_or_default();
+        if let Some(bytes) = self.unsent.take_up_to(credit.min(most)) {
+            self.credit = Some(credit - bytes.len());
+            out.reserve(HEADER_BYTES + bytes.len());
+            record::put(out, DATA, record::value(bytes.len()));
+            out.extend_from_slice(&bytes);
+            self.in_flight.push(bytes);
+            if self.unsent.is_empty() {
+                self.unsent.clear();
+            }
+        } else if self.fin == Signal::Queued {
+            self.fin = Signal::Sent;
+            record::put(out, FIN, 0);
+        } else {
+            self.reset = Signal::Sent;
+            record::put(out, RESET, 0);
+        }
+    }
+
+    /// Gives back the credit that an idle direction does not need, for the peer's other connections.
+    pub(super) fn release(&mut self, out: &mut BytesMut) {
+        if let Some(credit) = self.credit.filter(|credit| *credit > WINDOW_MIN_BYTES)
+            && self.unsent.is_empty()
+        {
+            record::put(out, RELEASE, record::value(credit - WINDOW_MIN_BYTES));
+            self.credit = Some(WINDOW_MIN_BYTES);
+        }
+    }
+
+    /// Returns whether [`write`](Self::write) has a record.
+    pub(super) fn is_ready(&self) -> bool {
+        let has_signal = self.fin == Signal::Queued || self.reset == Signal::Queued;
+        self.credit.is_some_and(|it| if self.unsent.is_empty() { has_signal } else { it > 0 })
+    }
+
+    /// Returns whether data waits only because the peer's socket accepts no more.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.credit == Some(0) && !self.unsent.is_empty() && self.in_flight.is_empty()
+    }
+
+    /// Returns whether data awaits its acknowledgment.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.fin != Signal::None
+    }
+
+    pub(super) fn is_reset(&self) -> bool {
+        self.reset != Signal::None
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.fin == Signal::Acknowledged
+    }
+
+    /// Queues everything that was lost with the previous call again.
+    fn rewind(&mut self) {
+        self.in_flight.append(&mut self.unsent);
+        self.unsent = core::mem::take(&mut self.in_flight);
+        for signal in [&mut self.fin, &mut self.reset] {
+            if *signal == Signal::Sent {
+                *signal = Signal::Queued;
+            }
+        }
+    }
+}

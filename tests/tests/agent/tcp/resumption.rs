@@ -1,0 +1,112 @@
+//! How an agent holds and resumes connections (`spec/resumption.md`).
+
+use super::{FIELDS, online, options};
+use crate::kit::{Node, Rig, SERVICE, data};
+use pico_core::Reason;
+use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::host::Input;
+use pico_core::id::{ConnId, StreamId};
+use pico_core::internal::agent::{ListenerId, Message};
+use pico_core::rpc::{Reset, Word};
+
+struct Held {
+    rig: Rig,
+    node: Node,
+    call: StreamId,
+    service: ConnId,
+    ticket: String,
+}
+
+fn call(rig: &mut Rig, node: &mut Node, value: &str) -> StreamId {
+    node.call_bare(rig, "CONNECT", &[&FIELDS[..], &[("x-pico-resume", value)]].concat(), false)
+}
+
+impl Held {
+    fn new() -> Self {
+        let (mut rig, mut node) = online(options(None));
+        let call = call(&mut rig, &mut node, "v1");
+        let service = rig.dialed(SERVICE);
+        rig.connect(service);
+        node.pump(&mut rig);
+        let Some((_, Word::Response { head, .. })) = node.said.pop() else { panic!() };
+        let grant = str::from_utf8(head.fields.get("x-pico-resume").unwrap()).unwrap();
+        node.say(&mut rig, call, data(b"\x03\0\0\0\0", false));
+        Self { rig, node, call, service, ticket: grant.strip_suffix(".300000").unwrap().into() }
+    }
+
+    fn interrupt(&mut self, reason: Reason) {
+        self.node.say(&mut self.rig, self.call, Word::Reset(Reset { reason, started: true }));
+    }
+
+    /// Returns the agent's answer to an attempt.
+    fn resume(&mut self, attempt: u64) -> String {
+        let call = call(&mut self.rig, &mut self.node, &format!("{}.{attempt}", self.ticket));
+        assert!(self.rig.dials.is_empty(), "an attempt never opens a connection");
+        self.node.heard(call).remove(0)
+    }
+
+    fn was_reset(&self) -> bool {
+        assert!(!self.rig.finished.contains(&self.service));
+        self.rig.closed.contains(&self.service)
+    }
+}
+
+#[test]
+fn only_a_later_attempt_with_the_secret_replaces_the_current_call() {
+    let mut held = Held::new();
+    held.rig.input(Input::Letter(Message::Pause(true)));
+    assert_eq!(held.resume(5), "101");
+    assert_eq!(held.node.heard(held.call), ["Draining true"]);
+    assert_eq!([held.resume(4), held.resume(5)], ["Draining false"; 2]);
+    held.ticket.replace_range(33.., &"0".repeat(32));
+    assert_eq!(held.resume(6), "NotFound false");
+    assert!(held.rig.agent.calls() == 1 && !held.was_reset());
+}
+
+#[test]
+fn the_reason_of_a_reset_determines_how_long_the_service_waits() {
+    for (reason, secs) in [(Reason::Canceled, 0), (Reason::NoUpstream, 19), (Reason::Draining, 299)]
+    {
+        let mut held = Held::new();
+        held.interrupt(reason);
+        held.rig.pass([&mut held.node], secs);
+        assert_eq!(held.was_reset(), secs == 0);
+        held.rig.pass([&mut held.node], 2);
+        assert!(held.was_reset() && held.resume(1) == "NotFound false");
+    }
+}
+
+#[test]
+fn a_reloaded_rule_applies_to_a_suspended_connection() {
+    for (network, answer) in [("192.0.2.0/24", "101"), ("10.0.0.0/8", "Forbidden false")] {
+        let mut held = Held::new();
+        held.interrupt(Reason::Draining);
+        let mut new = options(None).listeners.remove(0);
+        new.rule = Some(EndpointRule {
+            endpoint: EndpointPattern::from(&new.endpoint),
+            access: Access::Public,
+            methods: Vec::new(),
+            paths: Vec::new(),
+            networks: vec![network.parse().unwrap()],
+        });
+        held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
+        assert_eq!((&*held.resume(1), held.was_reset()), (answer, answer != "101"));
+    }
+}
+
+#[test]
+fn a_stopped_listener_resets_its_connections() {
+    for message in [Message::Drain, Message::RemoveListener(ListenerId(0))] {
+        for is_suspended in [false, true] {
+            let mut held = Held::new();
+            if is_suspended {
+                held.interrupt(Reason::Draining);
+            }
+            held.rig.input(Input::Letter(message.clone()));
+            held.rig.pass([&mut held.node], if is_suspended { 5 } else { 61 });
+            assert!(held.was_reset());
+            assert!(is_suspended || held.node.heard(held.call) == ["NotFound true"]);
+        }
+    }
+}

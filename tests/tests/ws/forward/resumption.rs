@@ -1,0 +1,78 @@
+//! How the forwarder resumes a connection (`spec/resumption.md`).
+
+use super::{Rig, address, frame};
+use pico_core::host::{Action, Fault, Input};
+use pico_core::id::ConnId;
+use pico_core::internal::forward::{Failure, Message};
+use pico_sim::laws::forward::{accept_handshake, options};
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Rig {
+    fn resumable() -> (Self, ConnId, ConnId) {
+        let mut rig = Self::new(options());
+        let (client, node) = (rig.accept("pico.example.com"), rig.connect(1));
+        assert!(rig.grant(node).contains("x-pico-resume: v1\r\n"));
+        (rig, client, node)
+    }
+
+    /// Accepts a handshake with a timeout of one minute, and returns the request.
+    fn grant(&mut self, node: ConnId) -> String {
+        let request = self.flush(node);
+        let response = String::from_utf8(accept_handshake(&request).unwrap()).unwrap();
+        let header = format!("\r\nx-pico-resume: {0:032}.{0:032}.60000\r\n\r\n", 7);
+        self.receive(node, response.replace("\r\n\r\n", &header).as_bytes());
+        self.flush(node);
+        String::from_utf8(request).unwrap()
+    }
+
+    fn redial(&mut self) -> ConnId {
+        self.wait(SECOND);
+        let Some(Action::Resolve { ask, .. }) = self.actions.pop() else { panic!() };
+        self.input(Input::Resolved { ask, result: Ok(vec![address(1)]) });
+        self.connect(1)
+    }
+}
+
+#[test]
+fn a_silent_socket_is_replaced_and_unacknowledged_data_is_sent_again() {
+    let (mut rig, client, old) = Rig::resumable();
+    rig.receive(client, b"abc");
+    (0..4).for_each(|_| rig.wait(SECOND));
+    let new = rig.redial();
+    assert!(!rig.ends(old).1);
+    assert!(rig.grant(new).starts_with("GET /base/pico/v1/tcp/db/resume "));
+    rig.receive(new, b"\x82\x0a\x03\0\0\0\x01\x04\0\0\x10\0");
+    assert_eq!(frame(&rig.flush(new)).1, b"\0\0\0\0\x02bc");
+    assert!(rig.ends(old).1 && !rig.ends(client).1);
+}
+
+#[test]
+fn a_network_change_is_followed_by_a_ping() {
+    let (mut rig, _, node) = Rig::resumable();
+    rig.input(Input::Letter(Message::NetworkChanged));
+    assert_eq!(frame(&rig.flush(node)).1, b"\x06\0\0\0\0");
+}
+
+#[test]
+fn attempts_continue_until_a_final_refusal_or_the_timeout() {
+    for last in [Some((401, "unauthenticated")), Some((404, "not_found")), None] {
+        let (mut rig, client, conn) = Rig::resumable();
+        rig.input(Input::Lost { conn, fault: Fault::Reset });
+        for (status, code) in [(400, "invalid_endpoint"), (404, ""), (502, "no_upstream")] {
+            let node = rig.redial();
+            rig.refuse(node, status, code);
+        }
+        let node = rig.redial();
+        rig.upgrade(node);
+        assert!(rig.ends(node).1, "a WebSocket without a grant is another connection");
+        let node = rig.redial();
+        match last {
+            Some((status, code)) => rig.refuse(node, status, code),
+            None => rig.wait(55 * SECOND),
+        }
+        assert_eq!(rig.ends(client), (false, true));
+        assert!(matches!(rig.failure(), Some(Failure::NotResumed(_))));
+    }
+}
