@@ -1445,6 +1445,48 @@
   replace: ".or_default() = 1"
   killed-by: { tests: [server::problems] }
 
+# Resumable connections
+- name: ticket-reaches-any-agent
+  file: core/src/server/tunnel/registration.rs
+  find: "self.origin.listener == Some(ticket.listener)"
+  replace: "self.origin.listener.or(Some(ticket.listener)).is_some()"
+  killed-by: { tests: [server::tcp] }
+- name: stale-attempt-replaces-the-call
+  file: core/src/agent/services/resumable.rs
+  find: "attempt > self.attempt"
+  replace: "attempt != self.attempt"
+  killed-by: { tests: [agent::tcp] }
+- name: resuming-skips-the-agents-rule
+  file: core/src/agent/calls/callers.rs
+  find: "listener.rule.as_deref().is_none_or(allows)"
+  replace: "(listener.rule.as_deref().is_none_or(allows) || true)"
+  killed-by: { tests: [agent::tcp] }
+- name: unacknowledged-data-is-not-replayed
+  file: core/src/resume/sender.rs
+  find: "self.in_flight.append(&mut self.unsent);"
+  replace: "self.in_flight = core::mem::take(&mut self.unsent);"
+  killed-by: { tests: [ws::resumption] }
+- name: revocation-only-suspends
+  file: core/src/resume/mod.rs
+  find: "|| REFUSALS.contains(&reason)"
+  replace: "|| reason == GONE"
+  killed-by: { tests: [ws::resumption] }
+- name: pings-count-as-activity
+  file: core/src/resume/record.rs
+  find: "Item::Header(FIN | CREDIT, _)"
+  replace: "Item::Header(..)"
+  killed-by: { tests: [server::tcp] }
+- name: resumable-data-needs-no-credit
+  file: core/src/resume/receiver.rs
+  find: "self.advance(count)?;"
+  replace: "self.advance(count)?; self.credit += count;"
+  killed-by: { tests: [ws::resumption] }
+- name: lost-call-is-never-replaced
+  file: core/src/resume/liveness.rs
+  find: "self.is_suspended() && self.silent_at.is_none()"
+  replace: "false"
+  killed-by: { tests: [simulator::tcp] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

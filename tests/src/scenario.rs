@@ -94,6 +94,7 @@ scenarios! {
     "tcp": "TCP connections cross a cluster while a node, an agent and a service fail",
     "changing-rules": "endpoint rules change every second, under rate limits, while a node restarts",
     "tcp-ways": "TCP clients use every way in, with tokens and changing rules",
+    "tcp-resumption": "connections through pico forward survive restarts, crashes and sleep",
     "certificates": "nodes order certificates for changing names, and the ordering node loses power",
     "namesakes": "a node starts with the ID of another node",
     "new-names": "ten times per second, a node crashes and a node with a new name replaces it",

@@ -140,6 +140,7 @@ impl<F: FnMut(&Case) -> bool> Search<F> {
         self.try_candidate(self.with(|case| case.shape.health_checks = false));
         self.try_candidate(self.with(|case| case.shape.proxy_protocol = false));
         self.try_candidate(self.with(|case| case.shape.private = false));
+        self.try_candidate(self.with(|case| case.shape.forwarders = false));
         self.try_candidate(self.with(|case| case.shape.rules_every = Span::default()));
         let quotas = self.case.shape.quotas.clone().into_iter().collect();
         self.remove_chunks(quotas, |case, fewer| {

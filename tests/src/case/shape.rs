@@ -61,6 +61,8 @@ pub struct Shape {
     /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
     /// agents on standby. This has no effect without tokens.
     pub private: bool,
+    /// Whether TCP clients open their WebSockets through `pico forward`, which resumes them.
+    pub forwarders: bool,
     /// The interval at which the nodes get a new version of their generated endpoint rules, from the
     /// end of the warm-up until `heal`. With 0, there are no rules.
     pub rules_every: Span,
@@ -155,6 +157,7 @@ impl Default for Shape {
             tcp_ways: BTreeSet::new(),
             proxy_protocol: false,
             private: false,
+            forwarders: false,
             rules_every: Span::default(),
             quotas: BTreeMap::new(),
             acme: false,

@@ -25,6 +25,7 @@ pub mod prefix;
 mod quiet;
 mod replicated;
 mod rest;
+mod resumed;
 mod retried;
 mod returned;
 mod revoked;
@@ -150,6 +151,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<bytes::Checker>::default(),
         Box::<streams::Checker>::default(),
         Box::<survived::Checker>::default(),
+        Box::<resumed::Checker>::default(),
         Box::<moved::Checker>::default(),
         Box::<drained::Checker>::default(),
         Box::<rest::Checker>::default(),

@@ -21,6 +21,7 @@ mod inspector;
 mod invite;
 mod prefaces;
 mod records;
+mod resume;
 mod rpc;
 mod rpc_wire;
 mod tcp;
@@ -34,7 +35,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 36] = [
+pub const TARGETS: [(&str, Target); 37] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
@@ -58,6 +59,7 @@ pub const TARGETS: [(&str, Target); 36] = [
     ("history", history),
     ("records", records),
     ("records_packets", records_packets),
+    ("resume", resume),
     ("rpc", rpc),
     ("rpc_blocks", rpc_blocks),
     ("rpc_model", rpc_model),
@@ -164,6 +166,11 @@ pub fn http2_server(data: &[u8]) {
 /// Fuzzes a node's control plane against simulated workers and other nodes.
 pub fn node(data: &[u8]) {
     laws::hold::<laws::node::Node>(data);
+}
+
+/// Fuzzes the two ends of a resumable TCP connection, with broken calls and arbitrary records.
+pub fn resume(data: &[u8]) {
+    resume::run(data);
 }
 
 /// Fuzzes the search for invites in text.

@@ -16,6 +16,7 @@ mod boot;
 mod churn;
 mod disks;
 pub mod distance;
+mod forwarders;
 mod history;
 mod instances;
 mod intruder;
@@ -30,6 +31,7 @@ mod tokens;
 mod tunnels;
 mod vendor;
 
+pub use forwarders::Forwarding;
 pub use history::{Attempt, WEBHOOK_DELAY};
 pub use instances::{Instance, Instances};
 pub use revocations::{Confirmation, RevocationRecord, parse_revocation};
@@ -68,6 +70,8 @@ pub struct Run {
     pub work: Workload,
     /// The current phase of the run.
     pub phase: Phase,
+    /// The forwarders of TCP connections, by connection ID.
+    pub forwarders: BTreeMap<u64, Forwarding>,
     schedule: Schedule,
     intruder: Intruder,
     /// The TLS configuration of each node's ports, if the case uses TLS.
@@ -138,6 +142,7 @@ impl Run {
             intruder: Intruder::new(&seed),
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),
+            forwarders: BTreeMap::new(),
             rule_periods: Vec::new(),
             acme_drivers: BTreeMap::new(),
             tokens_due: Instant::ZERO,
@@ -295,6 +300,7 @@ impl Run {
         {
             self.advance(RECOVERY);
         }
+        self.until_forwarders_are_done();
     }
 
     /// Returns the control plane of a node process, or `None` for a gossip-only node.

@@ -40,6 +40,7 @@ impl Run {
         } else {
             self.client_of(id).ip()
         };
+        let status = record.status.or_else(|| self.forwarders.get(&id)?.refusal());
         Visit {
             id,
             endpoint: self.tcp_plans().of(id).endpoint,
@@ -51,7 +52,7 @@ impl Run {
             passes_port: has_token && visitor.login.is_none() || !self.requires_tokens(),
             began: record.began,
             decided: record.decided,
-            refusal: record.status.filter(|_| record.outcome == TcpOutcome::Refused),
+            refusal: status.filter(|_| record.outcome == TcpOutcome::Refused),
         }
     }
 
@@ -75,9 +76,16 @@ impl Run {
     }
 
     pub(super) fn add_tcp_client(&mut self, member: Member, process: ProcessId, late: bool) {
-        let (load, started) = (&self.case.load, self.world.now());
+        let (load, started) = (self.case.load.clone(), self.world.now());
         let ids = load.share(member.at, self.case.shape.clients, late);
-        let openings = ids.map(|id| self.tcp_opening(id, late)).collect();
+        let open = |id| {
+            if self.is_forwarded(id) {
+                self.add_forwarder(process, id)
+            } else {
+                self.tcp_opening(id, late)
+            }
+        };
+        let openings = ids.map(open).collect();
         let plans = self.tcp_plans();
         let machine = self.world.add_machine(place(process), &name(member), |_, now| {
             TcpPeer::client(plans, ActorClock::new(now, started), openings, load.every.0)
@@ -126,11 +134,7 @@ impl Run {
         }
         let endpoint = &self.work.endpoints[index];
         let host = host_name(endpoint, self.tcp_visitor(id).uses_domain);
-        let mut tokens = self.credentials(&self.client_of(id).name());
-        if self.case.shape.is_private(index) && !self.is_stranger(id) {
-            tokens.valid = Some(self.owner_token(Member { role: Role::Agent, at: index }));
-        }
-        let credentials = self.work.plan(id).authorization(&tokens);
+        let credentials = self.tcp_credentials(id);
         bytes.extend(opening(way, endpoint, &host, credentials.as_deref()));
         Opening {
             id,
@@ -140,6 +144,25 @@ impl Run {
             bytes,
             host,
         }
+    }
+
+    /// Returns the value of a connection's authorization header.
+    pub(super) fn tcp_credentials(&self, id: u64) -> Option<String> {
+        let index = self.tcp_plans().of(id).endpoint;
+        let mut tokens = self.credentials(&self.client_of(id).name());
+        if self.case.shape.is_private(index) && !self.is_stranger(id) {
+            tokens.valid = Some(self.owner_token(Member { role: Role::Agent, at: index }));
+        }
+        self.work.plan(id).authorization(&tokens)
+    }
+
+    /// Returns whether a connection uses a forwarder, which sends no password or PROXY header.
+    fn is_forwarded(&self, id: u64) -> bool {
+        let way = self.tcp_way(id);
+        self.case.shape.forwarders
+            && way == TcpWay::Websocket
+            && self.tcp_visitor(id).login.is_none()
+            && !self.sends_proxy_header(way)
     }
 
     fn tcp_way(&self, id: u64) -> TcpWay {

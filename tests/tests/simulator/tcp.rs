@@ -58,3 +58,11 @@ fn a_private_agent_serves_only_its_user_and_displaces_public_agents() {
     assert!(count(&run, |id| !run.is_stranger(id), &TcpOutcome::Complete) > 0);
     assert_eq!(count(&run, |id| run.is_stranger(id), &TcpOutcome::Complete), 0);
 }
+
+#[test]
+fn forwarded_connections_survive_restarts_crashes_and_sleep() {
+    let case = scenario::find(Path::new("tcp-resumption")).expect("a scenario");
+    let run = Run::play(case, Trace::default());
+    assert_eq!(run.violation(), None);
+    assert!(run.forwarders.values().filter(|it| it.has_survived()).count() >= 5);
+}

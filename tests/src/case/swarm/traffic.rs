@@ -35,6 +35,11 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
         let ways = TcpWay::ALL.into_iter().filter(|way| has_rules || !way.is_passthrough());
         shape.tcp_ways = ways.filter(|_| dice.chance(3, 4)).collect();
         shape.proxy_protocol = dice.chance(1, 2);
+        let mut dice = root.fork("forwarders").roll();
+        shape.forwarders = dice.chance(2, 3);
+        if shape.forwarders && !has_rules && dice.chance(2, 3) {
+            (shape.tcp_ways, shape.proxy_protocol) = ([TcpWay::Websocket].into(), false);
+        }
     }
     if dice.chance(1, 6) {
         for quota in QUOTAS {

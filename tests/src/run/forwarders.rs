@@ -1,0 +1,95 @@
+//! Runs the state machine of `pico forward` between TCP clients and the nodes.
+
+use super::Run;
+use super::boot::{NAME, PORTS};
+use crate::actors::tcp::Opening;
+use crate::case::TcpWay;
+use crate::kernel::{MachineId, Place, ProcessId};
+use core::net::SocketAddr;
+use core::time::Duration;
+use pico_core::Limits;
+use pico_core::agent::Server;
+use pico_core::host::{Address, Port, Wire};
+use pico_core::id::WorkerId;
+use pico_core::internal::agent::Token;
+use pico_core::internal::forward::{Failure, Forwarder, Options, Outcome, Report};
+use pico_core::internal::resume::Budget;
+use std::sync::Arc;
+
+/// The forwarder of one connection. Connections differ in their tokens, so each has its own.
+#[derive(Debug)]
+pub struct Forwarding {
+    machine: MachineId,
+    /// The forwarder's memory for buffers.
+    pub budget: Budget,
+    /// What the forwarder has reported, as of the end of its client's connections.
+    pub reports: Vec<Report>,
+}
+
+impl Forwarding {
+    /// Returns the result of the connection, if it has ended.
+    pub fn outcome(&self) -> Option<&Outcome> {
+        if let Report::Closed(outcome) = self.reports.last()? { Some(outcome) } else { None }
+    }
+
+    /// Returns whether the connection was suspended, and later ended cleanly.
+    pub fn has_survived(&self) -> bool {
+        self.reports.iter().any(|report| matches!(report, Report::Resumed(..)))
+            && self.outcome().is_some_and(|outcome| outcome.failure.is_none())
+    }
+
+    /// Returns the status with which a node refused to open the connection.
+    pub(super) fn refusal(&self) -> Option<u16> {
+        let Some(Failure::Refused { status, .. }) = self.outcome()?.failure else { return None };
+        Some(status)
+    }
+}
+
+impl Run {
+    /// Starts a forwarder for a connection, and returns how its client connects to it.
+    pub(super) fn add_forwarder(&mut self, process: ProcessId, id: u64) -> Opening {
+        let number = u16::try_from(self.forwarders.len() + 1).expect("there are few connections");
+        let endpoint = &self.work.endpoints[self.tcp_plans().of(id).endpoint];
+        let budget = Budget::new(if id.is_multiple_of(4) { 0 } else { 8 << 20 });
+        let options = Options {
+            endpoint: endpoint.parse().expect("the generated name is valid"),
+            server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },
+            wire: self.wire(),
+            proxy: None,
+            token: self.tcp_credentials(id).map(|header| Token(header.replace("Bearer ", ""))),
+            grace: Duration::ZERO,
+            budget: budget.clone(),
+        };
+        let handshake_timeout = Duration::from_secs(30);
+        let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });
+        let place = Place { process, address: Address::Worker(WorkerId(number)) };
+        let name = format!("{}/forward-{id}", self.client_of(id).name());
+        let machine = self
+            .world
+            .add_machine(place, &name, |seed, _| Forwarder::new(options, seed.clone(), limits));
+        self.enable_tls_client(machine);
+        let to = SocketAddr::new(self.client_of(id).ip(), 10_000 + number);
+        self.world.listen(to, Port::Proxy, vec![machine]);
+        self.forwarders.insert(id, Forwarding { machine, budget, reports: Vec::new() });
+        // To a client, the forwarder's port behaves like a fixed port.
+        let (way, wire) = (TcpWay::FixedPort, Wire::Plain);
+        Opening { id, way, to, wire, bytes: Vec::new(), host: String::new() }
+    }
+
+    /// Runs until the forwarders have delivered what their clients left behind, or have given up.
+    pub(super) fn until_forwarders_are_done(&mut self) {
+        let latest = self.world.now() + super::RETRANSMIT_MAX;
+        loop {
+            let mut is_done = true;
+            for it in self.forwarders.values_mut().filter(|it| it.outcome().is_none()) {
+                let forwarder = self.world.host_mut::<Forwarder>(it.machine);
+                it.reports.extend(core::iter::from_fn(|| forwarder.poll_report()));
+                is_done &= it.reports.is_empty() || it.outcome().is_some();
+            }
+            if is_done || self.violation.is_some() || self.world.now() >= latest {
+                return;
+            }
+            self.advance(super::RECOVERY);
+        }
+    }
+}
