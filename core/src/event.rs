@@ -234,6 +234,8 @@ pub enum Event {
         /// The fields that an update has changed.
         fields: Vec<String>,
     },
+    /// The node cannot store the usage of tenants, because the limit for usage has been reached.
+    UsageFull,
     /// An operator has removed a revocation.
     #[non_exhaustive]
     RevocationRemoved {

@@ -103,6 +103,7 @@ pub mod management {
     pub use crate::server::management::Command;
     pub use crate::server::management::backup::decode_page;
     pub use crate::shared_map::SharedMap;
+    pub use crate::traffic::Totals;
 }
 
 /// The values of access rules.

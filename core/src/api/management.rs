@@ -1,6 +1,7 @@
 //! The objects of the management API (`spec/management.md`).
 
 use crate::management::{AccessMode, Scope, TenantLimits};
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,28 @@ pub struct Change {
     pub fields: Vec<String>,
     pub tenant: Option<String>,
     pub epoch: u32,
+}
+
+/// The usage of a tenant on one day or in one month.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Usage {
+    pub tenant: String,
+    pub period: String,
+    pub requests: u64,
+    pub connections: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+}
+
+impl Usage {
+    pub const CSV_HEADER: &str = "tenant,period,requests,connections,bytes_in,bytes_out";
+
+    /// Formats the row as CSV, without a line ending. No valid value needs quotes.
+    pub fn csv(&self) -> String {
+        let Self { tenant, period, requests, connections, bytes_in, bytes_out } = self;
+        format!("{tenant},{period},{requests},{connections},{bytes_in},{bytes_out}")
+    }
 }
 
 /// One page of a backup.

@@ -326,6 +326,11 @@ impl Call {
         self.record.bytes_out = wide(body);
     }
 
+    /// Returns whether the call is in flight at a target.
+    pub(crate) const fn is_live(&self) -> bool {
+        matches!(self.stage, Stage::Live(_))
+    }
+
     /// Returns whether the call is in flight and has no final response yet.
     pub(crate) fn awaits_response(&self) -> bool {
         matches!(self.stage, Stage::Live(_)) && self.response <= Response::Interim

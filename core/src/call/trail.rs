@@ -5,7 +5,7 @@ use crate::id::Boot;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Place};
 use crate::time::Instant;
-use crate::traffic::{Attempt, Cause, Path, Sample, Trace};
+use crate::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -108,7 +108,25 @@ impl Call {
         let (received, sent) = (self.record.bytes_in, self.record.bytes_out);
         let before = core::mem::replace(&mut self.trail.reported.bytes, (received, sent));
         sample.bytes = (received.saturating_sub(before.0), sent.saturating_sub(before.1));
+        sample.billing = self.billing(has_ended);
         sample
+    }
+
+    /// Decides what counts as usage (`spec/usage.md`).
+    #[inline]
+    fn billing(&self, has_ended: bool) -> Billing {
+        if self.trail.responded.is_some() {
+            return if self.is_upgraded() { Billing::Connection } else { Billing::Request };
+        }
+        let was_sent = self.trail.attempt.is_some_and(|attempt| attempt.reset.is_none());
+        let is_accepted = was_sent && matches!(self.record.reason, None | Some(Reason::Canceled));
+        if is_accepted && has_ended && !self.record.is_tcp() {
+            Billing::Request
+        } else if is_accepted || !self.upload.can_replay() {
+            Billing::Upload
+        } else {
+            Billing::Nothing
+        }
     }
 
     fn cause(&self) -> Option<Cause> {

@@ -13,6 +13,7 @@ mod objects;
 mod registry;
 mod rule;
 pub(crate) mod token;
+pub(crate) mod usage;
 
 pub use crate::endpoints::managed::ActiveRule;
 pub use domain::Domain;
@@ -21,6 +22,7 @@ pub use entry::reconcile;
 pub(crate) use entry::{Entry, Object};
 pub use index::Index;
 pub(crate) use index::{credential_prefix, epoch, owned_rules};
+pub(crate) use objects::owner_of_key;
 pub use objects::{Credential, Scope, Tenant, TenantLimits, owner, tenant_name};
 pub use registry::{ActiveCredential, Registry, TenantState};
 pub use rule::{AccessMode, Rule};

@@ -188,6 +188,11 @@ impl Machine {
         all.take_while(move |record| record.key.starts_with(prefix.as_bytes()))
     }
 
+    /// Like [`Self::iter`], but starts with the record that has changed last.
+    pub(crate) fn newest_first(&self, kind: Kind) -> impl Iterator<Item = &Record> {
+        self.set.after(0).rev().map(|(_, record)| record).filter(move |record| record.kind == kind)
+    }
+
     /// Returns a record, even if it is a tombstone or has expired.
     pub fn record(&self, kind: Kind, key: &[u8]) -> Option<&Record> {
         self.set.get(kind, key)

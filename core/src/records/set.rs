@@ -68,7 +68,7 @@ impl Set {
     }
 
     /// Iterates over the records that changed after `sequence`, with their sequence numbers.
-    pub(super) fn after(&self, sequence: u64) -> impl Iterator<Item = (u64, &Record)> {
+    pub(super) fn after(&self, sequence: u64) -> impl DoubleEndedIterator<Item = (u64, &Record)> {
         let range = self.log.range((Bound::Excluded(sequence), Bound::Unbounded));
         range.map(|(sequence, record)| (*sequence, record))
     }

@@ -36,14 +36,21 @@ pub(super) enum Decision {
     Token((Port, Token), Result<Access, Reason>),
     /// Whether the password of the request with this serial number is correct.
     Password(u64, Result<(), Reason>),
+    /// The request with this serial number exceeds its tenant's rate limit.
+    TenantRateExceeded(u64),
 }
 
 impl Decision {
     /// Returns the serial number of the request, unless the decision can apply to several.
     pub(super) const fn serial(&self) -> Option<u64> {
         match self {
-            Self::Quota(serial, _) | Self::Password(serial, _) => Some(*serial),
+            Self::Quota(serial, _)
+            | Self::Password(serial, _)
+            | Self::TenantRateExceeded(serial) => Some(*serial),
             Self::Token(..) => None,
         }
     }
 }
+
+/// The name of a tenant's rate limit in errors and logs.
+pub(super) const TENANT_RATE: &str = "limits.requests";

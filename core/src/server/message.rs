@@ -298,6 +298,8 @@ pub enum ToWorker {
     Snapshot(Arc<Snapshot>),
     /// A quota decision or rate limit update.
     Ruling(Ruling),
+    /// The bandwidth of tenants that another worker has used.
+    Bandwidth(Arc<super::bandwidth::Report>),
     /// For metrics, to one worker: the earliest expiry of this port's certificates, in Unix
     /// seconds.
     CertificateExpiry(Port, u64),

@@ -17,6 +17,7 @@ pub(crate) mod admin;
 pub(crate) mod admit;
 pub(crate) mod answer;
 pub(crate) mod assembly;
+mod bandwidth;
 pub(crate) mod certificates;
 mod check;
 mod client;

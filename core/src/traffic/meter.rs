@@ -1,6 +1,6 @@
 //! A worker's traffic counters since it last reported them.
 
-use super::{Counts, Sample, Trace};
+use super::{Counts, Sample, Totals, Trace};
 use crate::routing::EndpointId;
 use crate::seed::fnv1a;
 use crate::time::Instant;
@@ -33,10 +33,19 @@ pub(super) struct Reading {
     pub(super) endpoint: Option<EndpointId>,
     pub(super) routed: bool,
     pub(super) counts: Counts,
+    pub(super) usage: Totals,
     pub(super) open: i32,
     pub(super) waiting: i32,
     /// The latest traces of failed or slow requests, and of rejected requests.
     pub(super) traces: [VecDeque<Trace>; 2],
+}
+
+impl Batch {
+    /// Iterates over the routing keys that have usage.
+    pub(crate) fn usage(&self) -> impl Iterator<Item = (&EndpointId, Totals)> {
+        let used = self.readings.iter().filter(|reading| reading.usage != Totals::default());
+        used.filter_map(|reading| Some((reading.endpoint.as_ref()?, reading.usage)))
+    }
 }
 
 impl Meter {
@@ -68,6 +77,7 @@ impl Meter {
         let reading = self.readings.get_mut(at).expect("the index holds positions of readings");
         reading.routed |= sample.routed;
         reading.counts.count(&sample);
+        reading.usage.count(&sample);
         reading.open += i32::from(sample.open);
         reading.waiting += i32::from(sample.waiting);
         if let Some(trace) = sample.trace {

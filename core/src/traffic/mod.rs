@@ -11,6 +11,7 @@ mod labeled;
 mod meter;
 mod series;
 mod store;
+mod totals;
 mod traces;
 
 pub(crate) use activity::{Activity, Diagnosis, State};
@@ -19,6 +20,8 @@ pub use counts::Counts;
 pub(crate) use counts::Sparse;
 pub(crate) use meter::{Batch, Meter};
 pub(crate) use store::{Rank, Store};
+pub(crate) use totals::Billing;
+pub use totals::Totals;
 pub(crate) use traces::{Attempt, Path, Trace};
 
 use crate::routing::EndpointId;
@@ -42,6 +45,7 @@ pub(crate) struct Sample {
     pub(crate) cause: Option<Cause>,
     /// The body bytes from the client and to the client.
     pub(crate) bytes: (u64, u64),
+    pub(crate) billing: Billing,
     /// The change in the number of open calls.
     pub(crate) open: i8,
     /// The change in the number of calls whose response is overdue.

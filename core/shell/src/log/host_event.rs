@@ -42,6 +42,9 @@ pub fn node_event(event: &Event) {
             (header.as_deref(), Some(*suppressed).filter(|count| *count > 0));
         let hint = "the client's HTTP/2 stream was reset; correct the request in the client";
         warn!(target: PROCESS, %peer, why = cause, header, suppressed, hint, "malformed request");
+    } else if matches!(event, Event::UsageFull) {
+        let hint = "delete unused tenants; new usage is lost if this node stops before then";
+        warn!(target: PROCESS, hint, "usage storage is full");
     } else if let Event::RevocationsNearlyFull { count, limit, .. } = event {
         let hint = "revocations fail at the limit; use pico revoke remove for those whose tokens \
             have expired";

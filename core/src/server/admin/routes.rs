@@ -15,7 +15,7 @@ use crate::server::cluster_query::{
     percent_decoded,
 };
 use crate::server::management::{
-    Command, Handler, audit, backup, credentials, domains, rules, tenants,
+    Command, Handler, audit, backup, credentials, domains, rules, tenants, usage,
 };
 use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
@@ -64,6 +64,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("DELETE", "/revocations", |to| revoke(to, Revoked::Endpoint)),
     ("POST", "/disconnect", |to| revoke(to, Revoked::Tunnels)),
     ("GET", "/status/audit", |to| manage(to, audit::list)),
+    ("GET", "/usage", |to| manage(to, usage::list)),
     ("GET", "/tenants", |to| manage(to, tenants::list)),
     ("GET", "/tenants/{}", |to| manage(to, tenants::get)),
     ("PUT", "/tenants/{}", |to| manage(to, tenants::put)),

@@ -57,6 +57,8 @@ pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) is_joining: bool,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
+    /// Whether the node has usage that does not fit into the records.
+    pub(in crate::server) is_usage_full: bool,
 }
 
 /// An output of [`Management`].

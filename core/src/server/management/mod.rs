@@ -14,6 +14,7 @@ mod peers;
 pub(super) mod rules;
 pub(super) mod tenants;
 mod transaction;
+pub(super) mod usage;
 
 pub(super) use machine::{Action, Management, Surroundings};
 pub(super) use peers::read_entry;

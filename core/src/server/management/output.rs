@@ -2,7 +2,7 @@
 
 use crate::reason::Reason;
 use crate::server::admin::Response;
-use crate::server::answer;
+use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::Refusal;
 use alloc::boxed::Box;
 use alloc::format;
@@ -16,6 +16,8 @@ use serde_json::{Map, Value, json};
 pub(in crate::server) struct Output {
     status: u16,
     fields: Map<String, Value>,
+    /// The response, if it is not JSON.
+    raw: Option<Box<Reply>>,
 }
 
 /// An error response (`spec/management.md`).
@@ -32,7 +34,12 @@ impl Output {
     /// Creates a 200 response from a value that serializes as a JSON object.
     pub(super) fn new(value: &impl Serialize) -> Self {
         let fields = if let Value::Object(fields) = json!(value) { fields } else { Map::new() };
-        Self { status: 200, fields }
+        Self { status: 200, fields, raw: None }
+    }
+
+    /// Creates a response in another format than JSON.
+    pub(super) fn raw(reply: Reply) -> Self {
+        Self { raw: Some(Box::new(reply)), ..Self::new(&()) }
     }
 
     /// Creates the response to a deletion, which changes nothing if it is repeated.
@@ -87,7 +94,10 @@ impl From<Refusal> for Error {
 }
 
 impl From<Output> for Response {
-    fn from(Output { status, fields }: Output) -> Self {
+    fn from(Output { status, fields, raw }: Output) -> Self {
+        if let Some(reply) = raw {
+            return Self::Http(reply);
+        }
         let etag = fields.get("etag").and_then(Value::as_str).map(|tag| format!("\"{tag}\""));
         let mut reply = answer::json(status, format!("{:#}\n", Value::Object(fields)).as_bytes());
         if let Some(etag) = etag {

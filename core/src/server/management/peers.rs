@@ -44,7 +44,7 @@ impl Peers {
         live.iter().filter(|(node, _)| !self.supports(**node)).map(|(_, peer)| peer.id.as_str())
     }
 
-    pub(super) fn supports(&self, node: Boot) -> bool {
+    pub(in crate::server) fn supports(&self, node: Boot) -> bool {
         self.0.contains_key(&node)
     }
 

@@ -90,6 +90,8 @@ pub(super) enum Event {
     Support(Boot, u32),
     /// Whether another node has received the records that this request has written.
     Pushed(RequestId, bool),
+    /// Whether the node at this address has received a part of the usage.
+    HandedOver(SocketAddr, bool),
     /// The result of asking the named node for its part of a cluster-wide query.
     Part(u64, String, Result<(u16, Bytes), Reason>),
     /// The response to a request that was forwarded to another node.
@@ -272,6 +274,9 @@ impl Cluster {
             }
             Purpose::Push(id, _) => {
                 self.pulled.push(Event::Pushed(id, matches!(answer, Ok((200, _)))))
+            }
+            Purpose::Handover(to, _) => {
+                self.pulled.push(Event::HandedOver(to, matches!(answer, Ok((200, _)))));
             }
             Purpose::Part(query, node, _) => self.pulled.push(Event::Part(query, node, answer)),
             Purpose::Status(id, _) => {

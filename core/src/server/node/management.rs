@@ -26,6 +26,7 @@ impl Node {
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             is_isolated,
+            is_usage_full: self.ledger.is_full(),
         };
         management.run((request, command), &node, &mut self.records);
         self.pump_records();

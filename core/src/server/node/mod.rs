@@ -22,6 +22,7 @@ mod report;
 pub(crate) mod revocations;
 mod seeds;
 mod silent_tunnels;
+mod usage;
 
 pub use cluster::Membership;
 
@@ -39,6 +40,7 @@ use crate::history::{History, Input as HistoryInput};
 use crate::host::{Action, Host, Input};
 use crate::id::{ConnId, WorkerId};
 use crate::machine::Machine;
+use crate::management::usage::Ledger;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Quota, Ruling, Usage};
@@ -90,6 +92,8 @@ pub struct Node {
     precedence: Precedence,
     health: Health,
     traffic: crate::traffic::Store,
+    ledger: Ledger,
+    handover: usage::Handover,
     /// The latency from which a request is slow.
     pub(super) slow_request: core::time::Duration,
     records: records::Machine,
@@ -142,6 +146,8 @@ impl Node {
             precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::traffic::Store::default(),
+            ledger: Ledger::new(seed.fork_at("usage", settings.boot.0).roll().word()),
+            handover: usage::Handover::default(),
             slow_request: assembly.options.slow_request(),
             records: records::Machine::new(records),
             history: assembly.history.clone().map(history),
@@ -293,7 +299,7 @@ impl Node {
             ToNode::Restore(records) => self.send_to_records(records::Input::Restore(records)),
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::History(input) => self.send_to_history(*input),
-            ToNode::Traffic(batch) => self.traffic.add(now, batch, &self.routes),
+            ToNode::Traffic(batch) => self.count_traffic(now, batch),
             ToNode::Usage(usage) => self.handle_usage(now, usage),
         }
     }
@@ -484,6 +490,7 @@ impl Node {
             Event::Pushed(request, success) => {
                 self.management.iter_mut().for_each(|it| it.on_pushed(request, success));
             }
+            Event::HandedOver(to, success) => self.continue_handover(to, success),
             Event::Part(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
             }
@@ -567,13 +574,14 @@ impl Node {
         self.send_to_history(HistoryInput::Stop);
         if self.cluster.is_some() {
             self.lifecycle = Lifecycle::Leaving(cut);
-            self.send_to_gossip(gossip::Input::Leave);
+            self.hand_over_and_leave();
         } else {
             self.over(cut);
         }
     }
 
     fn over(&mut self, cut: u64) {
+        self.ledger.flush(&self.snapshot.registry, &mut self.records);
         self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
         self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
@@ -634,6 +642,7 @@ impl Machine for Node {
             self.pump_queries();
             self.tick_management();
             self.tick_history(now);
+            self.tick_usage(now);
             self.records.tick(now);
             self.pump_records();
             self.pump();
@@ -678,6 +687,7 @@ impl Machine for Node {
             self.management.as_ref().and_then(Management::deadline),
             self.history().and_then(Machine::deadline),
             self.traffic.deadline(),
+            self.ledger.deadline(),
             cluster.and_then(Cluster::deadline),
             self.balance.deadline().filter(|_| balances),
         ];

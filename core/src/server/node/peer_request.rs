@@ -44,6 +44,8 @@ pub(super) enum Purpose {
     Records(Boot, Bytes),
     /// The records that a request to the management API has written.
     Push(RequestId, Bytes),
+    /// The usage records that a stopping node sends to this address.
+    Handover(SocketAddr, Bytes),
     /// An operator's status query: its ID and its request target.
     Status(RequestId, String),
     /// A request for a part of a cluster-wide query: its number, the node and the request target.
@@ -80,7 +82,10 @@ impl PeerRequest {
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
         let room = match &self.purpose {
-            Purpose::Gossip(_, query) | Purpose::Records(_, query) | Purpose::Push(_, query) => {
+            Purpose::Gossip(_, query)
+            | Purpose::Records(_, query)
+            | Purpose::Push(_, query)
+            | Purpose::Handover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");
                 fields.push(b"content-length", format!("{}", query.len()).as_bytes());
                 let head = RequestHead::new(Method::POST, CONSULT_PATH.as_bytes(), fields);

@@ -29,6 +29,10 @@ impl Node {
                 }
                 Action::Changed(record) if record.kind.is_object() => {
                     self.management.iter_mut().for_each(|it| it.on_record(&record, &self.records));
+                    self.erase_void_usage(&record);
+                }
+                Action::Changed(record) if record.kind == Kind::USAGE => {
+                    self.erase_void_usage(&record);
                 }
                 Action::Advertise { old, new } => {
                     for (summary, upstreams) in

@@ -14,7 +14,7 @@ use super::traffic;
 use super::worker::Worker;
 use crate::api::problems as api;
 use crate::varint::{narrow, wide};
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use list::List;
 use nodes::Renewal;
@@ -33,6 +33,8 @@ pub(super) struct Problems {
 pub(super) struct Part {
     health: BTreeMap<String, Health>,
     traffic: traffic::Part,
+    /// The nodes that cannot store their usage.
+    usage_full: BTreeSet<String>,
     /// The failing automatic certificates, by name.
     renewals: BTreeMap<String, Renewal>,
 }
@@ -54,6 +56,7 @@ impl ClusterQuery for Problems {
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
         Overview::ALL.gather_node(node, cx, &mut part.health);
         part.traffic = traffic::Part::worst(node, cx);
+        part.usage_full.extend(node.is_usage_full().then(|| cx.node.into()));
         part.renewals = node.certificates().filter_map(Renewal::of).take(RENEWALS_MAX).collect();
     }
 
@@ -68,6 +71,7 @@ impl ClusterQuery for Problems {
     fn merge(&self, part: &mut Part, other: Part) {
         Overview::ALL.merge(&mut part.health, other.health);
         part.traffic.add(other.traffic);
+        part.usage_full.extend(other.usage_full);
         let room = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(room));
     }
@@ -78,6 +82,7 @@ impl ClusterQuery for Problems {
         for (name, health) in &part.health {
             nodes::health(&mut list, name, health, unix);
         }
+        nodes::usage_full(&mut list, &part.usage_full);
         nodes::renewals(&mut list, &part.renewals, unix);
         let lost_endpoints = endpoints::find(&mut list, node, cx.now, &part.traffic);
         if let Some(history) = node.history() {

@@ -88,6 +88,15 @@ pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
     }
 }
 
+/// Adds the nodes that cannot store the usage of tenants.
+pub(super) fn usage_full(list: &mut List, nodes: &BTreeSet<String>) {
+    for name in nodes {
+        let problem = Problem::error("usage_full", "the storage for the usage of tenants is full")
+            .hint("delete unused tenants; new usage is lost if the node stops before then");
+        list.add(problem, Affected::new("node", name));
+    }
+}
+
 /// Adds the automatic certificates that cannot be obtained.
 pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u64) {
     let errors: BTreeSet<_> = all.values().map(|renewal| &renewal.error).collect();

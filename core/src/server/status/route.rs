@@ -60,6 +60,17 @@ pub(crate) fn format(head: &RequestHead) -> Format {
     if open > 0 && open >= text { Format::OpenMetrics } else { Format::Prometheus }
 }
 
+/// Returns the quality, in thousandths, with which the `Accept` header names a media type.
+pub(in crate::server) fn quality(head: &RequestHead, media_type: &str) -> u32 {
+    let weights = head.fields.all("accept").flat_map(elements).filter_map(|element| {
+        let mut parts = core::str::from_utf8(element).ok()?.split(';').map(str::trim);
+        parts.next().filter(|kind| kind.eq_ignore_ascii_case(media_type))?;
+        let weight = parts.find_map(|part| part.strip_prefix(['q', 'Q'])?.strip_prefix('='));
+        Some(weight.map_or(1_000, thousandths))
+    });
+    weights.max().unwrap_or(0)
+}
+
 /// Parses a quality value (RFC 9110, section 12.4.2) into thousandths. An invalid value counts as
 /// 0.
 fn thousandths(text: &str) -> u32 {

@@ -470,6 +470,7 @@ impl Connection for AgentConnection {
             Decision::Token(at, access) => self.handle_verification(now, at, access.clone()),
             Decision::Quota(_, ruling) => self.handle_quota(now, *ruling),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
+            Decision::TenantRateExceeded(_) => debug_assert!(false, "an agent starts no calls"),
         }
         self.open(now);
     }

@@ -22,12 +22,14 @@ impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<RevokedName>) {
-        if self.role(pending.call.conn) == Some(Role::Client)
-            && pending.tried.is_none()
-            && let Err(quota) = self.charge_call(&pending.endpoint, token)
-        {
-            return self
-                .decide(pending.call.conn, &Decision::Quota(pending.call.serial, Err(quota)));
+        if self.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
+            let CallId { conn, serial, .. } = pending.call;
+            if let Err(quota) = self.charge_call(&pending.endpoint, token) {
+                return self.decide(conn, &Decision::Quota(serial, Err(quota)));
+            }
+            if self.has_tenants() && !self.charge_tenant(&pending.endpoint) {
+                return self.decide(conn, &Decision::TenantRateExceeded(serial));
+            }
         }
         self.begin(pending, false);
     }
@@ -185,6 +187,9 @@ impl Worker {
     pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
         self.health.observe_caller(self.clock.now(), call, &word);
         self.report_ejections();
+        if self.has_tenants() {
+            self.shape_caller_event(call, &word);
+        }
         let waits =
             !matches!(word, Word::Request { .. }) || self.role(call.conn) == Some(Role::Client);
         match place {
@@ -236,6 +241,15 @@ impl Worker {
         }
         self.health.observe_callee(self.clock.now(), call, &word);
         self.report_ejections();
+        if self.has_tenants() && !matches!(word, Word::Response { .. }) {
+            return self.shape_callee_event(call, word);
+        }
+        self.deliver_to_caller(call, word);
+    }
+
+    /// Delivers a callee's stream event that no bandwidth limit delays any longer.
+    #[inline]
+    pub(super) fn deliver_to_caller(&mut self, call: CallId, word: Word) {
         let now = self.clock.now();
         if let Some(mut remainder) = self.remainders.remove(&call) {
             remainder.on_callee_event(&word);

@@ -167,6 +167,7 @@ impl Worker {
         }
         self.lifecycle = Lifecycle::Closing(self.clock.now() + self.settings.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
+        self.report_final_traffic();
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
         // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);

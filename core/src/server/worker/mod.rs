@@ -2,6 +2,7 @@
 
 mod admin;
 mod agents;
+mod bandwidth;
 mod calls;
 mod checks;
 mod count;
@@ -26,6 +27,7 @@ use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
 use super::answer;
 use super::assembly::Assembly;
+use super::bandwidth::Shaper;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use super::connection::{self, Connection, Entry, Kind, QuotaState, Role};
 use super::message::{CallId, Message, ToNode, ToWorker};
@@ -129,6 +131,9 @@ pub struct Worker {
     shares_objects: bool,
     /// The token buckets for rate limits.
     rates: Rates,
+    shaper: Shaper,
+    /// The number of workers, which share the limits of tenants.
+    workers: u16,
     admin_requests: OpenRequests,
     renderer: Renderer,
     ready: bool,
@@ -184,6 +189,8 @@ impl Worker {
             shares_objects: assembly.shares_objects(),
             passwords: Passwords::new(),
             rates: Rates::default(),
+            shaper: Shaper::new(assembly.workers),
+            workers: assembly.workers,
             admin_requests: OpenRequests::default(),
             renderer: assembly.render,
             ready: false,
@@ -331,10 +338,11 @@ impl Worker {
         }
     }
 
-    /// Serves the next connection that is scheduled for polling. Returns `false` if there is none.
+    /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
+    /// `false` if there was nothing to do.
     fn step(&mut self) -> bool {
         let next = self.touched.pop_front().or_else(|| self.touched_tunnels.pop_front());
-        let Some(conn) = next else { return false };
+        let Some(conn) = next else { return self.pump_shaper() };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.touched = false;
             entry.update_registry(&self.snapshot);
@@ -515,8 +523,12 @@ impl Worker {
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
-            ToWorker::Snapshot(snapshot) => self.apply_snapshot(snapshot),
+            ToWorker::Snapshot(snapshot) => {
+                self.report_deleted_tenants(&snapshot.registry);
+                self.apply_snapshot(snapshot);
+            }
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
+            ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
         }
     }
 }
@@ -571,6 +583,7 @@ impl Machine for Worker {
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
+        self.tick_shaper();
         while let Some(conn) = self.agenda.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
@@ -602,6 +615,7 @@ impl Machine for Worker {
         let own = own.chain(self.passwords.deadline());
         let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
         let next = self.pings.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
+        let next = self.shaper.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }

@@ -5,12 +5,13 @@ use super::Worker;
 use crate::auth::RevokedName;
 use crate::host::{Action, Port};
 use crate::id::ConnId;
+use crate::management::owner_of_key;
 use crate::note::Note;
 use crate::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admit::RESERVE;
-use crate::server::check::Decision;
+use crate::server::check::{Decision, TENANT_RATE};
 use crate::server::connection::QuotaState;
 use crate::server::message::ToNode;
 use alloc::vec::Vec;
@@ -96,6 +97,22 @@ impl Worker {
             self.spend(Quota::TokenRequests, || Owner::Token(subject))?;
         }
         self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.without_protocol()))
+    }
+
+    /// Counts a client's call against its tenant's rate limit. Returns whether the call is allowed.
+    pub(super) fn charge_tenant(&mut self, key: &EndpointId) -> bool {
+        let (now, name) = (self.clock.now(), owner_of_key(key));
+        let limit = self.snapshot.registry.tenant(name).and_then(|tenant| tenant.limits.requests);
+        let Some(most) = limit.map(|it| u32::try_from(it).unwrap_or(u32::MAX)) else { return true };
+        // The released enums cannot grow. No other rate limit uses this combination.
+        let claim =
+            Claim { quota: Quota::EndpointRequests, owner: Owner::Token(RevokedName::new(name)) };
+        let is_allowed = self.rates.take(now, &claim, most, self.workers);
+        if !is_allowed && let Some(suppressed) = self.refusals.throttle_quota(claim.quota, now) {
+            let note = Note::Exceeded { quota: TENANT_RATE, owner: name.into(), suppressed };
+            self.actions.push_back(Action::Note(note));
+        }
+        is_allowed
     }
 
     /// Counts one request against a rate limit, if that limit is configured.

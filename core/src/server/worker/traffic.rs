@@ -2,6 +2,7 @@
 
 use super::{Lifecycle, Worker};
 use crate::call::Outcome;
+use crate::management::Registry;
 use crate::routing::Place;
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
@@ -29,6 +30,32 @@ impl Worker {
     pub(super) fn tick_traffic(&mut self, now: Instant) {
         if self.lifecycle != Lifecycle::Over && self.meter.deadline().is_some_and(|due| due <= now)
         {
+            self.report_traffic();
+        }
+    }
+
+    /// Returns whether a tenant exists or has existed.
+    pub(super) fn has_tenants(&self) -> bool {
+        !self.snapshot.registry.tenants.is_empty()
+    }
+
+    /// Reports the traffic if `new` deletes a tenant, so that a new tenant with the same name does
+    /// not inherit the last seconds of usage.
+    pub(super) fn report_deleted_tenants(&mut self, new: &Registry) {
+        let old = &self.snapshot.registry;
+        let is_deleted = |name: &str| old.tenant(name).is_some() && new.tenant(name).is_none();
+        if self.meter.deadline().is_some()
+            && new.tenants.changes_since(&old.tenants).into_iter().any(is_deleted)
+        {
+            self.report_traffic();
+        }
+    }
+
+    /// Reports the last usage before the control plane stops.
+    pub(super) fn report_final_traffic(&mut self) {
+        if self.has_tenants() {
+            // A call that has just ended is counted only when its connection is polled.
+            while !self.touched.is_empty() && self.step() {}
             self.report_traffic();
         }
     }

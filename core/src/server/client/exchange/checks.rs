@@ -11,7 +11,7 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admit::{Credentials, Refusal};
 use crate::server::answer::Reply;
-use crate::server::check::{Check, Decision};
+use crate::server::check::{Check, Decision, TENANT_RATE};
 use crate::server::client::Client;
 use crate::server::connection::{Action, Admitted};
 use alloc::boxed::Box;
@@ -62,7 +62,9 @@ impl Exchange {
     /// Continues or refuses the request that `decision` applies to, if there is one.
     pub(in crate::server::client) fn resume(&mut self, client: &mut Client, decision: &Decision) {
         let applies = match decision {
-            Decision::Quota(serial, _) | Decision::Password(serial, _) => *serial == self.serial,
+            Decision::Quota(serial, _)
+            | Decision::Password(serial, _)
+            | Decision::TenantRateExceeded(serial) => *serial == self.serial,
             Decision::Token(at, _) => self.presented.as_ref().is_some_and(|one| one.is(at)),
         };
         if !applies {
@@ -78,6 +80,13 @@ impl Exchange {
                     self.open(client, end, false, agent.1);
                 }
                 self.mark_over_quota(client, *quota);
+            }
+            (_, Decision::TenantRateExceeded(_)) => {
+                self.refused_by(TENANT_RATE.into());
+                let why = format_args!(
+                    "rate limit exceeded for this tenant: retry later ({TENANT_RATE})"
+                );
+                self.refuse_with(client, Reason::QuotaExceeded, &why);
             }
             (Some(Suspended::Password(call, _)), Decision::Password(_, Ok(()))) => {
                 self.admit(client, Port::Proxy, Ok(None), call);

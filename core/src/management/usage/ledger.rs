@@ -1,0 +1,187 @@
+//! Collects a node's usage, and writes it to the records at a bounded rate.
+
+use super::{Page, RETENTION_MONTHS, prefix};
+use crate::management::{Registry, epoch, owner_of_key};
+use crate::records::{self, Kind, WriteError};
+use crate::time::Instant;
+use crate::traffic::{Batch, Totals};
+use crate::varint::wide;
+use crate::wall::Wall;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use core::time::Duration;
+
+/// The usage that a node has counted but not written yet.
+///
+/// It is written in rounds of up to [`ROUND_STEPS`] steps, so it waits for at most two rounds.
+#[derive(Default, Debug)]
+pub(crate) struct Ledger {
+    /// Identifies this run of the node in the pages.
+    writer: u32,
+    next_round: BTreeMap<Account, Totals>,
+    round: BTreeMap<Account, Totals>,
+    /// The number of writes in each step of the current round.
+    step_size: usize,
+    next_step: Instant,
+    /// The number of writes that have failed in the current round.
+    failures: usize,
+    is_full: bool,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Account {
+    /// The number of days since 1970.
+    day: u64,
+    tenant: String,
+    epoch: u32,
+}
+
+impl Ledger {
+    pub(crate) fn new(writer: u32) -> Self {
+        Self { writer, ..Self::default() }
+    }
+
+    /// Adds the traffic of tenants that a worker has reported.
+    pub(crate) fn add(&mut self, now: Instant, wall: Wall, batch: &Batch, registry: &Registry) {
+        self.next_step = self.next_step.max(now);
+        for (key, totals) in batch.usage() {
+            let name = owner_of_key(key);
+            if let Some(tenant) = registry.tenant(name) {
+                let day = wall.as_unix() / DAY_SECONDS;
+                let account = Account { day, tenant: name.into(), epoch: tenant.epoch };
+                self.next_round.entry(account).or_default().add(totals);
+            }
+        }
+    }
+
+    /// Writes the next step, if it is due. The node has `peers` other nodes.
+    pub(crate) fn tick(
+        &mut self,
+        now: Instant,
+        peers: usize,
+        registry: &Registry,
+        records: &mut records::Machine,
+    ) {
+        if self.deadline().is_none_or(|due| due > now) {
+            return;
+        }
+        if self.round.is_empty() {
+            self.start_round();
+        }
+        self.write(self.step_size, registry, records);
+        // Every node receives every write, so a large cluster pauses between rounds.
+        let seconds = if self.round.is_empty() { (peers / 2).clamp(1, 10) } else { 1 };
+        self.next_step = now + Duration::from_secs(wide(seconds));
+    }
+
+    /// Writes all usage now. Returns the number of writes.
+    pub(crate) fn flush(&mut self, registry: &Registry, records: &mut records::Machine) -> usize {
+        self.start_round();
+        let count = self.round.len();
+        self.write(count, registry, records);
+        count
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        (!self.round.is_empty() || !self.next_round.is_empty()).then_some(self.next_step)
+    }
+
+    /// Returns whether some usage did not fit into the records.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    fn start_round(&mut self) {
+        for (account, totals) in core::mem::take(&mut self.next_round) {
+            self.round.entry(account).or_default().add(totals);
+        }
+        self.step_size = self.round.len().div_ceil(ROUND_STEPS).max(STEP_SIZE_MIN);
+        self.failures = 0;
+    }
+
+    fn write(&mut self, count: usize, registry: &Registry, records: &mut records::Machine) {
+        for (account, totals) in core::iter::from_fn(|| self.round.pop_first()).take(count) {
+            let is_current = account.epoch == epoch(registry, &account.tenant);
+            if is_current && account.write(self.writer, totals, records).is_err() {
+                self.failures += 1;
+                if self.failures <= RETRIES_MAX {
+                    self.next_round.entry(account).or_default().add(totals);
+                }
+            }
+        }
+        self.is_full = self.failures > 0 || self.is_full && !self.round.is_empty();
+    }
+}
+
+impl Account {
+    /// Adds `totals` to the writer's cell, in the first page that accepts the cell.
+    fn write(
+        &self,
+        writer: u32,
+        totals: Totals,
+        records: &mut records::Machine,
+    ) -> Result<u64, WriteError> {
+        let (year, month, day) = Wall::from_unix(self.day * DAY_SECONDS).date();
+        let first_day = self.day + 1 - day;
+        let expires = Wall::from_unix((first_day + (RETENTION_MONTHS + 1) * 31) * DAY_SECONDS);
+        let prefix = prefix(&self.tenant, self.epoch);
+        let found = (0..=u16::MAX).find_map(|number| {
+            let key = format!("{prefix}{year:04}-{month:02}/{number}");
+            let record = records.record(Kind::USAGE, key.as_bytes());
+            let page = record.map_or_else(|| Some(Page::default()), Page::decode)?;
+            page.accepts((day, writer)).then_some((key, page))
+        });
+        let (key, mut page) = found.ok_or(WriteError::Full)?;
+        page.add((day, writer), totals);
+        records.put(Kind::USAGE, key.as_bytes(), &page.encode(), expires)
+    }
+}
+
+const DAY_SECONDS: u64 = 86_400;
+/// The maximum number of steps in a round. Two rounds and a pause must take less than a minute.
+const ROUND_STEPS: usize = 20;
+/// The number of active tenants up to which a round has only one step.
+const STEP_SIZE_MIN: usize = 100;
+/// The maximum number of failed writes that stay in memory for the next round.
+const RETRIES_MAX: usize = 250_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Boot;
+
+    fn ledger(tenants: usize) -> Ledger {
+        let mut ledger = Ledger::new(1);
+        for number in 0..tenants {
+            let account = Account { day: 20_000, tenant: format!("t{number}"), epoch: 0 };
+            ledger.next_round.insert(account, Totals { requests: 1, ..Totals::default() });
+        }
+        ledger
+    }
+
+    #[test]
+    fn writes_for_many_tenants_are_spread_over_one_round() {
+        let mut ledger = ledger(4_000);
+        let mut records = records::Machine::new(records::Options::new(Boot(1)));
+        for step in 1..=20 {
+            let now = Instant::ZERO + Duration::from_secs(step);
+            ledger.tick(now, 0, &Registry::default(), &mut records);
+            ledger.tick(now, 0, &Registry::default(), &mut records);
+            assert_eq!(records.summary().sequence, step * 200);
+        }
+        assert_eq!(ledger.deadline(), None);
+    }
+
+    #[test]
+    fn usage_that_does_not_fit_is_reported_and_written_once_there_is_room() {
+        let (mut ledger, registry) = (ledger(3), Registry::default());
+        let options = records::Options { kind_bytes: 80, ..records::Options::new(Boot(1)) };
+        let mut records = records::Machine::new(options);
+        ledger.flush(&registry, &mut records);
+        assert!(ledger.is_full());
+        records.delete_until(Kind::USAGE, b"t0/0/2024-10/0", Wall::from_unix(0)).unwrap();
+        assert_eq!(ledger.flush(&registry, &mut records), 1);
+        assert!(!ledger.is_full() && records.get(Kind::USAGE, b"t2/0/2024-10/0").is_some());
+    }
+}

@@ -1,0 +1,74 @@
+//! The usage of tenants by day, stored in replicated records (`spec/usage.md`).
+
+mod ledger;
+mod page;
+
+pub(crate) use ledger::Ledger;
+pub(super) use page::reconcile;
+
+use super::{Registry, epoch};
+use crate::records::{self, Kind, Record};
+use crate::traffic::Totals;
+use crate::wall::Wall;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use page::Page;
+
+/// Returns a tenant's usage by date (`YYYY-MM-DD`), between two inclusive bounds.
+pub(crate) fn by_day(
+    records: &records::Machine,
+    registry: &Registry,
+    tenant: &str,
+    (from, to): (&str, &str),
+) -> BTreeMap<String, Totals> {
+    let mut days = BTreeMap::<String, Totals>::new();
+    let Some(state) = registry.tenant(tenant) else { return days };
+    let prefix = prefix(tenant, state.epoch);
+    let start = format!("{prefix}{from:.7}");
+    for record in records.with_prefix(Kind::USAGE, prefix, &start) {
+        let Some(month) = record.key_text().split('/').nth(2).filter(|it| *it <= to) else { break };
+        for (day, totals) in Page::decode(record).unwrap_or_default().by_day() {
+            days.entry(format!("{month}-{day:02}")).or_default().add(totals);
+        }
+    }
+    days.retain(|date, _| (from..=to).contains(&date.as_str()));
+    days
+}
+
+/// Returns the first month (`YYYY-MM`) that is still retained at the time `wall`.
+pub(crate) fn oldest_month(wall: Wall) -> String {
+    let (year, month, _) = wall.date();
+    let months = year * 12 + month - 1 - RETENTION_MONTHS;
+    format!("{:04}-{:02}", months / 12, months % 12 + 1)
+}
+
+/// Erases the usage of a deleted tenant, after a change to the record of a tenant or of its usage.
+pub(crate) fn erase_void(changed: &Record, registry: &Registry, records: &mut records::Machine) {
+    let is_void = |record: &&Record| {
+        let mut parts = record.key_text().split('/');
+        let current = epoch(registry, parts.next().unwrap_or_default());
+        parts.next().and_then(|it| it.parse::<u32>().ok()).is_some_and(|own| own < current)
+    };
+    let void: Vec<Record> = if changed.kind == Kind::USAGE {
+        Some(changed).filter(is_void).into_iter().cloned().collect()
+    } else if changed.kind == Kind::TENANT && epoch(registry, changed.key_text()) > 0 {
+        let all = records.with_prefix(Kind::USAGE, format!("{}/", changed.key_text()), "");
+        all.filter(is_void).cloned().collect()
+    } else {
+        return;
+    };
+    for record in void {
+        // The epoch hides a copy that returns, so the tombstone can be evicted at any time.
+        _ = records.delete_until(Kind::USAGE, &record.key, Wall::from_unix(0));
+    }
+}
+
+/// Returns the start of the keys of a tenant's pages.
+fn prefix(tenant: &str, epoch: u32) -> String {
+    format!("{tenant}/{epoch}/")
+}
+
+/// The number of months that are retained before the current one.
+const RETENTION_MONTHS: u64 = 13;

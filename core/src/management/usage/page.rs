@@ -1,0 +1,75 @@
+//! The value of a usage record: a part of one tenant's counters for one month.
+
+use crate::records::Record;
+use crate::traffic::Totals;
+use crate::varint::{self, Cursor};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+/// A grow-only counter (G-Counter) for each day.
+///
+/// Only one run of one node increases a cell, and versions merge by taking the maximum. Receiving
+/// a version twice or out of order therefore changes no sum.
+#[derive(Default, Debug)]
+pub(super) struct Page(BTreeMap<Cell, Totals>);
+
+/// The day of the month, and the writer.
+pub(super) type Cell = (u64, u32);
+
+impl Page {
+    /// Returns `None` for a tombstone or a malformed value.
+    pub(super) fn decode(record: &Record) -> Option<Self> {
+        let (mut cursor, mut page) = (Cursor::new(record.value.as_ref()?), Self::default());
+        while !cursor.is_empty() {
+            let day = cursor.number().ok().filter(|day| (1..=31).contains(day))?;
+            let writer = u32::from_be_bytes(cursor.array().ok()?);
+            let mut next = || cursor.number().ok();
+            let (requests, connections, bytes_in, bytes_out) = (next()?, next()?, next()?, next()?);
+            page.0.insert((day, writer), Totals { requests, connections, bytes_in, bytes_out });
+        }
+        Some(page)
+    }
+
+    pub(super) fn add(&mut self, cell: Cell, totals: Totals) {
+        self.0.entry(cell).or_default().add(totals);
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for ((day, writer), it) in &self.0 {
+            varint::put(&mut out, *day);
+            out.extend(writer.to_be_bytes());
+            for count in [it.requests, it.connections, it.bytes_in, it.bytes_out] {
+                varint::put(&mut out, count.min(varint::END - 1));
+            }
+        }
+        out
+    }
+
+    /// Returns whether the page has this cell, or room for it.
+    pub(super) fn accepts(&self, cell: Cell) -> bool {
+        self.0.len() < CELLS_MAX || self.0.contains_key(&cell)
+    }
+
+    /// Returns the sum of all writers for each day of the month.
+    pub(super) fn by_day(&self) -> BTreeMap<u64, Totals> {
+        let mut days = BTreeMap::<u64, Totals>::new();
+        for ((day, _), totals) in &self.0 {
+            days.entry(*day).or_default().add(*totals);
+        }
+        days
+    }
+}
+
+/// Returns the value that replaces two versions of a page, unless `later` includes `earlier`.
+pub(in crate::management) fn reconcile(later: &Record, earlier: &Record) -> Option<Vec<u8>> {
+    let mut page = Page::decode(later)?;
+    for (cell, totals) in Page::decode(earlier)?.0 {
+        page.0.entry(cell).or_default().combine(totals, u64::max);
+    }
+    Some(page.encode()).filter(|merged| later.value.as_deref() != Some(merged))
+}
+
+/// The number of cells from which writers start another page. A page of about 1 KiB is cheap to
+/// rewrite, amortizes the overhead of its record, and has ample room for concurrent additions.
+const CELLS_MAX: usize = 64;

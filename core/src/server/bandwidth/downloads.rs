@@ -1,0 +1,113 @@
+//! Slows down responses by delaying their data.
+//!
+//! Delaying credit would not limit responses that fit into their initial window.
+
+use super::scheduler::Scheduler;
+use super::{Context, Released};
+use crate::call::Body;
+use crate::head::Fields;
+use crate::reason::Reason;
+use crate::rpc::{Reset, Word};
+use crate::server::message::CallId;
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use bytes::BytesMut;
+
+/// The responses that have delayed data.
+#[derive(Debug)]
+pub(super) struct Downloads {
+    calls: BTreeMap<CallId, Download>,
+    pub(super) scheduler: Scheduler,
+}
+
+#[derive(Debug)]
+struct Download {
+    tenant: Arc<str>,
+    ticket: u64,
+    body: Body,
+    /// The number of bytes in `body`.
+    length: usize,
+    /// The reset that follows the data.
+    reset: Option<Reset>,
+}
+
+impl Downloads {
+    pub(super) fn new(workers: u16) -> Self {
+        Self { calls: BTreeMap::new(), scheduler: Scheduler::new(workers) }
+    }
+
+    /// Returns the event if it can pass at once. `limit` returns the call's tenant and its rate.
+    pub(super) fn on_data<'a>(
+        &mut self,
+        cx: Context<'_>,
+        (call, bytes, end): (CallId, BytesMut, bool),
+        limit: impl FnOnce() -> Option<(&'a str, u64)>,
+        out: &mut Released,
+    ) -> Option<Word> {
+        let length = bytes.len();
+        if let Some(download) = self.calls.get_mut(&call) {
+            download.length += length;
+            download.body.push(bytes, end);
+        } else if length > 0
+            && let Some((tenant, rate)) = limit()
+            && !self.scheduler.try_charge(cx.now, tenant, length, rate)
+        {
+            let (tenant, mut body) = (tenant.into(), Body::new(false, None));
+            body.push(bytes, end);
+            let ticket = self.scheduler.enqueue(cx, &tenant, call);
+            self.calls.insert(call, Download { tenant, ticket, body, length, reset: None });
+            self.release(cx, out);
+        } else {
+            return Some(Word::Data { bytes, end });
+        }
+        None
+    }
+
+    /// Returns the event if it can pass at once.
+    pub(super) fn on_trailers(&mut self, call: CallId, fields: Fields) -> Option<Word> {
+        let Some(download) = self.calls.get_mut(&call) else { return Some(Word::Trailers(fields)) };
+        download.body.trailers(fields);
+        None
+    }
+
+    /// Returns the event if it can pass at once. The client still receives a complete response, and
+    /// the data that a service has sent before its own reset, which can arrive as `ConnectionLost`.
+    pub(super) fn on_reset(&mut self, call: CallId, reset: Reset) -> Option<Word> {
+        let follows_data =
+            matches!(reset.reason, Reason::Closed | Reason::ServiceReset | Reason::ConnectionLost);
+        if let Some(download) = self.calls.get_mut(&call)
+            && (follows_data || download.body.has_ended())
+        {
+            download.reset.get_or_insert(reset);
+            return None;
+        }
+        self.remove(call);
+        Some(Word::Reset(reset))
+    }
+
+    pub(super) fn remove(&mut self, call: CallId) {
+        if let Some(download) = self.calls.remove(&call) {
+            self.scheduler.cancel(&download.tenant, download.ticket);
+        }
+    }
+
+    /// Runs the turns that are due.
+    pub(super) fn release(&mut self, cx: Context<'_>, out: &mut Released) {
+        while let Some(mut turn) = self.scheduler.next_turn(cx) {
+            while let Some(call) = self.scheduler.next_call(cx.now, &mut turn) {
+                let download = self.calls.get_mut(&call).expect("removal cancels the ticket");
+                let count = turn.slice.min(download.length);
+                self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
+                download.length -= count;
+                download.body.credit(count);
+                out.extend(core::iter::from_fn(|| download.body.next()).map(|word| (call, word)));
+                if download.length > 0 {
+                    download.ticket = self.scheduler.enqueue(cx, &download.tenant, call);
+                } else {
+                    out.extend(download.reset.map(|reset| (call, Word::Reset(reset))));
+                    self.calls.remove(&call);
+                }
+            }
+        }
+    }
+}

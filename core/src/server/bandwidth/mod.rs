@@ -1,0 +1,135 @@
+//! The bandwidth limits of tenants (`spec/usage.md`).
+//!
+//! The entry node's worker delays the stream events from a callee: data to slow down a download,
+//! and credit to slow down an upload. To the call, that looks like a slow service. To a tunnel or
+//! link, it looks like a slow client, so the stream's window bounds the delayed data and no other
+//! stream is affected.
+
+mod downloads;
+mod scheduler;
+mod uploads;
+
+use super::message::CallId;
+use crate::management::Registry;
+use crate::rpc::Word;
+use crate::time::Instant;
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use downloads::Downloads;
+use uploads::Uploads;
+
+/// The traffic shaper of one worker.
+#[derive(Debug)]
+pub(super) struct Shaper {
+    downloads: Downloads,
+    uploads: Uploads,
+    released: Released,
+}
+
+/// The bandwidth that one worker has used, by tenant, as the time that a bucket needs to refill it.
+#[derive(Debug)]
+pub struct Report {
+    downloads: Vec<(Arc<str>, Duration)>,
+    uploads: Vec<(Arc<str>, Duration)>,
+}
+
+/// The delayed events that are now due for delivery to their callers.
+type Released = VecDeque<(CallId, Word)>;
+
+/// The current time and limits.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) now: Instant,
+    pub(super) registry: &'a Registry,
+}
+
+impl Shaper {
+    pub(super) fn new(workers: u16) -> Self {
+        let (downloads, uploads) = (Downloads::new(workers), Uploads::new(workers));
+        Self { downloads, uploads, released: Released::new() }
+    }
+
+    /// Returns a callee's event, unless the event is delayed. `tenant` returns the owner of the
+    /// call's endpoint if the call is a client's, and the direction of the event is still open.
+    pub(super) fn on_callee_event<'a>(
+        &mut self,
+        cx: Context<'_>,
+        (call, word): (CallId, Word),
+        tenant: impl FnOnce() -> Option<&'a str>,
+    ) -> Option<Word> {
+        let limit = || tenant().and_then(|name| Some((name, cx.rate(name)?)));
+        let out = &mut self.released;
+        match word {
+            Word::Credit(count) => self.uploads.on_credit(cx, (call, count), limit, out),
+            Word::Data { bytes, end } => self.downloads.on_data(cx, (call, bytes, end), limit, out),
+            Word::Trailers(fields) => self.downloads.on_trailers(call, fields),
+            Word::Reset(reset) => {
+                self.uploads.remove(call);
+                self.downloads.on_reset(call, reset)
+            }
+            Word::Request { .. } | Word::Response { .. } => Some(word),
+        }
+    }
+
+    /// Observes a caller's event, which is never delayed.
+    pub(super) fn on_caller_event(&mut self, cx: Context<'_>, call: CallId, word: &Word) {
+        match word {
+            Word::Data { bytes, end } => {
+                self.uploads.on_data(cx, (call, bytes.len(), *end), &mut self.released);
+            }
+            Word::Trailers(_) => self.uploads.remove(call),
+            Word::Reset(_) => {
+                self.uploads.remove(call);
+                self.downloads.remove(call);
+            }
+            Word::Request { .. } | Word::Response { .. } | Word::Credit(_) => {}
+        }
+    }
+
+    /// Counts the bandwidth that another worker has used.
+    pub(super) fn on_report(&mut self, now: Instant, report: &Report) {
+        self.downloads.scheduler.on_report(now, &report.downloads);
+        self.uploads.scheduler.on_report(now, &report.uploads);
+    }
+
+    pub(super) fn tick(&mut self, cx: Context<'_>) {
+        self.downloads.release(cx, &mut self.released);
+        self.uploads.release(cx, &mut self.released);
+    }
+
+    /// Returns the next event to deliver. Deliver all events before the next one from a callee.
+    pub(super) fn poll(&mut self) -> Option<(CallId, Word)> {
+        self.released.pop_front()
+    }
+
+    /// Takes the report for the other workers, if one is due.
+    pub(super) fn take_report(&mut self) -> Option<Report> {
+        self.has_report().then(|| Report {
+            downloads: core::mem::take(&mut self.downloads.scheduler.report),
+            uploads: core::mem::take(&mut self.uploads.scheduler.report),
+        })
+    }
+
+    /// Returns whether there is an event or a report to take.
+    pub(super) fn has_output(&self) -> bool {
+        !self.released.is_empty() || self.has_report()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let uploads = self.uploads.scheduler.deadline();
+        self.downloads.scheduler.deadline().into_iter().chain(uploads).min()
+    }
+
+    const fn has_report(&self) -> bool {
+        !self.downloads.scheduler.report.is_empty() || !self.uploads.scheduler.report.is_empty()
+    }
+}
+
+impl Context<'_> {
+    /// Returns a tenant's limit in bytes per second, if it has one.
+    fn rate(self, tenant: &str) -> Option<u64> {
+        self.registry.tenant(tenant)?.limits.bandwidth
+    }
+}

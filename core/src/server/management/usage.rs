@@ -1,0 +1,132 @@
+//! `GET /usage` (`spec/usage.md`).
+
+use super::{Error, Output, Transaction};
+use crate::api::management::Usage;
+use crate::management::{tenant_name, usage};
+use crate::reason::Reason;
+use crate::records::{Kind, Record};
+use crate::server::answer;
+use crate::server::cluster_query::Parameters;
+use crate::server::status::Paging;
+use crate::server::status::route::quality;
+use crate::traffic::Totals;
+use crate::varint::{narrow, wide};
+use crate::wall::Wall;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use jiff::civil::Date;
+use serde_json::json;
+
+struct Query {
+    tenant: Option<String>,
+    is_monthly: bool,
+    /// The inclusive bounds, which are compared with dates as text.
+    from: String,
+    to: String,
+    /// The tenant and the period of the previous page's last row.
+    after: (String, String),
+    limit: Option<usize>,
+    is_csv: bool,
+}
+
+pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
+    let query = Query::parse(tx)?;
+    let first = query.tenant.as_deref().unwrap_or(&query.after.0);
+    let others = tx.records.after(Kind::TENANT, first.as_bytes()).map(Record::key_text);
+    let tenants = [first].into_iter().chain(others.take_while(|_| query.tenant.is_none()));
+    let mut all = tenants.flat_map(|tenant| query.rows(tx, tenant));
+    let limit = query.limit.unwrap_or(if query.is_csv { CSV_ROWS_MAX } else { Paging::USUAL });
+    let rows: Vec<Usage> = all.by_ref().take(limit).collect();
+    let next = all.next().and(rows.last()).map(|row| format!("{}/{}", row.tenant, row.period));
+    if !query.is_csv {
+        let mut output = Output::new(&json!({ "usage": rows, "next": next }));
+        if tx.node.is_usage_full {
+            output.warn("recent usage is missing, because the storage for usage is full");
+        }
+        if tx.node.is_isolated {
+            output.warn("this node cannot join the cluster, so it lacks the other nodes' usage");
+        }
+        return Ok(output);
+    }
+    if next.is_some() && query.limit.is_none() {
+        let why = format!("the result exceeds {CSV_ROWS_MAX} rows; set from and to, or limit");
+        return Err(Error::of(Reason::InvalidQuery, why));
+    }
+    Ok(csv(&rows, &tx.command.query, next))
+}
+
+impl Query {
+    fn parse(tx: &Transaction<'_>) -> Result<Self, Error> {
+        let mut parameters = Parameters::read(&tx.command.query)?;
+        let mut choice = |name, [no, yes]: [&str; 2]| {
+            parameters.convert(name, |it| (it == no || it == yes).then_some(it == yes))
+        };
+        let is_monthly = choice("period", ["day", "month"])?.unwrap_or(false);
+        let is_csv = choice("format", ["json", "csv"])?.unwrap_or_else(|| {
+            quality(&tx.command.head, "text/csv") > quality(&tx.command.head, "application/json")
+        });
+        let tenant = parameters.convert("tenant", |it| tenant_name(it).ok())?;
+        let from = parameters.convert("from", |it| date(it, "01"))?.unwrap_or_default();
+        let to = parameters.convert("to", |it| date(it, "31"))?;
+        let to = to.unwrap_or_else(|| "9999-12-31".into());
+        let cursor = |it: &str| it.split_once('/').map(|(name, at)| (name.into(), at.into()));
+        let after = parameters.convert("after", cursor)?.unwrap_or_default();
+        let limit = parameters.number("limit", 1..=wide(Paging::MOST))?.map(narrow);
+        parameters.finish()?;
+        if from > to {
+            return Err(Error::of(Reason::InvalidQuery, "parameter from must not be after to"));
+        }
+        tenant.iter().try_for_each(|name| tx.require_owner(name))?;
+        let tenant = tx.tenant().map(String::from).or(tenant);
+        let from = from.max(usage::oldest_month(Wall::from_unix(tx.request.unix)));
+        Ok(Self { tenant, is_monthly, from, to, after, limit, is_csv })
+    }
+
+    fn rows(&self, tx: &Transaction<'_>, tenant: &str) -> Vec<Usage> {
+        let mut periods = BTreeMap::<String, Totals>::new();
+        let days = usage::by_day(tx.records, tx.registry(), tenant, (&self.from, &self.to));
+        for (date, totals) in days {
+            let period = if self.is_monthly { format!("{date:.7}") } else { date };
+            if (tenant, &period) > (self.after.0.as_str(), &self.after.1) {
+                periods.entry(period).or_default().add(totals);
+            }
+        }
+        let row = |(period, Totals { requests, connections, bytes_in, bytes_out })| Usage {
+            tenant: tenant.into(),
+            period,
+            requests,
+            connections,
+            bytes_in,
+            bytes_out,
+        };
+        periods.into_iter().map(row).collect()
+    }
+}
+
+/// Validates `YYYY-MM-DD`, or completes `YYYY-MM` with `day`.
+fn date(text: &str, day: &str) -> Option<String> {
+    let is_date =
+        |it: &str| it.len() == 10 && it.parse::<Date>().is_ok_and(|date| format!("{date}") == it);
+    if is_date(text) {
+        return Some(text.into());
+    }
+    is_date(&format!("{text}-01")).then(|| format!("{text}-{day}"))
+}
+
+fn csv(rows: &[Usage], query: &str, next: Option<String>) -> Output {
+    let mut text = format!("{}\r\n", Usage::CSV_HEADER);
+    text.extend(rows.iter().map(|row| row.csv() + "\r\n"));
+    let mut reply = answer::json(200, text.as_bytes());
+    reply.0.fields.set(b"content-type", b"text/csv; charset=utf-8");
+    if let Some(next) = next {
+        let kept: Vec<_> = query.split('&').filter(|pair| !pair.starts_with("after=")).collect();
+        let link = format!("<?{}&after={next}>; rel=\"next\"", kept.join("&"));
+        reply.0.fields.push(b"link", link.as_bytes());
+    }
+    Output::raw(reply)
+}
+
+/// The maximum number of rows in a CSV response without paging, which are about 5 MB.
+const CSV_ROWS_MAX: usize = 100_000;

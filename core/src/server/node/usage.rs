@@ -1,0 +1,129 @@
+//! Stores the usage of tenants, and hands it over to other nodes at shutdown (`spec/usage.md`).
+
+use super::Node;
+use super::peer_request::Purpose;
+use crate::event::Event;
+use crate::gossip::{self, State};
+use crate::management::usage;
+use crate::records::{Kind, Push, Record};
+use crate::time::Instant;
+use crate::traffic::{Batch, Totals};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+/// The transfer of the latest usage records from a node that is about to leave.
+#[derive(Default, Debug)]
+pub(super) struct Handover {
+    /// The records, newest first.
+    records: Vec<Record>,
+    /// The number of records sent to each node that has a push in flight.
+    sent: BTreeMap<SocketAddr, usize>,
+    until: Instant,
+}
+
+impl Handover {
+    /// Returns the next push for a node, unless the transfer to that node is over.
+    fn next(&mut self, now: Instant, to: SocketAddr, success: bool) -> Option<Bytes> {
+        let sent = self.sent.remove(&to).filter(|_| success && now < self.until)?;
+        let mut cost = 0;
+        let rest = self.records.get(sent..).filter(|rest| !rest.is_empty())?;
+        let page = rest.iter().take_while(|record| {
+            cost += record.cost();
+            cost <= PUSH_COST_MAX
+        });
+        let push = Push(page.cloned().collect());
+        self.sent.insert(to, sent + push.0.len());
+        Some(push.encode())
+    }
+}
+
+impl Node {
+    /// Returns the sum of a tenant's usage in this node's records, whatever its dates.
+    pub fn usage(&self, tenant: &str) -> Totals {
+        let days = usage::by_day(&self.records, &self.snapshot.registry, tenant, ("", "~"));
+        let mut sum = Totals::default();
+        days.into_values().for_each(|day| sum.add(day));
+        sum
+    }
+
+    /// Returns whether this node has usage that does not fit into the records.
+    pub(in crate::server) const fn is_usage_full(&self) -> bool {
+        self.ledger.is_full()
+    }
+
+    pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
+        self.ledger.add(now, self.records.wall(), &batch, &self.snapshot.registry);
+        self.traffic.add(now, batch, &self.routes);
+        if self.ledger.deadline().is_some() {
+            self.tick_usage(now);
+            self.pump_records();
+        }
+    }
+
+    /// Writes the usage that is due. The caller must then pump the records.
+    pub(super) fn tick_usage(&mut self, now: Instant) {
+        let peers = self.cluster.as_ref().map_or(0, |cluster| cluster.peers.len());
+        let was_full = self.ledger.is_full();
+        self.ledger.tick(now, peers, &self.snapshot.registry, &mut self.records);
+        if self.ledger.is_full() && !was_full {
+            self.events.push(Event::UsageFull);
+        }
+    }
+
+    /// Erases the usage that is void after a change of this record.
+    pub(super) fn erase_void_usage(&mut self, changed: &Record) {
+        if let Some(management) = &self.management {
+            usage::erase_void(changed, management.registry(), &mut self.records);
+        }
+    }
+
+    /// Pushes the latest usage to other nodes, which might not pull it in time, and then leaves the
+    /// cluster. That includes other nodes' usage, which they may just have handed over.
+    pub(super) fn hand_over_and_leave(&mut self) {
+        let count = self.ledger.flush(&self.snapshot.registry, &mut self.records) + RECENT_RECORDS;
+        self.pump_records();
+        let views = self.gossip().into_iter().flat_map(gossip::Machine::views);
+        let mut members: Vec<_> = views.map(|view| view.member).collect();
+        members
+            .retain(|it| self.management.as_ref().is_some_and(|own| own.peers.supports(it.boot)));
+        members.sort_by_key(|member| member.state != State::Alive);
+        let recipients: Vec<_> = members.iter().take(RECIPIENTS).map(|it| it.addr).collect();
+        if recipients.is_empty() || !self.records.shares_secrets() {
+            return self.send_to_gossip(gossip::Input::Leave);
+        }
+        self.handover = Handover {
+            records: self.records.newest_first(Kind::USAGE).take(count).cloned().collect(),
+            sent: recipients.iter().map(|to| (*to, 0)).collect(),
+            until: self.clock.now() + HANDOVER_TIMEOUT,
+        };
+        for to in recipients {
+            self.continue_handover(to, true);
+        }
+    }
+
+    /// Handles the end of a push to the node at `to`.
+    pub(super) fn continue_handover(&mut self, to: SocketAddr, success: bool) {
+        let now = self.clock.now();
+        if let Some((body, cluster)) =
+            self.handover.next(now, to, success).zip(self.cluster.as_mut())
+        {
+            let due = self.handover.until.min(now + PUSH_TIMEOUT);
+            cluster.dial(Purpose::Handover(to, body), to, due);
+            self.actions.append(&mut cluster.actions);
+        } else if self.handover.sent.is_empty() {
+            self.send_to_gossip(gossip::Input::Leave);
+        }
+    }
+}
+
+/// The number of nodes that receive the usage. Some of them may be stopping too.
+const RECIPIENTS: usize = 3;
+/// The number of records from before the last flush that are pushed too.
+const RECENT_RECORDS: usize = 10_000;
+/// The maximum total cost of one push. It exceeds the cost of any record.
+const PUSH_COST_MAX: usize = 256 << 10;
+const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);

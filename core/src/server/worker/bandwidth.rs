@@ -1,0 +1,63 @@
+//! Passes the stream events of tenants' calls through the worker's traffic shaper.
+
+use super::{Lifecycle, Worker};
+use crate::id::WorkerId;
+use crate::management::owner_of_key;
+use crate::rpc::Word;
+use crate::server::bandwidth::Context;
+use crate::server::message::{CallId, ToWorker};
+use alloc::sync::Arc;
+
+impl Worker {
+    /// Delivers a callee's event now, or when its tenant's bandwidth allows.
+    #[inline(never)]
+    pub(super) fn shape_callee_event(&mut self, id: CallId, word: Word) {
+        let is_credit = matches!(word, Word::Credit(_));
+        let tenant = || {
+            let call = self.conns.get(id.conn)?.connection().call(id.serial)?;
+            let is_open = call.is_live() && !(is_credit && call.bodies().0.is_over());
+            call.trail.endpoint.as_ref().filter(|_| is_open).map(owner_of_key)
+        };
+        let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
+        match self.shaper.on_callee_event(cx, (id, word), tenant) {
+            Some(word) => self.deliver_to_caller(id, word),
+            None => self.deliver_released(),
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn shape_caller_event(&mut self, call: CallId, word: &Word) {
+        let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
+        self.shaper.on_caller_event(cx, call, word);
+    }
+
+    pub(super) fn tick_shaper(&mut self) {
+        if self.has_tenants() && self.lifecycle != Lifecycle::Over {
+            self.shaper.tick(Context { now: self.clock.now(), registry: &self.snapshot.registry });
+            self.deliver_released();
+        }
+    }
+
+    /// Delivers the shaper's events and its report. Returns whether there were any.
+    #[inline]
+    pub(super) fn pump_shaper(&mut self) -> bool {
+        let has_output = self.shaper.has_output() && self.lifecycle != Lifecycle::Over;
+        if has_output {
+            self.deliver_released();
+            self.report_bandwidth();
+        }
+        has_output
+    }
+
+    fn deliver_released(&mut self) {
+        while let Some((call, word)) = self.shaper.poll() {
+            self.deliver_to_caller(call, word);
+        }
+    }
+
+    fn report_bandwidth(&mut self) {
+        let Some(report) = self.shaper.take_report().map(Arc::new) else { return };
+        let others = (0..self.workers).map(WorkerId).filter(|other| *other != self.id);
+        self.actions.extend(others.map(|to| ToWorker::Bandwidth(Arc::clone(&report)).send(to)));
+    }
+}
