@@ -1487,6 +1487,33 @@
   replace: "false"
   killed-by: { tests: [simulator::tcp] }
 
+# Usage and bandwidth
+- name: usage-versions-are-added
+  file: core/src/management/usage/page.rs
+  find: combine(totals, u64::max)
+  replace: add(totals)
+  killed-by: { tests: [server::usage] }
+- name: last-usage-is-not-reported
+  file: core/src/server/worker/drain.rs
+  find: self.report_final_traffic();
+  replace: _ = Self::report_final_traffic;
+  killed-by: { tests: [server::usage] }
+- name: usage-is-not-handed-over
+  file: core/src/server/node/usage.rs
+  find: take(RECIPIENTS)
+  replace: skip(RECIPIENTS)
+  killed-by: { tests: [server::usage] }
+- name: workers-do-not-share-bandwidth
+  file: core/src/server/bandwidth/scheduler.rs
+  find: bucket.full.max(now) + *used
+  replace: bucket.full.min(now + *used)
+  killed-by: { tests: [server::bandwidth] }
+- name: reset-overtakes-delayed-data
+  file: core/src/server/bandwidth/downloads.rs
+  find: follows_data || download
+  replace: follows_data && download
+  killed-by: { tests: [server::bandwidth] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

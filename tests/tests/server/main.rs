@@ -2,6 +2,7 @@
 
 mod acme;
 mod admin_requests;
+mod bandwidth;
 mod call_queue;
 mod calls;
 mod chunked_upgrades;
@@ -57,5 +58,6 @@ mod tcp;
 mod tokens;
 mod traffic;
 mod uploads;
+mod usage;
 mod ways_in;
 mod webhook;

@@ -48,14 +48,14 @@ fn online(settings: Settings) -> (Rig, Agent) {
 }
 
 /// Accepts a connection on a fixed port of the endpoint `a`.
-fn direct(rig: &mut Rig) -> At {
+pub(crate) fn direct(rig: &mut Rig) -> At {
     let mut info = ConnectionInfo::default();
     (info.endpoint, info.local) = ("a".parse().ok(), "192.0.2.1:22".parse().ok());
     rig.accept_with(0, Port::Proxy, info)
 }
 
 /// Lets the agent accept its next call.
-fn accept(rig: &mut Rig, agent: &mut Agent) -> StreamId {
+pub(crate) fn accept(rig: &mut Rig, agent: &mut Agent) -> StreamId {
     let (stream, _) = agent.called(rig);
     agent.say(rig, stream, switched());
     stream

@@ -1,0 +1,217 @@
+//! The usage of tenants (`spec/usage.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::settings;
+use crate::kit::words::POST;
+use crate::kit::{Agent, Rig, data};
+use crate::management_kit::{
+    UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
+};
+use crate::mesh::address;
+use crate::tcp::{accept, direct};
+use pico_core::Machine as _;
+use pico_core::gossip::{Key, Ring};
+use pico_core::host::{Address, Host as _, Input, Port};
+use pico_core::internal::management::Totals;
+use pico_core::internal::records::{Batch, Kind};
+use pico_core::internal::server::{Message, ToNode};
+use pico_core::server::Settings;
+use serde_json::json;
+use std::time::Duration;
+
+const DAY: u64 = 86_400;
+/// The time within which traffic appears.
+const DELAY: Duration = Duration::from_secs(3);
+
+fn with_tenant() -> Rig {
+    let mut rig = node(0);
+    ok(&mut rig, "PUT /tenants/a", "");
+    rig
+}
+
+/// Serves a request of 2 bytes with a response of 5.
+fn serve(rig: &mut Rig, endpoint: &str) {
+    let mut agent = Agent::online(rig, 0, endpoint);
+    let client = rig.ask(1, &POST.replace(": a", &format!(": {endpoint}")));
+    let (stream, _) = agent.called(rig);
+    agent.respond(rig, stream, &[], false);
+    agent.say(rig, stream, data(b"hello", true));
+    rig.lose(client);
+    rig.lose(agent.at);
+}
+
+fn serve_on(rig: &mut Rig, day: u64, endpoint: &str) {
+    set_clock(rig, UNIX + day * DAY);
+    serve(rig, endpoint);
+    rig.pass(DELAY);
+}
+
+const fn served(requests: u64) -> Totals {
+    Totals { requests, connections: 0, bytes_in: requests * 2, bytes_out: requests * 5 }
+}
+
+/// Returns the tenant, period and requests of each row.
+fn rows(rig: &mut Rig, query: &str) -> Vec<String> {
+    let json = ok(rig, &format!("GET /usage?{query}"), "");
+    let rows = json["usage"].as_array().unwrap().iter();
+    rows.map(|it| format!("{} {} {}", it["tenant"], it["period"], it["requests"]).replace('"', ""))
+        .collect()
+}
+
+#[test]
+fn usage_covers_served_requests_and_open_connections_but_no_refusals() {
+    let mut rig = with_tenant();
+    for endpoint in ["a-x", "a-y", "ab"] {
+        serve(&mut rig, endpoint);
+    }
+    rig.ask(0, &POST.replace(": a", ": a-offline"));
+    let mut agent = Agent::online(&mut rig, 0, "a/tcp");
+    let client = direct(&mut rig);
+    let stream = accept(&mut rig, &mut agent);
+    for round in 1..=2 {
+        rig.receive(client, &[0; 100]);
+        agent.say(&mut rig, stream, data(&[0; 1_000], false));
+        rig.pass(DELAY);
+        let row = json!({
+            "tenant": "a", "period": "2027-01-15", "requests": 2, "connections": 1,
+            "bytes_in": 4 + round * 100, "bytes_out": 10 + round * 1_000,
+        });
+        assert_eq!(ok(&mut rig, "GET /usage", ""), json!({"usage": [row], "next": null}));
+    }
+}
+
+#[test]
+fn usage_is_filtered_grouped_paged_and_retained_for_13_months() {
+    let mut rig = with_tenant();
+    ok(&mut rig, "PUT /tenants/a0", "");
+    for (day, endpoint) in [(0, "a"), (1, "a"), (17, "a"), (0, "a"), (1, "a0")] {
+        serve_on(&mut rig, day, endpoint);
+    }
+    assert_eq!(rows(&mut rig, "period=month"), ["a 2027-01 3", "a 2027-02 1", "a0 2027-01 1"]);
+    assert_eq!(rows(&mut rig, "tenant=a&to=2027-01"), ["a 2027-01-15 2", "a 2027-01-16 1"]);
+    assert_eq!(rows(&mut rig, "from=2027-01-17&to=2027-02-01"), ["a 2027-02-01 1"]);
+    assert_eq!(ok(&mut rig, "GET /usage?limit=2", "")["next"], "a/2027-01-16");
+    assert_eq!(rows(&mut rig, "after=a/2027-01-16"), ["a 2027-02-01 1", "a0 2027-01-16 1"]);
+    for query in ["period=year", "from=2027-02-30", "to=2027", "from=2027-02&to=2027-01", "x=1"] {
+        assert_eq!(call(&mut rig, &format!("GET /usage?{query}"), "").0, 400, "{query}");
+    }
+    for (query, header) in [("limit=1&format=csv", ""), ("limit=1", "accept: text/csv\r\n")] {
+        let at = send(&mut rig, &format!("GET /usage?{query}"), header, "");
+        let text = rig.text(at);
+        assert!(text.contains(&format!("<?{query}&after=a/2027-01-15>; rel=\"next\"")), "{text}");
+        assert!(text.ends_with(",bytes_out\r\na,2027-01-15,2,0,4,10\r\n"), "{text}");
+    }
+    for (day, count) in [(410, 3), (411, 1)] {
+        set_clock(&mut rig, UNIX + day * DAY);
+        assert_eq!(rows(&mut rig, "period=month").len(), count);
+    }
+}
+
+#[test]
+fn partitions_and_restores_neither_lose_nor_repeat_usage() {
+    let mut nodes = [with_tenant(), node(1), node(2)];
+    serve_on(&mut nodes[0], 0, "a");
+    let old = backup(&mut nodes[0]);
+    for days in [17..40, 39..41] {
+        for rig in &mut nodes {
+            restore(rig, &old);
+            days.clone().for_each(|day| serve_on(rig, day, "a"));
+        }
+        let [first, second, third] = &mut nodes;
+        exchange(first, second);
+        exchange(second, third);
+        exchange(third, first);
+    }
+    for rig in &nodes {
+        assert_eq!(rig.node.usage("a"), served(76));
+        assert_eq!(rig.node.records().iter(Kind::USAGE).count(), 3);
+    }
+}
+
+#[test]
+fn deleted_usage_returns_neither_from_a_backup_nor_with_the_name() {
+    let mut rig = with_tenant();
+    serve_on(&mut rig, 0, "a");
+    let mut other = node(1);
+    exchange(&mut rig, &mut other);
+    serve_on(&mut other, 40, "a");
+    serve(&mut rig, "a");
+    ok(&mut rig, "DELETE /tenants/a", "");
+    ok(&mut rig, "PUT /tenants/a", "");
+    exchange(&mut rig, &mut other);
+    for rig in [&mut rig, &mut other] {
+        rig.pass(DELAY);
+        assert!(rig.node.records().iter(Kind::USAGE).all(|record| record.value.is_none()));
+        serve_on(rig, 0, "a");
+        assert_eq!(rig.node.usage("a"), served(1));
+    }
+}
+
+fn stops_at_once(number: u16) -> Settings {
+    Settings { drain_delay: Duration::ZERO, tokens: vec![Port::Admin], ..settings(number) }
+}
+
+#[test]
+fn graceful_stop_stores_the_last_request() {
+    let mut rig = managed(Rig::with(2, stops_at_once(0)).with_storage());
+    let admin = send(&mut rig, "PUT /tenants/a", "", "");
+    rig.lose(admin);
+    serve(&mut rig, "a");
+    rig.drain();
+    rig.pass(DELAY);
+    let mut next = node(1);
+    let stored = rig.batches.drain(..).flat_map(|(Batch::Append(all) | Batch::Replace(all))| all);
+    next.write_to(Address::Node, Message::Node(ToNode::Restore(stored.collect())));
+    assert_eq!(next.node.usage("a"), served(1));
+}
+
+/// Delivers the datagrams and sync requests of one node to the other, and lets 50 ms pass.
+fn deliver(from: &mut Rig, number: u16, to: &mut Rig) {
+    for (_, bytes) in std::mem::take(&mut from.datagrams) {
+        to.datagram(address(number), bytes.into());
+    }
+    while let Some(((_, conn), peer)) = from.dials.pop() {
+        from.node.handle(from.now, Input::Connected { conn, peer });
+        let Some(outbox) = from.node.outbox(conn) else { continue };
+        let request: Vec<u8> = outbox.pieces().flatten().copied().collect();
+        from.node.handle(from.now, Input::Sent { conn, count: request.len() });
+        let at = to.accept(0, Port::Gossip);
+        to.receive(at, &request);
+        from.node.handle(from.now, Input::Received { conn, bytes: to.bytes(at)[..].into() });
+        to.lose(at);
+    }
+    from.tick(from.now + Duration::from_millis(50));
+}
+
+#[test]
+fn stopping_node_hands_its_usage_to_a_node_that_does_not_pull() {
+    let [mut one, mut other] = [0, 1].map(|number| {
+        managed(Rig::among(2, stops_at_once(number)).reassembled(|node| {
+            let membership = node.membership.as_mut().unwrap();
+            membership.gossip.addr = address(number);
+            membership.gossip.keys = Ring::from_iter([Key::new([1; 32])]);
+            membership.join.extend((number == 1).then(|| ("10.0.0.1".into(), 1)));
+        }))
+    });
+    let admin = send(&mut one, "PUT /tenants/a", "", "");
+    one.lose(admin);
+    let ask = other.lookups[0];
+    other.node.handle(other.now, Input::Resolved { ask, result: Ok(vec![address(0)]) });
+    for _ in 0..40 {
+        deliver(&mut one, 0, &mut other);
+        deliver(&mut other, 1, &mut one);
+    }
+    ok(&mut other, "GET /tenants/a", "");
+    serve(&mut one, "a");
+    one.drain();
+    for _ in 0..1_000 {
+        deliver(&mut one, 0, &mut other);
+        other.dials.clear();
+        deliver(&mut other, 1, &mut one);
+        if one.is_done() {
+            return assert_eq!(other.node.usage("a"), served(1));
+        }
+    }
+    panic!("the node has not stopped");
+}
