@@ -116,7 +116,11 @@ impl Call {
     #[inline]
     fn billing(&self, has_ended: bool) -> Billing {
         if self.trail.responded.is_some() {
-            return if self.is_upgraded() { Billing::Connection } else { Billing::Request };
+            return match (self.is_upgraded(), self.record.resumes) {
+                (false, _) => Billing::Request,
+                (true, false) => Billing::Connection,
+                (true, true) => Billing::Resumption,
+            };
         }
         let was_sent = self.trail.attempt.is_some_and(|attempt| attempt.reset.is_none());
         let is_accepted = was_sent && matches!(self.record.reason, None | Some(Reason::Canceled));

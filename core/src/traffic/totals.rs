@@ -22,6 +22,8 @@ pub(crate) enum Billing {
     Nothing,
     /// Only the bytes from the client, because the service has not responded.
     Upload,
+    /// Only the bytes, because the call resumes a connection that has been counted.
+    Resumption,
     Request,
     Connection,
 }
@@ -45,6 +47,7 @@ impl Totals {
         match sample.billing {
             Billing::Nothing => return,
             Billing::Upload => bytes_out = 0,
+            Billing::Resumption => {}
             Billing::Request => self.requests += u64::from(sample.request),
             Billing::Connection => self.connections += u64::from(sample.request),
         }

@@ -73,8 +73,10 @@ impl Downloads {
     /// Returns the event if it can pass at once. The client still receives a complete response, and
     /// the data that a service has sent before its own reset, which can arrive as `ConnectionLost`.
     pub(super) fn on_reset(&mut self, call: CallId, reset: Reset) -> Option<Word> {
-        let follows_data =
-            matches!(reset.reason, Reason::Closed | Reason::ServiceReset | Reason::ConnectionLost);
+        let follows_data = matches!(
+            reset.reason,
+            Reason::Closed | Reason::Canceled | Reason::ServiceReset | Reason::ConnectionLost
+        );
         if let Some(download) = self.calls.get_mut(&call)
             && (follows_data || download.body.has_ended())
         {
