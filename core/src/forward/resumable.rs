@@ -46,6 +46,8 @@ enum Stage {
 struct Suspension {
     since: Instant,
     attempts: u32,
+    /// When a node first denied access since the old WebSocket last received anything.
+    denied_at: Option<Instant>,
     /// The cause of the suspension, or the failure of the latest attempt.
     failure: Failure,
 }
@@ -66,7 +68,12 @@ impl Resumable {
 
     pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match (&mut self.socket, &mut self.stage) {
-            (Some((own, stream)), _) if *own == conn => stream.event(io.now(), event),
+            (Some((own, stream)), _) if *own == conn => {
+                if let (Some(suspension), Event::Received(_)) = (&mut self.suspension, &event) {
+                    suspension.denied_at = None;
+                }
+                stream.event(io.now(), event);
+            }
             (_, Stage::Dialing(dialer)) => dialer.event(io, conn, event),
             _ => debug_assert!(false, "{conn:?} is closed"),
         }
@@ -235,8 +242,14 @@ impl Resumable {
                 self.machine.attach(io.now());
                 self.adopt(io, opened);
             }
-            (Err(failure), Some(_)) if is_final => {
-                return Some(Err(Failure::NotResumed(Box::new(failure))));
+            (Err(failure), Some(suspension)) if is_final => {
+                // An expired token or a new rule does not end an open call, which may yet recover.
+                let is_denied = matches!(failure, Failure::Refused { status: 401 | 403, .. });
+                let silence = io.now().since(*suspension.denied_at.get_or_insert(io.now()));
+                if !is_denied || self.socket.is_none() || silence >= SOCKET_SILENCE_MAX {
+                    return Some(Err(Failure::NotResumed(Box::new(failure))));
+                }
+                suspension.failure = failure;
             }
             (Err(failure), Some(suspension)) => suspension.failure = failure,
             // The old WebSocket has recovered.
@@ -265,7 +278,7 @@ impl Resumable {
     fn suspend(&mut self, io: &mut Io, failure: Failure) -> &mut Suspension {
         self.suspension.get_or_insert_with(|| {
             io.reports.push_back(Report::Suspended(self.peer, failure.clone()));
-            Suspension { since: io.now(), attempts: 0, failure }
+            Suspension { since: io.now(), attempts: 0, denied_at: None, failure }
         })
     }
 
@@ -284,4 +297,6 @@ impl Resumable {
 }
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+/// A node sends a Ping on an idle WebSocket every 20 s.
+const SOCKET_SILENCE_MAX: Duration = Duration::from_secs(25);
 const SILENT: Failure = Failure::NoResponse;

@@ -76,3 +76,18 @@ fn attempts_continue_until_a_final_refusal_or_the_timeout() {
         assert!(matches!(rig.failure(), Some(Failure::NotResumed(_))));
     }
 }
+
+#[test]
+fn an_expired_token_ends_a_silent_call_only_if_its_node_is_silent_too() {
+    let (mut rig, client, old) = Rig::resumable();
+    (0..13).for_each(|_| rig.wait(SECOND));
+    for (node_pings, is_reset) in [(false, false), (true, false), (false, true)] {
+        let new = rig.redial();
+        rig.now = rig.now + 25 * SECOND * u32::from(node_pings || is_reset);
+        if node_pings {
+            rig.receive(old, b"\x89\x00");
+        }
+        rig.refuse(new, 401, "unauthenticated");
+        assert_eq!(rig.ends(client), (false, is_reset));
+    }
+}
