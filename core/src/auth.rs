@@ -111,6 +111,18 @@ impl Grant {
         self.subject.as_ref().and_then(RevokedName::issuer).unwrap_or_else(RevokedName::no_issuer)
     }
 
+    /// Returns whether the token is a tenant's credential. Its name is then that of the tenant.
+    #[doc(hidden)]
+    pub fn is_credential(&self) -> bool {
+        self.subject.as_ref().is_some_and(|it| it.split().1 == Some(CREDENTIAL_ISSUER))
+    }
+
+    /// Returns the issuer within which the subject names one user. The cluster issues both its
+    /// signed tokens and its credentials, so they share their users.
+    pub(crate) fn realm(&self) -> RevokedName {
+        if self.is_credential() { RevokedName::no_issuer() } else { self.issuer() }
+    }
+
     fn revokes(&self, endpoint: &EndpointId) -> bool {
         !self.revoked.is_empty() && self.revoked.contains(&RevokedName::new(endpoint.as_str()))
     }
@@ -187,6 +199,8 @@ impl From<&EndpointId> for EndpointPattern {
     }
 }
 
+/// The `iss` claim of all credentials, which no signed token may have.
+pub(crate) const CREDENTIAL_ISSUER: &str = "pico-credential";
 const BEARER: &[u8] = b"bearer ";
 /// The maximum length of a token, in bytes.
 pub const TOKEN_MAX: usize = 16 * 1024;

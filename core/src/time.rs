@@ -12,6 +12,8 @@ pub struct Instant(u64);
 impl Instant {
     /// The origin of the clock.
     pub const ZERO: Self = Self(0);
+    /// The instant at which additions saturate, and which no clock reaches.
+    pub(crate) const NEVER: Self = Self(u64::MAX);
 
     /// Creates the instant `nanos` nanoseconds after the origin.
     pub const fn from_nanos(nanos: u64) -> Self {

@@ -45,10 +45,7 @@ impl Index {
     /// Returns whether a revocation of exactly this kind and name applies to a token that was
     /// issued at `issued`. All times are in Unix seconds.
     pub fn revokes(&self, of: Revoked, name: &RevokedName, issued: u64, now: u64) -> bool {
-        // An issue time in the future proves that the issuer's clock is ahead, but not by how much.
-        // Assume the earliest possible time, which fails closed.
-        let is_ahead = issued > now.saturating_add(ROUNDING);
-        let earliest = if is_ahead { issued.saturating_sub(CLOCK_SKEW) } else { issued };
+        let earliest = earliest_issue(issued, now);
         let latest = self.0.range(Revocation::named(of, name)).next_back();
         latest.is_some_and(|latest| of == Revoked::Token || earliest <= u64::from(latest.at))
     }
@@ -58,6 +55,14 @@ impl From<BTreeSet<Revocation>> for Index {
     fn from(all: BTreeSet<Revocation>) -> Self {
         Self(all)
     }
+}
+
+/// Returns the earliest time at which a token with the issue time `issued` may have been issued.
+pub(crate) const fn earliest_issue(issued: u64, now: u64) -> u64 {
+    // An issue time in the future proves that the issuer's clock is ahead, but not by how much.
+    // Assume the earliest possible time, which fails closed.
+    let is_ahead = issued > now.saturating_add(ROUNDING);
+    if is_ahead { issued.saturating_sub(CLOCK_SKEW) } else { issued }
 }
 
 /// The largest tolerated difference between the clocks of an issuer and a node, in seconds.

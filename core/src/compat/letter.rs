@@ -195,6 +195,11 @@ macro_rules! conversions {
                     $($(($to, Self::$old $($fields)?) => {
                         Message::$machine($kind::$new $($fields)?)
                     })*)*
+                    (Address::Verifier, Self::Verify { worker, port, token, again }) => {
+                        let registry = Some(Arc::default());
+                        let message = ToVerifier::Verify { worker, port, token, again, registry };
+                        Message::Verifier(message)
+                    }
                     // The rules are all that a released worker has of the snapshot.
                     (Address::Worker(_), Self::Endpoints(rules)) => {
                         let file_rules = Arc::clone(&rules);
@@ -211,6 +216,9 @@ let snapshot = Snapshot { rules, file_rules, ..Snapshot::default() };
             pub fn from_message(message: Message) -> Option<Self> {
                 Some(match message {
                     $($(Message::$machine($kind::$new $($fields)?) => Self::$old $($fields)?,)*)*
+                    Message::Verifier(ToVerifier::Verify { worker, port, token, again, .. }) => {
+                        Self::Verify { worker, port, token, again }
+                    }
                     _ => return None,
                 })
             }
@@ -262,7 +270,6 @@ conversions! {
         [Left = Stop]
     }
     Address::Verifier => Verifier(ToVerifier) {
-        [Verify = Verify { worker, port, token, again }]
         [VerifyAgain = VerifyAgain]
         [Revocations = Revocations (a)]
         [Left = Stop]

@@ -76,6 +76,11 @@ causes! {
     ConnectionRefused = 21, "connection_refused", "the connection was refused", None;
     ProxyFailed = 22, "proxy_failed", "the agent's HTTP proxy did not connect", None;
     HttpError = 23, "http_error", "the handshake received an HTTP error", None;
+    CredentialDeleted = 24, "credential_deleted", "the credential was deleted",
+        Some("give the agent a new credential if it needs access");
+    TenantSuspended = 25, "tenant_suspended", "the tenant was suspended",
+        Some("the agent returns by itself when the operator lifts the suspension");
+    TenantDeleted = 26, "tenant_deleted", "the tenant was deleted", None;
 }
 
 impl Cause {
@@ -143,6 +148,7 @@ impl Cause {
             },
             Why::Status(401) | Why::Reason(Reason::Unauthenticated) => Self::TokenRejected,
             Why::Status(403) | Why::Reason(Reason::Forbidden) => Self::Forbidden,
+            Why::Status(423) => Self::TenantSuspended,
             Why::Status(429) => Self::QuotaExceeded,
             Why::Status(_) => Self::HttpError,
             Why::Reason(Reason::Draining) => Self::NodeDrained,

@@ -230,7 +230,7 @@ impl History {
             TunnelChange::Opened(agent, token, outage) => {
                 let agent = Arc::new(agent);
                 log.open(by, EntryKind::Tunnel, &agent);
-                log.update(by, &agent, token.map(times));
+                log.update(by, &agent, token.filter(Validity::is_limited).map(times));
                 if let Some(mut outage) = outage {
                     outage.duration = outage.duration.min(OUTAGE_MAX);
                     log.report(by, &agent, outage);
@@ -239,7 +239,7 @@ impl History {
             TunnelChange::Renewed(subject, token) => {
                 let agent = Arc::unwrap_or_clone(log.connected(by, instance)?);
                 let agent = Arc::new(Agent { subject: truncated(&subject), ..agent });
-                log.update(by, &agent, Some(times(token)));
+                log.update(by, &agent, token.is_limited().then(|| times(token)));
             }
             TunnelChange::State(state) => tunnel.state = state,
             TunnelChange::Closed(why) => {

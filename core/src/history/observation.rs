@@ -49,3 +49,10 @@ pub struct Validity {
     /// How long before that time the token counts as expiring soon.
     pub notice: Duration,
 }
+
+impl Validity {
+    /// Returns whether the token ever expires.
+    pub(super) fn is_limited(&self) -> bool {
+        self.expires < Instant::NEVER
+    }
+}

@@ -70,16 +70,22 @@ impl<T: Object> Entry<T> {
 
     /// Returns the entry that replaces both versions, or `None` if `later` already does.
     fn merge(mut later: Self, earlier: Self) -> Option<Self> {
+        // The time of a tenant's deletion voids signed tokens, so it never decreases.
+        let deleted = later.deleted.max(earlier.deleted);
         match later.generation.cmp(&earlier.generation) {
-            Ordering::Greater => None,
-            Ordering::Less => Some(earlier),
-            Ordering::Equal if later.seen.covers(&earlier.seen) => None,
-            Ordering::Equal if earlier.seen.covers(&later.seen) => Some(earlier),
+            Ordering::Greater => (later.deleted < deleted).then_some(Self { deleted, ..later }),
+            Ordering::Less => Some(Self { deleted, ..earlier }),
+            Ordering::Equal if later.seen.covers(&earlier.seen) => {
+                (later.deleted < deleted).then_some(Self { deleted, ..later })
+            }
+            Ordering::Equal if earlier.seen.covers(&later.seen) => {
+                Some(Self { deleted, ..earlier })
+            }
             Ordering::Equal => {
                 later.etag = None;
                 earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
                 let object = T::intersect(later.object, earlier.object);
-                Some(Self { object, deleted: later.deleted.max(earlier.deleted), ..later })
+                Some(Self { object, deleted, ..later })
             }
         }
     }

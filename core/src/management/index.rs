@@ -74,6 +74,9 @@ impl Index {
     fn apply_credential(&mut self, key: &str, record: &Record) {
         let tenant = key.split_once('/').and_then(|(name, _)| self.registry.tenant(name));
         let entry = Entry::<Credential>::decode(record);
+        let current = epoch(&self.registry, key.split('/').next().unwrap_or_default());
+        let deleted = entry.as_ref().filter(|it| it.object.is_none() || it.generation < current);
+        let deleted = deleted.map(|_| ());
         let entry = entry.filter(|entry| tenant.is_some_and(|it| it.epoch == entry.generation));
         let active = entry.and_then(|Entry { object, created, .. }| {
             let Credential { hash, scope, endpoints, expires, .. } = object?;
@@ -81,6 +84,7 @@ impl Index {
             Some(ActiveCredential { hash, scope, endpoints, created, expires })
         });
         self.registry.credentials.set(key, active);
+        self.registry.deleted_credentials.set(key, deleted);
     }
 
     fn apply_rule(&mut self, key: &str, record: &Record) {

@@ -8,6 +8,7 @@
 pub(crate) mod domain;
 mod domain_index;
 pub(crate) mod entry;
+pub(crate) mod grants;
 mod index;
 mod objects;
 mod registry;

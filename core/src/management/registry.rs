@@ -21,6 +21,8 @@ pub struct Registry {
     pub suspended: SharedMap<()>,
     /// The credentials of current tenants, by `TENANT/ID`, including expired ones.
     pub credentials: SharedMap<ActiveCredential>,
+    /// The keys of the credentials that were deleted, alone or with their tenant.
+    pub deleted_credentials: SharedMap<()>,
     /// The rules, by endpoint ID or by the pattern `NAME-*`.
     pub rules: SharedMap<ActiveRule>,
     /// The keys of the rules that enable TLS passthrough.

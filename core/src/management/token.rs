@@ -1,15 +1,40 @@
-//! The tokens of credentials (`spec/objects.md`).
+//! The tokens of credentials (`spec/credentials.md`).
 //!
 //! A token has the form of a JWT, so that released agents can read its claims. A random secret
 //! takes the place of the signature.
 
 use super::{Credential, Scope};
+use crate::auth::CREDENTIAL_ISSUER;
 use crate::seed::Dice;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::BASE64URL_NOPAD;
+use serde::Deserialize;
 use serde_json::json;
+
+/// The unverified claims by which a node finds a token's credential.
+#[derive(Deserialize)]
+pub(super) struct Claims {
+    #[serde(rename = "sub")]
+    pub(super) tenant: String,
+    #[serde(rename = "jti")]
+    pub(super) id: String,
+    #[serde(rename = "iat")]
+    pub(super) issued: u64,
+}
+
+impl Claims {
+    pub(super) fn read(token: &[u8]) -> Option<Self> {
+        let claims = token.strip_prefix(PREFIX.as_bytes())?.split(|byte| *byte == b'.').next()?;
+        serde_json::from_slice(&BASE64URL_NOPAD.decode(claims).ok()?).ok()
+    }
+}
+
+/// Returns whether a token has the form of a credential, and not that of a signed token.
+pub fn is_credential(token: &[u8]) -> bool {
+    token.starts_with(PREFIX.as_bytes())
+}
 
 /// Generates the token of a credential.
 pub(crate) fn generate(
@@ -38,6 +63,6 @@ pub(crate) fn hash(token: &[u8]) -> String {
 }
 
 /// The `iss` claim of all credentials.
-pub(crate) const ISSUER: &str = "pico-credential";
+pub(crate) const ISSUER: &str = CREDENTIAL_ISSUER;
 /// The start of all tokens: the header `{"alg":"HS256","kid":"pico-credential"}` and a dot.
 pub(crate) const PREFIX: &str = "eyJhbGciOiJIUzI1NiIsImtpZCI6InBpY28tY3JlZGVudGlhbCJ9.";

@@ -82,7 +82,7 @@ impl Access {
     pub(super) fn user(&self) -> String {
         let Grant { id, subject, name, .. } = &*self.grant;
         let owner = if name.is_empty() { id } else { subject };
-        let (issuer, owner) = (self.grant.issuer(), owner.as_ref().map_or("", |it| it.split().0));
+        let (issuer, owner) = (self.grant.realm(), owner.as_ref().map_or("", |it| it.split().0));
         // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
         HEXLOWER.encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split().0)))
     }
@@ -208,7 +208,7 @@ impl Lease {
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.stage {
             Stage::Valid | Stage::Renewing | Stage::Last => {
-                Some(self.access.end_of_stage(self.stage))
+                Some(self.access.end_of_stage(self.stage)).filter(|at| *at < Instant::NEVER)
             }
             Stage::Over(until) => Some(until),
             Stage::Closed => None,

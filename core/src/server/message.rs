@@ -16,6 +16,7 @@ use crate::history::Delivery;
 use crate::host::recipient::Recipient;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
+use crate::management::Registry;
 use crate::protection::{AccessReport, Protection};
 use crate::quotas::{Ruling, Usage};
 use crate::reason::Reason;
@@ -339,6 +340,8 @@ pub enum ToVerifier {
         /// Whether the token was valid before and is being verified again. Its expiry is then no
         /// reason for rejection, and results in a grant without any remaining time.
         again: bool,
+        /// The worker's managed objects, or `None` while the node may lack some.
+        registry: Option<Arc<Registry>>,
     },
     /// Keys or rules may have changed.
     VerifyAgain,

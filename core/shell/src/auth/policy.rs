@@ -9,6 +9,7 @@ use super::source::Source;
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
+use pico_core::internal::management::CredentialError;
 use pico_core::internal::revocations::{CLOCK_SKEW, Index};
 use serde_json::Value;
 use std::sync::Arc;
@@ -97,13 +98,21 @@ pub(crate) enum Refusal {
     /// The token is in use, and the only rule that could still accept it has failed to get its keys.
     #[error("the issuer's keys (JWKS) could not be fetched")]
     Unconfirmed,
+    /// A signed token claims to be a credential.
+    #[error("the token's issuer (iss) is reserved for credentials")]
+    ReservedIssuer,
+    /// The token has the form of a credential.
+    #[error(transparent)]
+    Credential(CredentialError),
 }
 
 impl Refusal {
     pub(super) fn reason(&self) -> Reason {
         match self {
             Self::NoKeys(_) | Self::Keys(_) => Reason::VerifierUnavailable,
+            Self::Credential(why) => why.reason(),
             Self::NoSuchKey
+            | Self::ReservedIssuer
             | Self::Malformed
             | Self::Unknown
             | Self::Signature
@@ -326,7 +335,7 @@ fn check_validity(claims: &Claims, Occasion { now, again }: Occasion) -> Result<
     // Two issuers may use the same name for different subjects.
     let owner = RevokedName::new(&subject.or(id).unwrap_or_default());
     let scoped = revocations::issuer(claims).map(|issuer| owner.with_issuer(&issuer));
-    Ok(Grant {
+    let grant = Grant {
         issued,
         subject: Some(scoped.unwrap_or(owner)),
         notice: Duration::from_secs(warning_period(claims, ends, now)),
@@ -334,7 +343,8 @@ fn check_validity(claims: &Claims, Occasion { now, again }: Occasion) -> Result<
         lasts: Duration::from_secs(ends.saturating_sub(now)),
         leeway: Duration::from_secs(over.saturating_sub(ends.max(now))),
         ..Grant::default()
-    })
+    };
+    if grant.is_credential() { Err(Refusal::ReservedIssuer) } else { Ok(grant) }
 }
 
 /// Returns how many seconds before expiry to start warning: a tenth of the token's lifetime, up to

@@ -6,6 +6,7 @@ use crate::sys::clock::Clock;
 use jsonwebtoken::{EncodingKey, Header, decode_header, encode};
 use pico_core::auth::EndpointPattern;
 use pico_core::gossip::Key;
+use pico_core::internal::management::is_credential;
 use pico_core::internal::revocations::CLOCK_SKEW;
 use pico_core::routing::EndpointId;
 use serde_json::Value;
@@ -50,13 +51,13 @@ pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> 
         (Some(ends), _) if ends <= now => {
             return Some(format!("the token expired at {}", utc(ends)));
         }
-        (None, _) => {
+        (None, _) if !is_credential(token.as_bytes()) => {
             return Some("the token has no expiration time (exp), which is required".into());
         }
         (_, Some(begins)) if begins > now => {
             return Some(format!("the token is not valid before {}", utc(begins)));
         }
-        (Some(_), _) => {}
+        (Some(_) | None, _) => {}
     }
     if let Some(issued) = super::issue_time(&claims).filter(|at| *at > now + CLOCK_SKEW) {
         return Some(format!("the token's issue time (iat) is in the future: {}", utc(issued)));

@@ -10,6 +10,7 @@ use pico_core::auth::{Grant, RevokedName, Token};
 use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::history::Cause;
+use pico_core::internal::management::{CredentialCheck, CredentialError, Registry, is_credential};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
 use pico_core::throttle::Throttle;
@@ -52,6 +53,7 @@ struct VerifyRequest {
     slot: Option<WaitSlot>,
     /// Whether the token is already in use.
     again: bool,
+    registry: Option<Arc<Registry>>,
 }
 
 /// The verifier's timers.
@@ -100,10 +102,17 @@ impl Verifier {
 
     fn receive(&mut self, message: ToVerifier) {
         match message {
-            ToVerifier::Verify { worker, port, token, again } => {
+            ToVerifier::Verify { worker, port, token, again, registry } => {
                 let now = self.io.clock.now();
-                let request =
-                    VerifyRequest { worker, port, token, presented: now, again, slot: None };
+                let request = VerifyRequest {
+                    worker,
+                    port,
+                    token,
+                    presented: now,
+                    again,
+                    registry,
+                    slot: None,
+                };
                 self.verify(now + KEY_WAIT_TIMEOUT, request);
             }
             ToVerifier::VerifyAgain => self.changed(),
@@ -129,7 +138,7 @@ impl Verifier {
     fn verify(&mut self, until: Instant, mut request: VerifyRequest) {
         request.slot = None;
         let now = self.io.clock.now();
-        let mut found = self.evaluate(&request);
+        let mut found = self.evaluate(&request, request.again, &self.revocations);
         if let Err(Refusal::Keys(source)) = &found
             && source.is_newer_than(request.presented)
         {
@@ -152,17 +161,24 @@ impl Verifier {
         self.answer(request, found);
     }
 
-    fn evaluate(&self, request: &VerifyRequest) -> Result<Grant, Refusal> {
-        let port = self.ports.iter().find(|port| port.port == request.port);
-        port.map_or(Err(Refusal::Unknown), |port| {
-            let occasion = Occasion { now: self.wall, again: request.again };
-            let token = token_for(port.port, &request.token);
-            port.policy.get().verify(&token, occasion, &self.revocations)
-        })
+    fn evaluate(
+        &self,
+        request: &VerifyRequest,
+        again: bool,
+        revocations: &Index,
+    ) -> Result<Grant, Refusal> {
+        let (port, now, token) = (request.port, self.wall, token_for(request.port, &request.token));
+        if is_credential(token.as_bytes()) {
+            let registry = request.registry.as_deref();
+            let check = CredentialCheck { registry, revocations, port, now, again };
+            return check.verify(token.as_bytes()).map_err(Refusal::Credential);
+        }
+        let port = self.ports.iter().find(|it| it.port == port).ok_or(Refusal::Unknown)?;
+        port.policy.get().verify(&token, Occasion { now, again }, revocations)
     }
 
     fn answer(&mut self, request: VerifyRequest, found: Result<Grant, Refusal>) {
-        let VerifyRequest { worker, port, token, .. } = request;
+        let VerifyRequest { worker, port, .. } = request;
         if let Err(why) = &found {
             let throttle = self.log_throttles.entry((port, why.category())).or_default();
             if let Some(suppressed) = throttle.tell(self.io.clock.now(), LOG_INTERVAL) {
@@ -171,23 +187,27 @@ impl Verifier {
         }
         if port == Port::Upstream
             && let Err(why) = &found
-            && let Some((cause, grant)) = self.lapsed(&token, why)
+            && let Some((cause, grant)) = self.lapsed(&request, why)
         {
-            self.write(worker, ToWorker::Lapsed(token.clone(), cause, Arc::new(grant)));
+            self.write(worker, ToWorker::Lapsed(request.token.clone(), cause, Arc::new(grant)));
         }
         let found = found.map(Arc::new).map_err(|why| why.reason());
-        self.write(worker, ToWorker::Verified { port, token, found });
+        self.write(worker, ToWorker::Verified { port, token: request.token, found });
     }
 
     /// Returns what an agent's token would allow if it had not expired or been revoked. A token can
     /// be refused for these causes before its signature is checked.
-    fn lapsed(&self, token: &Token, why: &Refusal) -> Option<(Cause, Grant)> {
-        let expired = matches!(why, Refusal::Expired(_)).then_some(Cause::TokenExpired);
-        let cause = expired.or(matches!(why, Refusal::Revoked(_)).then_some(Cause::TokenRevoked))?;
-        let policy = self.ports.iter().find(|port| port.port == Port::Upstream)?.policy.get();
-        let occasion = Occasion { now: self.wall, again: true };
-        let token = token_for(Port::Upstream, token);
-        Some((cause, policy.verify(&token, occasion, &Index::default()).ok()?))
+    fn lapsed(&self, request: &VerifyRequest, why: &Refusal) -> Option<(Cause, Grant)> {
+        use CredentialError::{Deleted, Expired, Revoked};
+        if matches!(why, Refusal::Credential(Deleted)) {
+            // Without the hash, nothing proves that the token is genuine.
+            return Some((Cause::CredentialDeleted, Grant::default()));
+        }
+        let expired = matches!(why, Refusal::Expired(_) | Refusal::Credential(Expired));
+        let revoked = matches!(why, Refusal::Revoked(_) | Refusal::Credential(Revoked));
+        let cause =
+            expired.then_some(Cause::TokenExpired).or(revoked.then_some(Cause::TokenRevoked))?;
+        Some((cause, self.evaluate(request, true, &Index::default()).ok()?))
     }
 
     fn write(&mut self, to: WorkerId, message: ToWorker) {
@@ -253,7 +273,8 @@ fn token_for(port: Port, presented: &Token) -> Token {
             return None;
         }
         let tag = if port == Port::Admin { invite::ADMIN_TOKEN } else { invite::TOKEN };
-        Some(Token::new(fields.text(tag)?.as_bytes()))
+        let credential = || fields.text(invite::TOKEN).filter(|it| is_credential(it.as_bytes()));
+        Some(Token::new(fields.text(tag).or_else(credential)?.as_bytes()))
     };
     from_invite().unwrap_or_else(|| presented.clone())
 }

@@ -13,6 +13,7 @@ use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::reload::read_all;
 use clap::{Arg, ArgMatches, Command, ValueHint};
+use pico_core::internal::management::is_credential;
 use std::io::{self, IsTerminal as _};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -189,6 +190,9 @@ pub(super) fn describe_token(profile: &Profile) -> String {
     match expiry(profile).and_then(|at| Some((at <= Clock::unix_now(), Clock::utc(at)?))) {
         Some((true, at)) => format!("the token{names} expired at {at}"),
         Some((false, at)) => format!("the token{names} expires at {at}"),
+        None if profile.token.as_ref().is_some_and(|it| is_credential(it.as_bytes())) => {
+            format!("the token{names} does not expire")
+        }
         None => format!("the token{names} has no known expiration time"),
     }
 }

@@ -163,7 +163,9 @@ impl<'a> Target<'a> {
 
     /// Returns the number of seconds until the token is no longer accepted, if that is known.
     fn remaining(&self) -> Option<u64> {
-        let expires = auth::date(self.claims.as_ref()?, "exp")?.saturating_add(CLOCK_SKEW);
+        // A credential need not expire.
+        let expires = auth::date(self.claims.as_ref()?, "exp").unwrap_or(u64::MAX);
+        let expires = expires.saturating_add(CLOCK_SKEW);
         Some(expires.saturating_sub(Clock::unix_now()).min(u32::MAX.into()))
     }
 

@@ -5,6 +5,7 @@ use crate::config::{Agent, read_token};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::thread::lock;
+use pico_core::internal::management::is_credential;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
@@ -59,6 +60,7 @@ impl PresentedToken {
         let now = Clock::unix_now();
         let why = token::diagnose(&token, endpoint, now).unwrap_or_else(|| {
             match endpoint.rsplit_once('.') {
+                _ if status == 401 && is_credential(token.as_bytes()) => DELETED.into(),
                 _ if status == 401 => UNKNOWN.into(),
                 Some((_, parent)) => format!("{NOT_ALLOWED}, which is a name below {parent}"),
                 None => NOT_ALLOWED.into(),
@@ -77,4 +79,5 @@ impl PresentedToken {
 }
 
 const NOT_ALLOWED: &str = "the token does not allow this endpoint";
+const DELETED: &str = "the credential was deleted or revoked, or belongs to another server";
 const UNKNOWN: &str = "the token is revoked or signed with an unknown key (see the server's log)";

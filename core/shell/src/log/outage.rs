@@ -38,6 +38,9 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
         Why::Status(status @ (401 | 403)) => {
             format!("the server returned {status}{}", diagnose_token(status, endpoint))
         }
+        Why::Status(423) => {
+            "the server returned 423: the tenant is suspended; contact the server's operator".into()
+        }
         Why::Status(429) => {
             "the server returned 429: this address, token or endpoint has reached its tunnel \
              quota; close other tunnels or raise the server's upstream.quota settings"

@@ -4,6 +4,7 @@ use super::transaction::common;
 use super::{Body, Error, Output, Transaction, tenants};
 use crate::api::management as api;
 use crate::auth::EndpointPattern;
+use crate::host::Port;
 use crate::management::{Credential, Entry, Object as _, Scope, credential_prefix, owner, token};
 use crate::records::{Kind, NEVER};
 use crate::seed::{fnv1a, splitmix64};
@@ -52,7 +53,11 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
     tx.check_conditions(&entry)?;
     tx.save((&key, &name), &mut entry, Some(credential))?;
-    Ok(Output::new(&api::Credential { token: Some(token), ..view(&key, entry)? }).created(true))
+    let mut output = Output::new(&api::Credential { token: Some(token), ..view(&key, entry)? });
+    if !tx.node.settings.tokens.contains(&Port::Upstream) {
+        output.warn(OPEN_PORT);
+    }
+    Ok(output.created(true))
 }
 
 pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -158,6 +163,8 @@ fn view(key: &str, entry: Entry<Credential>) -> Result<api::Credential, Error> {
     Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
 }
 
+const OPEN_PORT: &str = "the upstream port requires no tokens, so anybody can register this \
+    tenant's endpoints, and deleting the credential closes no tunnel; set upstream.auth.keys-file";
 const ID_BYTES: usize = 16;
 /// The maximum number of patterns, with which a token still fits into an invite.
 const ENDPOINTS_MAX: usize = 16;

@@ -59,6 +59,10 @@ pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) is_isolated: bool,
     /// Whether the node has usage that does not fit into the records.
     pub(in crate::server) is_usage_full: bool,
+    /// The seconds by which the clock of a token's issuer may be ahead, judging by the other nodes.
+    pub(in crate::server) clock_lead: u32,
+    /// Whether the nodes' clocks disagree.
+    pub(in crate::server) has_skew: bool,
 }
 
 /// An output of [`Management`].

@@ -70,6 +70,8 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.check_conditions(&entry)?;
     if entry.object.is_some() {
         entry.generation = entry.generation.saturating_add(1);
+        // Signed tokens up to this time are void, so it must not depend on this node's clock alone.
+        entry.deleted = entry.deleted.max(tx.request.unix + u64::from(tx.node.clock_lead));
         tx.save((&name, &name), &mut entry, None)?;
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
         let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
@@ -82,7 +84,11 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         tx.written.retain(|record| [Kind::TENANT, Kind::DOMAIN].contains(&record.kind));
         tx.written.truncate(PUSHED_MAX);
     }
-    Ok(Output::deleted())
+    let mut output = Output::deleted();
+    if tx.node.has_skew {
+        output.warn(SKEW);
+    }
+    Ok(output)
 }
 
 /// Returns the tenant's name from the path, if the caller may see that tenant.
@@ -114,6 +120,8 @@ fn view(tx: &Transaction<'_>, name: &str, entry: Entry<Tenant>) -> Result<api::T
     Ok(api::Tenant { name: name.into(), suspended, limits, metadata, common })
 }
 
+const SKEW: &str = "the nodes' clocks differ, so the deletion may miss recently signed tokens; \
+    synchronize the clocks, and revoke such tokens";
 const COUNT_MAX: u64 = 1_000_000_000;
 const BANDWIDTH_MAX: u64 = 1_000_000_000_000;
 const METADATA_MAX_BYTES: usize = 4_096;

@@ -77,14 +77,9 @@ impl<'a> Clocks<'a> {
     /// Moves the times of a new revocation forward, so that it covers the tokens that were issued
     /// by the other nodes' clocks, and no node considers it expired too early.
     pub(super) fn postdate(&self, revocation: &Revocation) -> Revocation {
-        let lead = |limit: i64| {
-            let latest = self.offsets.iter().map(|(offset, _)| *offset).rfind(|it| *it <= limit);
-            let lead = latest.filter(|it| *it > ROUNDING_SECONDS);
-            lead.map_or(0, |it| u32::try_from(it + ROUNDING_SECONDS).unwrap_or(u32::MAX))
-        };
-        let shift = if depends_on_time(revocation) { lead(self.plausible_offset()) } else { 0 };
+        let shift = if depends_on_time(revocation) { self.plausible_lead() } else { 0 };
         let at = revocation.at.saturating_add(shift);
-        let until = revocation.until.saturating_add(lead(i64::MAX));
+        let until = revocation.until.saturating_add(self.lead(i64::MAX));
         Revocation::lasting(revocation.of, revocation.name.clone(), at, until.saturating_sub(at))
     }
 
@@ -92,6 +87,17 @@ impl<'a> Clocks<'a> {
     pub(super) fn uncovered(&self, revocation: &Revocation) -> Option<Skew<'a>> {
         let is_in_doubt = self.majority.is_none() && depends_on_time(revocation);
         self.skews().find(|skew| is_in_doubt && skew.seconds > self.plausible_offset())
+    }
+
+    /// Returns the seconds to add to this node's clock to cover the tokens issued so far.
+    pub(super) fn plausible_lead(&self) -> u32 {
+        self.lead(self.plausible_offset())
+    }
+
+    fn lead(&self, limit: i64) -> u32 {
+        let latest = self.offsets.iter().map(|(offset, _)| *offset).rfind(|it| *it <= limit);
+        let lead = latest.filter(|it| *it > ROUNDING_SECONDS);
+        lead.map_or(0, |it| u32::try_from(it + ROUNDING_SECONDS).unwrap_or(u32::MAX))
     }
 
     fn plausible_offset(&self) -> i64 {

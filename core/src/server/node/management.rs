@@ -16,6 +16,8 @@ use bytes::Bytes;
 impl Node {
     pub(super) fn manage(&mut self, request: &Arc<Request>, command: &Command) {
         let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
+        let clocks = self.clocks();
+        let (clock_lead, has_skew) = (clocks.plausible_lead(), clocks.skews().next().is_some());
         let Some(management) = &mut self.management else {
             return self.respond(request.id, Response::Error(Reason::NotFound));
         };
@@ -27,6 +29,8 @@ impl Node {
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             is_isolated,
             is_usage_full: self.ledger.is_full(),
+            clock_lead,
+            has_skew,
         };
         management.run((request, command), &node, &mut self.records);
         self.pump_records();

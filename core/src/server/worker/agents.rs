@@ -56,6 +56,7 @@ impl Worker {
     pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, holder: Option<Boot>) {
         self.serving.insert((endpoint.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
+        self.track_tunnel(conn, &endpoint.without_protocol());
         let place = Place::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.agent(conn).and_then(AgentConnection::declaration) {
             self.send_to_node(ToNode::Declared(place, declaration));

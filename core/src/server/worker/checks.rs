@@ -6,6 +6,7 @@ use crate::auth::{Grant, Token};
 use crate::endpoints::passwords::{PasswordResult, Progress};
 use crate::host::Port;
 use crate::id::ConnId;
+use crate::management::grants;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::server::access::Access;
@@ -59,6 +60,9 @@ impl Worker {
             self.history.verified(&presented.1);
         }
         let now = self.clock.now();
+        // The objects may have changed during the verification.
+        let (registry, unix) = (&self.snapshot.registry, self.unix_time());
+        let found = found.and_then(|grant| grants::restrict(registry, presented.0, grant, unix));
         let subdomains = self.settings.public_url.is_some();
         let access = found.map(|grant| Access::new(now, grant).with_subdomains(subdomains));
         let Some(waiting) = self.tokens.complete(now, presented, access.as_ref().ok()) else {
@@ -77,10 +81,15 @@ impl Worker {
     pub(super) fn verify_again(&mut self) {
         self.tokens.clear_cache();
         for conn in self.conns.ids().collect::<Vec<_>>() {
-            let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
-            for presented in used.unwrap_or_default() {
-                self.verify(conn, presented, None);
-            }
+            self.verify_connection_again(conn);
+        }
+    }
+
+    /// Verifies the tokens that a connection uses now, and makes it forget its earlier results.
+    pub(super) fn verify_connection_again(&mut self, conn: ConnId) {
+        let used = self.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
+        for presented in used.unwrap_or_default() {
+            self.verify(conn, presented, None);
         }
     }
 
@@ -106,7 +115,9 @@ impl Worker {
             Lookup::Waiting => {}
             Lookup::Unknown => {
                 let (worker, (port, token)) = (self.id, presented);
-                self.actions.push_back(ToVerifier::Verify { worker, port, token, again }.send());
+                let registry = self.complete_registry();
+                let message = ToVerifier::Verify { worker, port, token, again, registry };
+                self.actions.push_back(message.send());
             }
         }
     }

@@ -38,6 +38,8 @@ pub(in crate::server) struct Refusal {
     instance: Option<u64>,
     token: Option<Token>,
     reason: Reason,
+    /// The cause, if it does not follow from the reason and the token.
+    cause: Option<Cause>,
     on_proxy_port: bool,
 }
 
@@ -54,12 +56,23 @@ impl Admitted {
         token: Option<&Token>,
         reason: Reason,
     ) -> Option<Action> {
+        self.refusal_with_cause(token, reason, None)
+    }
+
+    /// Like [`Self::refusal`], for a cause that the reason does not show.
+    pub(in crate::server) fn refusal_with_cause(
+        &self,
+        token: Option<&Token>,
+        reason: Reason,
+        cause: Option<Cause>,
+    ) -> Option<Action> {
         let refusal = Refusal {
             endpoint: self.endpoint.clone(),
             address: self.origin.address,
             instance: self.origin.introduction.instance,
             token: token.cloned(),
             reason,
+            cause,
             on_proxy_port: self.origin.on_proxy_port,
         };
         self.shortcut.is_none().then(|| Report::Refused(refusal).into())
@@ -113,7 +126,7 @@ impl Refusals {
             (Reason::QuotaExceeded, _) => Cause::QuotaExceeded,
             _ => Cause::Overloaded,
         };
-        (cause, grant)
+        (refusal.cause.unwrap_or(cause), grant)
     }
 }
 

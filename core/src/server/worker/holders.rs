@@ -3,6 +3,7 @@
 
 use crate::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::id::ConnId;
+use crate::management::{grants, owner};
 use crate::routing::EndpointId;
 use crate::seed::fnv1a;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,10 @@ enum Key {
     Name(u64),
     /// The token covers too many endpoints to list.
     AnyEndpoint,
+    /// The hash of the name that owns a tunnel's endpoint, or all endpoints of a client's token.
+    Owner(u64),
+    /// The token covers the endpoints of several owners.
+    AnyOwner,
     /// The connection has presented too many tokens to list.
     Any,
 }
@@ -31,6 +36,10 @@ enum Key {
 impl Key {
     fn name(name: &RevokedName) -> Self {
         Self::Name(fnv1a(name.split().0.as_bytes()))
+    }
+
+    fn owner(endpoint: &str) -> Self {
+        Self::Owner(fnv1a(owner(endpoint).as_bytes()))
     }
 
     fn of_token(grant: &Grant) -> impl Iterator<Item = Self> {
@@ -43,14 +52,25 @@ impl Holders {
     /// Records the only token of a tunnel.
     pub(super) fn set_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId, grant: &Grant) {
         self.remove(conn);
+        self.add_tunnel(conn, endpoint);
         let endpoint = Key::name(&RevokedName::new(endpoint.as_str()));
         Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
+    }
+
+    /// Records a tunnel, which need not have a token.
+    pub(super) fn add_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId) {
+        self.insert(conn, Key::owner(endpoint.as_str()));
     }
 
     /// Records a token of a client, which may still use the tokens that it presented earlier.
     pub(super) fn add_client(&mut self, conn: ConnId, grant: &Grant) {
         if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
             return self.insert(conn, Key::Any);
+        }
+        let mut owners = grants::owners(grant).filter(|name| !name.contains('*'));
+        if let Some(first) = owners.next() {
+            let is_only = owners.all(|name| name == first);
+            self.insert(conn, if is_only { Key::owner(first) } else { Key::AnyOwner });
         }
         let endpoint = match &grant.endpoints[..] {
             [only] if only.is_single() => Key::name(&RevokedName::new(only.as_str())),
@@ -76,6 +96,15 @@ impl Holders {
     pub(super) fn find(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
         let wildcard = (revocation.of == Revoked::Endpoint).then_some(Key::AnyEndpoint);
         let keys = [Key::name(&revocation.name), Key::Any].into_iter().chain(wildcard);
+        self.with_any(keys)
+    }
+
+    /// Returns the connections that the suspension or deletion of a tenant may affect.
+    pub(super) fn of_tenant(&self, name: &str) -> BTreeSet<ConnId> {
+        self.with_any([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
+    }
+
+    fn with_any(&self, keys: impl Iterator<Item = Key>) -> BTreeSet<ConnId> {
         let with = |key| self.by_key.range((key, None)..).take_while(move |found| found.0 == key);
         keys.flat_map(with).filter_map(|found| found.1).collect()
     }

@@ -20,6 +20,7 @@ mod refusals;
 mod registry;
 mod revocations;
 mod shortcuts;
+mod tenant_access;
 mod tokens;
 mod traffic;
 
@@ -452,6 +453,7 @@ impl Worker {
         let before = core::mem::replace(&mut self.snapshot, snapshot);
         if before.registry.serial != self.snapshot.registry.serial {
             self.apply_managed_rules(&before.registry);
+            self.withdraw_access(&before.registry);
             self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
         }
         if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {

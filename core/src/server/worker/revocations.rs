@@ -39,10 +39,15 @@ impl Revocations {
             Revoked::Token | Revoked::Tunnels => false,
         };
         let at = u64::from(revocation.at);
-        let postdated = self.postdated.values().flatten();
-        let missed = postdated.filter(|(seen, grant)| *seen <= at && at < grant.issued);
-        let latest = missed.filter(|(_, grant)| applies(grant)).map(|(_, one)| one.issued).max();
+        let latest = self.postdated_at(at).filter(|it| applies(it)).map(|it| it.issued).max();
         Revocation { at: u32::try_from(latest.unwrap_or(at)).unwrap_or(u32::MAX), ..unlimited }
+    }
+
+    /// Iterates over the tokens that were presented up to `at`, but claim a later issue time.
+    pub(super) fn postdated_at(&self, at: u64) -> impl Iterator<Item = &Grant> {
+        let postdated = self.postdated.values().flatten();
+        let missed = postdated.filter(move |(seen, grant)| *seen <= at && at < grant.issued);
+        missed.map(|(_, grant)| &**grant)
     }
 
     /// Remembers a verified token if its issue time is slightly in the future.
@@ -141,7 +146,7 @@ impl Worker {
     ) -> BTreeSet<RevokedName> {
         let extended = self.revocations.extend_to_postdated(revocation);
         let tokens = self.revoked_tunnels(&extended).filter_map(AgentConnection::credentials);
-        tokens.map(|(.., access)| access.grant().issuer()).collect()
+        tokens.map(|(.., access)| access.grant().realm()).collect()
     }
 
     fn revoked_tunnels(&self, revocation: &Revocation) -> impl Iterator<Item = &AgentConnection> {

@@ -99,6 +99,11 @@ impl Tokens {
         self.valid.clear();
     }
 
+    /// Forgets the results that match a predicate.
+    pub(super) fn evict_if(&mut self, is_match: impl Fn(&Grant) -> bool) {
+        self.valid.retain(|_, access| !is_match(access.grant()));
+    }
+
     /// Returns the claims of a token in the cache, which may have expired.
     pub(super) fn grant(&self, port: Port, token: &Token) -> Option<Arc<Grant>> {
         self.valid.get(&(port, token.clone())).map(Access::shared_grant)

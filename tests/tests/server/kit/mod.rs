@@ -19,8 +19,10 @@ use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
+use pico_core::internal::management::{CredentialCheck, CredentialError, is_credential};
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
+use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{
     Assembly, Message, Node, Options, Stored, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
 };
@@ -66,6 +68,9 @@ pub struct Rig {
     pub lost: Vec<Boot>,
     /// The grant that every token receives on ports that require one. `None` rejects all tokens.
     pub grant: Option<Grant>,
+    /// The revocations and the wall-clock time with which credentials are verified.
+    revocations: Index,
+    unix: u64,
     /// The password checks that the workers have sent.
     pub checks: Vec<PasswordCheck>,
     /// The indexes of the workers whose messages are withheld. The index after the last worker
@@ -124,6 +129,8 @@ impl Rig {
             datagrams: Vec::new(),
             lost: Vec::new(),
             grant: None,
+            revocations: Index::default(),
+            unix: 0,
             checks: Vec::new(),
             deaf: BTreeSet::new(),
             unheard: Vec::new(),
@@ -326,6 +333,9 @@ impl Rig {
     }
 
     pub fn input(&mut self, worker: usize, input: Input<Message>) {
+        if let Input::Wall(wall) = input {
+            self.unix = wall.as_unix();
+        }
         self.workers[worker].handle(self.now, input);
         self.settle();
     }
@@ -364,11 +374,20 @@ impl Rig {
 
     /// Answers a token verification request in place of the verifier thread.
     fn verify(&mut self, letter: Message) {
-        if let Message::Verifier(ToVerifier::Verify { worker, port, token, .. }) = letter {
-            let found = self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated);
+        if let Message::Verifier(ToVerifier::Verify { worker, port, token, again, registry }) =
+            letter
+        {
+            let found = if is_credential(token.as_bytes()) {
+                let (registry, revocations) = (registry.as_deref(), &self.revocations);
+                let check = CredentialCheck { registry, revocations, port, now: self.unix, again };
+                check.verify(token.as_bytes()).map(Arc::new).map_err(CredentialError::reason)
+            } else {
+                self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated)
+            };
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
             self.letters.push_back((Address::Worker(worker), answer));
         } else if let Message::Verifier(ToVerifier::UpdateRevocations(update)) = letter {
+            update.changes.iter().for_each(|change| self.revocations.apply(change));
             for worker in (0..).map(WorkerId).take(self.workers.len()) {
                 let update = Message::Worker(ToWorker::UpdateRevocations(Arc::clone(&update)));
                 self.letters.push_back((Address::Worker(worker), update));

@@ -14,6 +14,7 @@ use crate::sys::platform::Platform;
 use crate::sys::reload::read_all;
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
+use pico_core::internal::management::is_credential;
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::io;
@@ -36,6 +37,13 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         && let Some(claims) = token::claims(admin)
     {
         row(&mut output, "Admin ID", &auth::token_id(&claims, admin.as_bytes()));
+    }
+    if is_credential(text.as_bytes()) {
+        describe_credential(&mut output, &claims);
+        log::write_stdout(&output)?;
+        let wants_check = keys.is_some() || matches.contains_id(RULES_FILE);
+        let why = "no key or rule can verify a credential; see pico credential list";
+        return if wants_check { Err(io::Error::other(why).into()) } else { Ok(()) };
     }
     if let Some(rules) = matches.get_one::<PathBuf>(RULES_FILE) {
         let found = auth::explain::<P>(rules, text, Clock::unix_now());
@@ -66,6 +74,15 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             Err(io::Error::other(format!("the token is not valid: {}", escape(&why))).into())
         }
     }
+}
+
+fn describe_credential(output: &mut String, claims: &Claims) {
+    if !claims.contains_key("exp") {
+        row(output, "Expires", "never");
+    }
+    let manages = auth::has_audience(claims, &token::audience(token::ADMIN));
+    let scope = if manages { "manage" } else { "connect" };
+    row(output, "Type", &format!("a tenant's credential with the scope {scope}"));
 }
 
 /// Appends the result of each rule for the token's issuer. Returns whether any rule accepts the

@@ -8,7 +8,7 @@ mod requests;
 pub(super) use requests::refusal;
 
 use crate::auth::index::{Change, Update};
-use crate::auth::{Revocation, Revoked, RevokedName};
+use crate::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
 use crate::event::Event;
 use crate::gossip;
 use crate::host::Port;
@@ -294,7 +294,8 @@ impl Revocations {
                     return refusal(Reason::Overloaded, OLDER_NODES_FULL);
                 }
                 receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
-                    issuer != RevokedName::no_issuer() && !self.trusted_issuers.contains(&issuer)
+                    let own = [RevokedName::no_issuer(), RevokedName::new(CREDENTIAL_ISSUER)];
+                    !own.contains(&issuer) && !self.trusted_issuers.contains(&issuer)
                 });
                 receipt.added = Some(revocation.clone());
                 Report::Revoked(revocation, tunnels)

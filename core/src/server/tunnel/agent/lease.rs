@@ -100,6 +100,14 @@ impl AgentConnection {
         }
     }
 
+    /// Closes the tunnel because of a change to its tenant or credential. A registration that waits
+    /// for its quotas is checked again once it serves.
+    pub(in crate::server) fn withdraw(&mut self, now: Instant, reason: Reason, cause: Cause) {
+        if self.registration.is_some() {
+            self.deny(now, reason, cause);
+        }
+    }
+
     /// Closes the tunnel if `revocation` applies to it.
     pub(super) fn handle_revocation(&mut self, now: Instant, revocation: &Revocation) {
         if self.is_revoked_by(revocation) {

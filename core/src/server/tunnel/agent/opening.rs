@@ -5,8 +5,10 @@ use super::{
 };
 use crate::auth::Token;
 use crate::head::ResponseHead;
+use crate::history::Cause;
 use crate::host::Port;
 use crate::http1::server as http1;
+use crate::management::grants;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Owner, Quota};
@@ -20,6 +22,7 @@ use crate::server::tunnel::handshake;
 use crate::tcp;
 use crate::time::Instant;
 use alloc::boxed::Box;
+use alloc::format;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -65,6 +68,15 @@ impl AgentConnection {
 
     /// Registers an agent, after asking the control plane if any tunnel quota applies.
     pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
+        let registry = &self.admission.snapshot.registry;
+        if registry.is_pending {
+            let reply = answer::error_with_message(Reason::Overloaded, &PENDING, "");
+            return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
+        }
+        if grants::is_suspended(registry, admitted.endpoint.as_str()) {
+            let why = (Reason::Forbidden, Cause::TenantSuspended);
+            return self.postpone(now, &admitted, why, suspension());
+        }
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
         let (settings, options) = (&self.admission.settings, &self.admission.options);
         // The upstream port has already counted its connections when it accepted them.
@@ -170,6 +182,22 @@ impl AgentConnection {
         self.refuse_with(now, answer::error_response(reason, ""), note);
     }
 
+    /// Refuses an authorized agent with a response that makes the agent retry.
+    fn postpone(
+        &mut self,
+        now: Instant,
+        admitted: &Admitted,
+        (reason, cause): (Reason, Cause),
+        reply: answer::Reply,
+    ) {
+        let (token, subject) =
+            admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
+        self.actions.extend(admitted.refusal_with_cause(token, reason, Some(cause)));
+        let (endpoint, subject) = (admitted.endpoint.to_string(), subject.unwrap_or("").into());
+        let note = Note::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };
+        self.refuse_with(now, reply, note);
+    }
+
     fn refuse_with(&mut self, now: Instant, reply: answer::Reply, note: Note) {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.reply(now, reply);
@@ -177,3 +205,14 @@ impl AgentConnection {
         self.actions.push_back(Action::note(note));
     }
 }
+
+/// Returns the response to an agent of a suspended tenant. With status 403, the agent would exit.
+fn suspension() -> answer::Reply {
+    let json = format!(r#"{{"error":"{SUSPENDED}","code":"tenant_suspended","request_id":""}}"#);
+    let mut reply = answer::json(423, (json + "\n").as_bytes());
+    reply.0.fields.push(b"retry-after", b"1");
+    reply
+}
+
+const SUSPENDED: &str = "the endpoint's tenant is suspended: contact the server's operator";
+const PENDING: &str = "this node has not received the cluster's objects yet: retry later";

@@ -1,0 +1,175 @@
+//! Decides what credentials allow, and what signed tokens lose when a tenant is deleted
+//! (`spec/credentials.md`).
+
+use super::token::{self, Claims, ISSUER};
+use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
+use crate::auth::index::{Index, earliest_issue};
+use crate::auth::{EndpointPattern, Grant, Revoked, RevokedName};
+use crate::host::Port;
+use crate::reason::Reason;
+use alloc::string::String;
+use alloc::sync::Arc;
+use core::time::Duration;
+use subtle::ConstantTimeEq as _;
+use thiserror::Error;
+
+/// The circumstances in which a credential is verified.
+#[derive(Clone, Copy, Debug)]
+pub struct CredentialCheck<'a> {
+    /// The objects, or `None` while the node may lack some.
+    pub registry: Option<&'a Registry>,
+    /// The revocations of tokens and subjects. Workers check those of endpoints.
+    pub revocations: &'a Index,
+    /// The port on which the token was presented.
+    pub port: Port,
+    /// The time, in Unix seconds.
+    pub now: u64,
+    /// Whether the token is already in use. Its expiry is then no reason for refusal.
+    pub again: bool,
+}
+
+/// The reason why a credential is refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum CredentialError {
+    /// The token is not that of any credential.
+    #[error("the credential is damaged, or belongs to another cluster")]
+    Unknown,
+    /// The credential may exist on other nodes.
+    #[error("this node has not received the credential yet; retry later")]
+    NotReceived,
+    /// The credential or its tenant was deleted.
+    #[error("the credential was deleted")]
+    Deleted,
+    /// The credential has expired.
+    #[error("the credential has expired")]
+    Expired,
+    /// An operator has revoked the token or its subject.
+    #[error("the credential was revoked; see pico status revocations")]
+    Revoked,
+    /// The credential is not valid for the admin API.
+    #[error("the API requires a credential with the scope manage")]
+    Scope,
+    /// The credential is not valid for the admin API at present.
+    #[error("the credential's tenant is suspended")]
+    Suspended,
+}
+
+impl CredentialCheck<'_> {
+    /// Verifies the token of a credential, and returns what it allows.
+    pub fn verify(&self, token: &[u8]) -> Result<Grant, CredentialError> {
+        let Claims { tenant, id, issued } = Claims::read(token).ok_or(CredentialError::Unknown)?;
+        let registry = self.registry.ok_or(CredentialError::NotReceived)?;
+        let key = credential_prefix(&tenant) + &id;
+        // The errors do not depend on the tenant, so a made-up token reveals no tenant's name.
+        let Some(credential) = registry.credentials.get(&key) else {
+            return Err(if registry.deleted_credentials.get(&key).is_some() {
+                CredentialError::Deleted
+            } else if self.now.saturating_sub(issued) < REPLICATION_SECONDS {
+                CredentialError::NotReceived
+            } else {
+                CredentialError::Unknown
+            });
+        };
+        if !bool::from(token::hash(token).as_bytes().ct_eq(credential.hash.as_bytes())) {
+            return Err(CredentialError::Unknown);
+        }
+        if self.revokes(Revoked::Token, &id, issued)
+            || self.revokes(Revoked::Subject, &tenant, issued)
+        {
+            Err(CredentialError::Revoked)
+        } else if credential.expires.is_some_and(|at| at <= self.now) && !self.again {
+            Err(CredentialError::Expired)
+        } else if self.port == Port::Admin && credential.scope != Scope::Manage {
+            Err(CredentialError::Scope)
+        } else if self.port == Port::Admin && is_suspended(registry, &tenant) {
+            Err(CredentialError::Suspended)
+        } else {
+            Ok(self.grant(tenant, &id, credential))
+        }
+    }
+
+    fn revokes(&self, of: Revoked, name: &str, issued: u64) -> bool {
+        let names = [with_issuer(name), RevokedName::new(name)];
+        names.iter().any(|name| self.revocations.revokes(of, name, issued, self.now))
+    }
+
+    fn grant(&self, tenant: String, id: &str, credential: &ActiveCredential) -> Grant {
+        let left_at = |time| {
+            credential
+                .expires
+                .map_or(Duration::MAX, |at| Duration::from_secs(at.saturating_sub(time)))
+        };
+        Grant {
+            endpoints: credential.endpoints.clone(),
+            id: Some(RevokedName::new(id)),
+            issued: credential.created,
+            subject: Some(with_issuer(&tenant)),
+            lasts: left_at(self.now),
+            notice: (left_at(credential.created) / 10).min(NOTICE_MAX),
+            name: tenant,
+            ..Grant::default()
+        }
+    }
+}
+
+impl CredentialError {
+    /// Returns the error for the token's holder.
+    pub fn reason(self) -> Reason {
+        if self == Self::NotReceived {
+            Reason::VerifierUnavailable
+        } else {
+            Reason::Unauthenticated
+        }
+    }
+}
+
+/// Returns what remains of a verified token's grant with the current objects.
+pub(crate) fn restrict(
+    registry: &Registry,
+    port: Port,
+    mut grant: Arc<Grant>,
+    now: u64,
+) -> Result<Arc<Grant>, Reason> {
+    if let Some(key) = credential_key(&grant) {
+        let is_locked = port == Port::Admin && is_suspended(registry, &grant.name);
+        let is_deleted = registry.deleted_credentials.get(&key).is_some();
+        return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(grant) };
+    }
+    let issued = earliest_issue(grant.issued, now);
+    let is_void = |pattern: &EndpointPattern| {
+        let tenant = registry.tenants.get(owner(pattern.as_str()));
+        tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted)
+    };
+    if grant.endpoints.iter().any(is_void) {
+        Arc::make_mut(&mut grant).endpoints.retain(|pattern| !is_void(pattern));
+    }
+    Ok(grant)
+}
+
+/// Returns whether an endpoint belongs to a suspended tenant.
+pub(crate) fn is_suspended(registry: &Registry, endpoint: &str) -> bool {
+    registry.tenant(owner(endpoint)).is_some_and(|tenant| tenant.suspended)
+}
+
+/// Iterates over the owner of each of a token's patterns. A pattern that spans several owners
+/// yields a name with `*`, which no tenant has.
+pub(crate) fn owners(grant: &Grant) -> impl Iterator<Item = &str> {
+    grant.endpoints.iter().map(|pattern| owner(pattern.as_str()))
+}
+
+/// Returns `TENANT/ID` if the token is a credential.
+pub(crate) fn credential_key(grant: &Grant) -> Option<String> {
+    let id = grant.id.as_ref().filter(|_| grant.is_credential())?;
+    Some([&grant.name, "/", id.split().0].concat())
+}
+
+/// Returns the name under which the ID or the subject of a credential is revoked.
+pub(crate) fn with_issuer(name: &str) -> RevokedName {
+    RevokedName::new(name).with_issuer(&RevokedName::new(ISSUER))
+}
+
+/// The age up to which an unknown credential may still arrive from another node. It covers a short
+/// partition and the skew between clocks.
+const REPLICATION_SECONDS: u64 = 300;
+/// The longest time for which a credential counts as expiring, as for signed tokens.
+const NOTICE_MAX: Duration = Duration::from_hours(7 * 24);
