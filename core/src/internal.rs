@@ -97,7 +97,7 @@ pub mod index {
 /// The objects that are managed at run time.
 pub mod management {
     pub use crate::management::grants::{CredentialCheck, CredentialError};
-    pub use crate::management::token::is_credential;
+    pub use crate::management::token::{InviteWriter, is_credential};
     pub use crate::management::{
         AccessMode, ActiveCredential, ActiveRule, Credential, Domain, Index, Registry, Rule, Scope,
         Tenant, TenantLimits, TenantState, owner, reconcile, tenant_name,

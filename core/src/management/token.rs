@@ -9,9 +9,17 @@ use crate::seed::Dice;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use blake2::{Blake2s256, Digest as _};
+use core::fmt::Debug;
+use core::panic::RefUnwindSafe;
 use data_encoding::BASE64URL_NOPAD;
 use serde::Deserialize;
 use serde_json::json;
+
+/// Writes the invites of new credentials. The driver knows the node's URLs and its private CA.
+pub trait InviteWriter: Debug + Send + Sync + RefUnwindSafe {
+    /// Returns the invite for `token`, without performing I/O. `host` is the request's `Host`.
+    fn write(&self, token: &str, host: &str) -> String;
+}
 
 /// The unverified claims by which a node finds a token's credential.
 #[derive(Deserialize)]

@@ -4,9 +4,11 @@ use super::error_page::ErrorPage;
 use super::settings::Settings;
 use crate::head::Fields;
 use crate::host::Port;
+use crate::management::token::InviteWriter;
 use crate::quotas::{Claim, Owner, Quota};
 use crate::routing::{EndpointId, HEADER};
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -21,6 +23,8 @@ pub struct Options {
     pub ignore_endpoint_header: bool,
     /// The initial template of the error pages for browsers.
     pub error_page: ErrorPage,
+    /// Writes the invites of new credentials.
+    pub invites: Option<Arc<dyn InviteWriter>>,
     /// The host names that the admin port accepts besides IP addresses and `localhost`, without
     /// trailing dots. `None` accepts every name.
     pub admin_hosts: Option<Vec<String>>,

@@ -4,18 +4,15 @@
 //! Markdown renderer alters it.
 
 use crate::config::Profile;
+pub(super) use crate::config::private_ca::read_certificates;
 use crate::parse::address::split_tls;
 use crate::parse::invite::{
-    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, seal,
+    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, encode,
 };
-use crate::sys::reload::read;
 use crate::transport::tls::x509;
 use data_encoding::BASE64;
 use pico_core::head::valid_target;
 use pico_core::routing::PublicUrl;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use std::path::Path;
 
 /// Everything that a user needs to connect to a server.
 #[derive(Clone, PartialEq, Default)]
@@ -41,15 +38,8 @@ impl Invite {
             (ADMIN_TOKEN, admin_token.as_ref()),
         ];
         let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
-        let mut bytes = Vec::new();
-        for (tag, value) in texts.chain(self.root_cas.iter().map(|der| (ROOT_CA, &der[..]))) {
-            let length = u16::try_from(value.len()).unwrap_or(u16::MAX);
-            bytes.extend([&[tag][..], &length.to_be_bytes(), value].concat());
-        }
-        if bytes.len() > FIELDS_MAX {
-            return Err("the invite is too large; include fewer CAs or endpoints".into());
-        }
-        Ok(seal(bytes))
+        encode(texts.chain(self.root_cas.iter().map(|der| (ROOT_CA, &der[..]))))
+            .ok_or_else(|| "the invite is too large; include fewer CAs or endpoints".into())
     }
 
     /// Finds an invite in `text`, which may be a whole message with line breaks in the invite.
@@ -113,15 +103,6 @@ pub(super) fn check_url(url: &str) -> Result<String, String> {
     split_tls(url, &["http"]).map(|_| url.trim_end_matches('/').into())
 }
 
-/// Reads the certificates in a PEM file, and ignores any private key in it.
-pub(super) fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
-    let bytes = read(file).map_err(|why| format!("{}: {why}", file.display()))?;
-    let all = CertificateDer::pem_slice_iter(&bytes)
-        .map(|der| der.ok().filter(|der| x509::public_key(der).is_some()).map(|der| der.to_vec()));
-    let all = all.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
-    all.ok_or_else(|| format!("{}: expected CA certificates in PEM format", file.display()))
-}
-
 /// Formats certificates as a PEM file.
 pub(super) fn to_pem(certificates: &[Vec<u8>]) -> String {
     let mut text = String::new();
@@ -133,16 +114,13 @@ pub(super) fn to_pem(certificates: &[Vec<u8>]) -> String {
     text
 }
 
-/// Maximum size of an invite's fields in bytes.
-const FIELDS_MAX: usize = 16 * 1024;
-
 const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the server's operator \
     to run pico invite";
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::invite::NEWER;
+    use crate::parse::invite::{NEWER, seal};
     use rcgen::generate_simple_self_signed;
 
     fn full() -> Invite {

@@ -1,6 +1,7 @@
 //! The configuration of the node on this machine, for commands that the operator runs next to it.
 
 use super::option;
+pub(super) use crate::config::private_ca::CA_FILE_NAME;
 pub(super) use crate::config::{FILE_NAME, SYSTEM_DIRECTORY};
 use crate::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sources};
 use crate::parse::address::format_host_port;
@@ -145,5 +146,3 @@ pub(super) fn https_url(host: &str, port: u16) -> String {
 }
 
 const CONFIG: &str = "config";
-/// The name of the private CA's file, next to the configuration file.
-pub(super) const CA_FILE_NAME: &str = "ca.pem";

@@ -19,6 +19,7 @@ mod key;
 mod kind;
 mod layers;
 mod listener_item;
+pub(crate) mod private_ca;
 mod profile;
 #[cfg(feature = "cli")]
 mod reference;

@@ -19,6 +19,7 @@ pub(crate) use keys::KEYS;
 
 use super::auth::Auth;
 use super::layers::Sources;
+use super::private_ca::CA_FILE_NAME;
 use super::tls::Tls;
 use super::{ConfigErrors, Refusal, Setting};
 use crate::auth::AuthPort;
@@ -39,7 +40,7 @@ use pico_core::quotas::Quota;
 use pico_core::server::Settings;
 use std::mem;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,6 +90,8 @@ pub struct Server {
     /// Warnings about values that were accepted but are probably mistakes.
     doubtful: Vec<String>,
     auth: Auth,
+    /// Where the private CA for invites is, if there is one.
+    pub(crate) ca_file: Option<PathBuf>,
     /// The directory in which the node keeps its records.
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) history: history::History,
@@ -133,6 +136,7 @@ impl Server {
         reject_expired: bool,
     ) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
+        server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
         let layers = KEYS.load(&mut server, sources, &mut errors);
         server.check(&mut errors);
         if reject_expired {
@@ -289,6 +293,7 @@ impl Default for Server {
             fixed_ports: Vec::new(),
             doubtful: Vec::new(),
             auth: Auth::default(),
+            ca_file: None,
             state_dir: None,
             history: history::History::default(),
             revocations_file: None,

@@ -93,6 +93,16 @@ pub fn redact(message: &str) -> Cow<'_, str> {
     redacted.into()
 }
 
+/// Returns the invite with these tags and values, or `None` if they are too large.
+pub(crate) fn encode<'a>(fields: impl Iterator<Item = (u8, &'a [u8])>) -> Option<String> {
+    let mut bytes = Vec::new();
+    for (tag, value) in fields {
+        let length = u16::try_from(value.len()).ok()?;
+        bytes.extend([&[tag][..], &length.to_be_bytes(), value].concat());
+    }
+    (bytes.len() <= FIELDS_MAX_BYTES).then(|| seal(bytes))
+}
+
 /// Appends the checksum to the serialized fields, and encodes them.
 pub fn seal(mut fields: Vec<u8>) -> String {
     let mut hash = Context::new(&SHA256);
@@ -119,6 +129,8 @@ pub(crate) const ROOT_CA: u8 = 7;
 
 /// Maximum number of fields, which exceeds the number of CAs that fit into an invite.
 const FIELDS_MAX: usize = 128;
+/// Maximum size of an invite's fields.
+const FIELDS_MAX_BYTES: usize = 16 * 1024;
 /// Maximum number of times that a message may repeat its invite.
 const COPIES_MAX: usize = 4;
 /// The length from which a word may be a line of a wrapped invite.

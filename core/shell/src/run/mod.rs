@@ -8,6 +8,7 @@ mod dispatch;
 mod domain_lookup;
 pub(crate) mod exposed;
 mod folders;
+mod invites;
 mod merged_notes;
 mod node_files;
 pub(crate) mod prefaces;

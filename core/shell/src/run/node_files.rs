@@ -1,6 +1,7 @@
 //! Reloads a node's certificates, cluster keys, token keys and rules, endpoint rules and error page
 //! when their files change.
 
+use super::invites::Invites;
 use super::watch::Watcher;
 use crate::auth;
 use crate::config::Server;
@@ -29,6 +30,7 @@ pub(super) fn watch(
     wires: Wires,
     post: Post<Message>,
     mut listed: Arc<Vec<Row>>,
+    invites: Arc<Invites>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let endpoints = server.endpoints.clone();
@@ -54,6 +56,7 @@ pub(super) fn watch(
             monitor.check(port, &post);
             unusable += u64::from(port.is_unusable());
         }
+        invites.reload();
         let rows = Arc::new(file_rows(&ports));
         if replace(&mut listed, Arc::clone(&rows)) != rows {
             post.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));

@@ -1,5 +1,6 @@
 //! Binds a node's ports and runs its state machines.
 
+use super::invites::Invites;
 use super::{Failure, acme, dispatch, node_files, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
@@ -210,6 +211,10 @@ impl Plan {
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
         self.server.node.about.runtime = P::NAME;
         let mut threads = Threads::default();
+        let invites =
+            Invites::new(&self.server, self.proxy.local_addr()?, self.upstream.local_addr()?);
+        let invites = Arc::new(invites);
+        self.server.options.invites = Some(Arc::<Invites>::clone(&invites));
         let (assembly, writer) = self.assemble()?;
         let mut node = assembly.control_plane(self.clock.now(), &self.seed.fork("node"));
         // The verifier must have the revocations before any worker can send it a token.
@@ -235,7 +240,7 @@ impl Plan {
         let files = Arc::clone(&assembly.certificate_files);
         drop(assembly);
         let watcher =
-            node_files::watch(&self.server, self.wires.clone(), self.post.clone(), files)?;
+            node_files::watch(&self.server, self.wires.clone(), self.post.clone(), files, invites)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.post.clone(), watcher.clone());
             acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)

@@ -53,7 +53,10 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
     tx.check_conditions(&entry)?;
     tx.save((&key, &name), &mut entry, Some(credential))?;
-    let mut output = Output::new(&api::Credential { token: Some(token), ..view(&key, entry)? });
+    let host = String::from_utf8_lossy(tx.command.head.fields.get("host").unwrap_or_default());
+    let invite = tx.node.invites.map(|invites| invites.write(&token, &host));
+    let mut output =
+        Output::new(&api::Credential { token: Some(token), invite, ..view(&key, entry)? });
     if !tx.node.settings.tokens.contains(&Port::Upstream) {
         output.warn(OPEN_PORT);
     }

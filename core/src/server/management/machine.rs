@@ -7,6 +7,7 @@ use crate::event::Event;
 use crate::gossip;
 use crate::host::Port;
 use crate::id::{Boot, WorkerId};
+use crate::management::token::InviteWriter;
 use crate::management::{Index, Registry};
 use crate::reason::Reason;
 use crate::records::{self, Push, Record};
@@ -63,6 +64,7 @@ pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) clock_lead: u32,
     /// Whether the nodes' clocks disagree.
     pub(in crate::server) has_skew: bool,
+    pub(in crate::server) invites: Option<&'a dyn InviteWriter>,
 }
 
 /// An output of [`Management`].

@@ -31,6 +31,7 @@ impl Node {
             is_usage_full: self.ledger.is_full(),
             clock_lead,
             has_skew,
+            invites: self.options.invites.as_deref(),
         };
         management.run((request, command), &node, &mut self.records);
         self.pump_records();

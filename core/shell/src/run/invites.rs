@@ -1,0 +1,118 @@
+//! The invites that a node returns with new credentials (`spec/credentials.md`).
+
+use crate::config::Server;
+use crate::config::private_ca::read_certificates;
+use crate::parse::address::{format_host_port, place};
+use crate::parse::invite::{self, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL};
+use crate::sys::thread::lock;
+use pico_core::host::Port;
+use pico_core::internal::management::InviteWriter;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+/// The contents of a node's invites, apart from the token.
+#[derive(Debug)]
+pub(super) struct Invites {
+    public_url: Option<String>,
+    proxy: Listener,
+    /// The upstream port, unless agents connect to the proxy port.
+    upstream: Option<Listener>,
+    ca_file: Option<PathBuf>,
+    /// The value of `acme.root-cas`.
+    directory_ca_file: Option<PathBuf>,
+    root_cas: Mutex<Vec<Vec<u8>>>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    address: SocketAddr,
+    /// The DNS names of the port's certificates, or `None` without TLS.
+    names: Option<Vec<String>>,
+}
+
+impl Invites {
+    /// Describes a node whose ports are bound to these addresses.
+    pub(super) fn new(server: &Server, mut proxy: SocketAddr, upstream: SocketAddr) -> Self {
+        let example = server.node.public_url.as_ref().and_then(|url| url.of(&"x".parse().ok()?));
+        proxy.set_port(server.node.redirect.unwrap_or(proxy.port()));
+        let invites = Self {
+            public_url: example.map(|url| url.replacen("://x", "://*", 1)),
+            proxy: Listener::new(server, Port::Proxy, proxy),
+            upstream: (!server.node.agents_at_proxy)
+                .then(|| Listener::new(server, Port::Upstream, upstream)),
+            ca_file: server.ca_file.clone(),
+            directory_ca_file: server.acme.as_ref().and_then(|acme| acme.root_cas.clone()),
+            root_cas: Mutex::default(),
+        };
+        invites.reload();
+        invites
+    }
+
+    /// Reads the private CA. A private ACME CA usually has one root for its own HTTPS and for what
+    /// it issues, so that root is the default.
+    pub(super) fn reload(&self) {
+        let read = |file: Option<&Path>| read_certificates(file.filter(|it| it.is_file())?).ok();
+        let default = || read(self.directory_ca_file.as_deref()).filter(|all| all.len() == 1);
+        let root_cas = read(self.ca_file.as_deref()).or_else(default);
+        *lock(&self.root_cas) = root_cas.unwrap_or_default();
+    }
+}
+
+impl InviteWriter for Invites {
+    fn write(&self, token: &str, host: &str) -> String {
+        let public_url = self.public_url.as_deref();
+        let domain = public_url.and_then(|url| url.split_once("*.")?.1.split(':').next());
+        let url = |port: &Listener| port.url(&domain.map_or_else(|| port.host(host), String::from));
+        let proxy = public_url.map_or_else(|| url(&self.proxy), |url| url.replacen("*.", "", 1));
+        let upstream = self.upstream.as_ref().map(url);
+        let texts = [
+            (URL, upstream.as_deref().or(Some(&proxy))),
+            (TOKEN, Some(token)),
+            (PROXY_URL, upstream.as_ref().map(|_| proxy.as_str())),
+            (PUBLIC_URL, public_url),
+        ];
+        let root_cas = lock(&self.root_cas);
+        let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?.as_bytes())));
+        let all = texts.clone().chain(root_cas.iter().map(|der| (ROOT_CA, &der[..])));
+        // A bundle that is too large for an invite is not a private CA.
+        invite::encode(all).or_else(|| invite::encode(texts)).unwrap_or_default()
+    }
+}
+
+impl Listener {
+    fn new(server: &Server, port: Port, address: SocketAddr) -> Self {
+        let names = server.tls_ports.iter().find(|tls| tls.port() == port).map(|tls| {
+            let acme = server.acme.iter().filter(|acme| acme.ports.contains(&port));
+            let files = tls.files().into_iter().flat_map(|(_, summary)| summary.names);
+            acme.flat_map(|acme| acme.domains.clone()).chain(files).collect()
+        });
+        Self { address, names }
+    }
+
+    /// Guesses the port's host from the configuration and from the `Host` of an API request.
+    fn host(&self, header: &str) -> String {
+        let is_host = |host: &String| {
+            let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
+            is_name && host.len() <= NAME_MAX || host.parse::<IpAddr>().is_ok()
+        };
+        let asked = place(header, Some(1)).ok().map(|(host, _)| host).filter(is_host);
+        let mut names = self.names.iter().flatten();
+        let is_certified = |host: &String| {
+            let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
+            names.clone().any(|name| name == host || Some(name) == wildcard.as_ref())
+        };
+        let certified = asked.clone().filter(is_certified);
+        let certified = certified.or_else(|| names.find(|name| is_host(name)).cloned());
+        let bound = Some(self.address.ip()).filter(|ip| !ip.is_unspecified());
+        certified.or(bound.map(|ip| ip.to_string())).or(asked).unwrap_or_else(|| "localhost".into())
+    }
+
+    fn url(&self, host: &str) -> String {
+        let scheme = if self.names.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", format_host_port(host, self.address.port()))
+    }
+}
+
+/// The maximum length of a host name (RFC 1035, section 2.3.4).
+const NAME_MAX: usize = 253;
