@@ -62,7 +62,7 @@ causes! {
         Some("correct the endpoint's name, or give the agent a token for this endpoint");
     Disconnected = 13, "disconnected_by_operator", "an operator disconnected the agent", None;
     QuotaExceeded = 14, "quota_exceeded", "a quota was exceeded",
-        Some("stop other agents, or raise the limits in upstream.quota");
+        Some("stop other agents, or raise the limits in upstream.quota or of the tenant");
     Overloaded = 15, "overloaded", "the node was overloaded or could not verify tokens", None;
     ProtocolError = 16, "protocol_error", "the tunnel protocol was violated",
         Some("check for a proxy that modifies WebSocket traffic, and upgrade the agent");

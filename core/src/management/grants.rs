@@ -81,7 +81,7 @@ impl CredentialCheck<'_> {
             Err(CredentialError::Expired)
         } else if self.port == Port::Admin && credential.scope != Scope::Manage {
             Err(CredentialError::Scope)
-        } else if self.port == Port::Admin && is_suspended(registry, &tenant) {
+        } else if self.port == Port::Admin && registry.suspended.get(&tenant).is_some() {
             Err(CredentialError::Suspended)
         } else {
             Ok(self.grant(tenant, &id, credential))
@@ -131,7 +131,7 @@ pub(crate) fn restrict(
     now: u64,
 ) -> Result<Arc<Grant>, Reason> {
     if let Some(key) = credential_key(&grant) {
-        let is_locked = port == Port::Admin && is_suspended(registry, &grant.name);
+        let is_locked = port == Port::Admin && registry.suspended.get(&grant.name).is_some();
         let is_deleted = registry.deleted_credentials.get(&key).is_some();
         return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(grant) };
     }
@@ -144,11 +144,6 @@ pub(crate) fn restrict(
         Arc::make_mut(&mut grant).endpoints.retain(|pattern| !is_void(pattern));
     }
     Ok(grant)
-}
-
-/// Returns whether an endpoint belongs to a suspended tenant.
-pub(crate) fn is_suspended(registry: &Registry, endpoint: &str) -> bool {
-    registry.tenant(owner(endpoint)).is_some_and(|tenant| tenant.suspended)
 }
 
 /// Iterates over the owner of each of a token's patterns. A pattern that spans several owners

@@ -71,6 +71,11 @@ impl Registry {
         self.tenants.get(name).filter(|tenant| tenant.exists)
     }
 
+    /// Returns a tenant's limits, if they restrict its endpoints or tunnels.
+    pub(crate) fn tunnel_limits(&self, name: &str) -> Option<TenantLimits> {
+        Some(self.tenant(name)?.limits).filter(|it| it.endpoints.or(it.tunnels).is_some())
+    }
+
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
     pub fn rule(&self, endpoint: &str) -> Option<&ActiveRule> {
         managed::find(&self.rules, endpoint)

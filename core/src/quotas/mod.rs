@@ -178,6 +178,18 @@ pub struct Claim {
     pub owner: Owner,
 }
 
+impl Claim {
+    /// Returns the field of the tenant's limit that this claim stands for, if any. The released
+    /// enums cannot name a tenant, so such a claim pairs a token's quota with an endpoint.
+    pub(crate) const fn tenant_limit(&self) -> Option<&'static str> {
+        match (self.quota, &self.owner) {
+            (Quota::TokenTunnels, Owner::Endpoint(_)) => Some("limits.tunnels"),
+            (Quota::TokenEndpoints, Owner::Endpoint(_)) => Some("limits.endpoints"),
+            _ => None,
+        }
+    }
+}
+
 /// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]
 pub enum Usage {

@@ -42,8 +42,9 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
             "the server returned 423: the tenant is suspended; contact the server's operator".into()
         }
         Why::Status(429) => {
-            "the server returned 429: this address, token or endpoint has reached its tunnel \
-             quota; close other tunnels or raise the server's upstream.quota settings"
+            "the server returned 429: this address, token, endpoint or tenant has reached its \
+             tunnel quota; close other tunnels, or raise the server's upstream.quota settings or \
+             the tenant's limits"
                 .into()
         }
         Why::Status(status) => format!("the server returned {status}"),

@@ -22,6 +22,7 @@ mod report;
 pub(crate) mod revocations;
 mod seeds;
 mod silent_tunnels;
+mod tenant_quotas;
 mod usage;
 
 pub use cluster::Membership;
@@ -340,7 +341,9 @@ impl Node {
                 }
             }
             Usage::Claimed(worker, conn, endpoint, claims) => {
-                let ruling = self.quotas.claim((worker, conn), claims.clone());
+                let (who, registry) =
+                    (((worker, conn), endpoint.as_ref()), &self.snapshot.registry);
+                let ruling = self.quotas.claim(who, claims.clone(), &self.routes, registry);
                 // An agent that lost its network reconnects before its old tunnels time out. So
                 // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
                 // until they close, even if they are dead.
@@ -361,7 +364,8 @@ impl Node {
     }
 
     fn settle_claims(&mut self) {
-        let rulings = self.quotas.settle(self.clock.now(), &self.routes, &self.suspected);
+        let registry = &self.snapshot.registry;
+        let rulings = self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
         self.actions.extend(rulings);
     }
 
@@ -408,6 +412,7 @@ impl Node {
 
     fn route(&mut self, change: &Change) {
         self.balance.apply(&mut self.routes, change);
+        self.quotas.on_route(change);
         let (Change::Put(key, _) | Change::Remove(key, _)) = change;
         self.report_route(key);
         if let Some(evacuation) = &mut self.evacuation {

@@ -1,10 +1,12 @@
 //! Node-wide quota accounting: sums the workers' request rates, and reserves quota for connections
 //! and tunnels.
 
+use super::tenant_quotas::TenantQuotas;
 use crate::host::Action;
 use crate::id::{ConnId, WorkerId};
+use crate::management::{Registry, owner_of_key};
 use crate::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
-use crate::routing::{EndpointId, Place, Routes};
+use crate::routing::{Change, EndpointId, Place, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
 use crate::time::Instant;
@@ -18,6 +20,8 @@ use core::time::Duration;
 pub(super) struct Quotas {
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
+    /// The counts for the limits of tenants, once such a limit has applied to a tunnel.
+    tenants: Option<TenantQuotas>,
     pending: VecDeque<PendingClaim>,
     rates: Rates,
     settings: Arc<Settings>,
@@ -50,9 +54,28 @@ impl Quotas {
         Some(ToWorker::Ruling(Ruling::Spent(Arc::new(self.rates.take_updates()?))))
     }
 
-    /// Grants or refuses a connection's request to reserve quota.
-    pub(super) fn claim(&mut self, who: Holder, claims: Vec<Claim>) -> Result<(), Exceeded> {
-        self.holdings.claim(who, claims, &self.settings.quotas)
+    /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
+    pub(super) fn claim(
+        &mut self,
+        (who, key): (Holder, Option<&EndpointId>),
+        claims: Vec<Claim>,
+        routes: &Routes,
+        registry: &Registry,
+    ) -> Result<(), Exceeded> {
+        let Some((key, limits)) =
+            key.zip(key.and_then(|it| registry.tunnel_limits(owner_of_key(it))))
+        else {
+            return self.holdings.claim(who, claims, &self.settings.quotas);
+        };
+        let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
+        tenants.check(key, limits)?;
+        self.holdings.claim(who, claims, &self.settings.quotas)?;
+        tenants.reserve(key, place_of(who));
+        Ok(())
+    }
+
+    pub(super) fn on_route(&mut self, change: &Change) {
+        self.tenants.iter_mut().for_each(|it| it.on_route(change));
     }
 
     /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
@@ -69,12 +92,14 @@ impl Quotas {
     /// Releases everything that a closed connection has reserved or requested.
     pub(super) fn release(&mut self, who: Holder) {
         self.holdings.release(who);
+        self.tenants.iter_mut().for_each(|it| it.release(place_of(who)));
         self.pending.retain(|pending| pending.who != who);
     }
 
     /// Counts a tunnel again that has answered its ping late.
     pub(super) fn resume_counting(&mut self, who: Holder) {
         self.holdings.resume_counting(who);
+        self.tenants.iter_mut().for_each(|it| it.resume_counting(place_of(who)));
     }
 
     /// Returns the deferred decisions that are due, because the older tunnels have all responded or
@@ -83,6 +108,7 @@ impl Quotas {
         &mut self,
         now: Instant,
         routes: &Routes,
+        registry: &Registry,
         suspected: &BTreeSet<Place>,
     ) -> Vec<Action<Message>> {
         let mut rulings = Vec::new();
@@ -97,11 +123,15 @@ impl Quotas {
                 self.pending.push_back(pending);
                 continue;
             }
+            if let Some(tenants) = &mut self.tenants {
+                silent
+                    .clone()
+                    .for_each(|who| tenants.stop_counting(&pending.endpoint, place_of(who)));
+            }
             silent.for_each(|who| self.holdings.stop_counting(who));
-            let PendingClaim { who, claims, .. } = pending;
-            rulings.push(
-                ToWorker::Ruling(Ruling::Claimed(who.1, self.claim(who, claims))).send(who.0),
-            );
+            let PendingClaim { who, claims, endpoint, .. } = pending;
+            let ruling = self.claim((who, Some(&endpoint)), claims, routes, registry);
+            rulings.push(ToWorker::Ruling(Ruling::Claimed(who.1, ruling)).send(who.0));
         }
         rulings
     }
@@ -119,6 +149,10 @@ impl Quotas {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.pending.front().map(|pending| pending.until)
     }
+}
+
+const fn place_of((worker, conn): Holder) -> Place {
+    Place::Tunnel { worker, conn }
 }
 
 /// How long a tunnel has to answer a ping before a new tunnel may take its quota.

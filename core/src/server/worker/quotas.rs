@@ -59,7 +59,9 @@ impl Worker {
         let is_new = entry.quota_state == QuotaState::Pending;
         entry.quota_state = QuotaState::Counted;
         let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
-        if !is_new {
+        if let Some(limit) = ruling.as_ref().err().and_then(|it| it.claim.tenant_limit()) {
+            self.with_agent(conn, |agent, now| agent.exceed_tenant_limit(now, limit));
+        } else if !is_new {
             self.decide(conn, &Decision::Quota(0, allowed));
         } else if allowed.is_err()
             && let Some(admission) = entry.connection_mut().admission()
@@ -134,7 +136,8 @@ impl Worker {
     /// Logs an exceeded quota, subject to log throttling.
     fn exceeded(&mut self, claim: &Claim) {
         if let Some(suppressed) = self.refusals.throttle_quota(claim.quota, self.clock.now()) {
-            let (quota, owner) = (claim.quota.key(), claim.owner.text());
+            let (quota, owner) =
+                (claim.tenant_limit().unwrap_or(claim.quota.key()), claim.owner.text());
             self.actions.push_back(Action::Note(Note::Exceeded { quota, owner, suppressed }));
         }
     }

@@ -61,9 +61,7 @@ impl Worker {
         let (reason, cause) = match grant {
             Some(Err(reason)) => (reason, Cause::CredentialDeleted),
             Some(Ok(grant)) if !grant.covers(endpoint) => (Reason::Forbidden, Cause::TenantDeleted),
-            _ if grants::is_suspended(registry, endpoint.as_str()) => {
-                (Reason::Forbidden, Cause::TenantSuspended)
-            }
+            _ if registry.suspends(endpoint) => (Reason::Forbidden, Cause::TenantSuspended),
             Some(Ok(_)) | None => return,
         };
         self.with_agent(conn, |agent, now| agent.withdraw(now, reason, cause));

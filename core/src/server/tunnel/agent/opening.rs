@@ -8,7 +8,7 @@ use crate::head::ResponseHead;
 use crate::history::Cause;
 use crate::host::Port;
 use crate::http1::server as http1;
-use crate::management::grants;
+use crate::management::owner;
 use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Owner, Quota};
@@ -73,7 +73,7 @@ impl AgentConnection {
             let reply = answer::error_with_message(Reason::Overloaded, &PENDING, "");
             return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
         }
-        if grants::is_suspended(registry, admitted.endpoint.as_str()) {
+        if registry.suspends(&admitted.endpoint) {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
             return self.postpone(now, &admitted, why, suspension());
         }
@@ -83,7 +83,8 @@ impl AgentConnection {
         let connection = options.connection_claim(settings, Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
         claims.extend(settings.quotas.tunnel(&admitted.endpoint, subject));
-        if claims.is_empty() {
+        if claims.is_empty() && registry.tunnel_limits(owner(admitted.endpoint.as_str())).is_none()
+        {
             return self.register(now, admitted);
         }
         let endpoint = admitted.key.clone();
@@ -100,6 +101,15 @@ impl AgentConnection {
         self.actions.extend(admitted.refusal(token, reason));
         let reply = answer::error_with_message(reason, &quota, "");
         self.refuse_with(now, reply, Note::Refused { port, peer, reason, suppressed: 0 });
+    }
+
+    /// Refuses the agent that waits for its quotas, because its tenant has reached `limit`.
+    pub(in crate::server) fn exceed_tenant_limit(&mut self, now: Instant, limit: &str) {
+        let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|it| *it) else { return };
+        let why = format!("{OVER_LIMIT} ({limit})");
+        let reply = answer::error_with_message(Reason::QuotaExceeded, &why, "");
+        self.postpone(now, &admitted, (Reason::QuotaExceeded, Cause::QuotaExceeded), reply);
+        self.open(now);
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
@@ -215,4 +225,5 @@ fn suspension() -> answer::Reply {
 }
 
 const SUSPENDED: &str = "the endpoint's tenant is suspended: contact the server's operator";
+const OVER_LIMIT: &str = "the tenant has reached a limit: stop an agent, or ask for a higher limit";
 const PENDING: &str = "this node has not received the cluster's objects yet: retry later";

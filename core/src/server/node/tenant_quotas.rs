@@ -1,0 +1,117 @@
+//! Counts tenants' endpoints in the cluster, and their tunnels on this node
+//! (`spec/credentials.md`).
+
+use crate::management::{TenantLimits, owner_of_key};
+use crate::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::routing::{Change, EndpointId, Place, Routes};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+
+/// The routes and the admitted tunnels, counted by owner.
+///
+/// The routes include the tunnels that are older than their tenant or its limits.
+#[derive(Default, Debug)]
+pub(super) struct TenantQuotas {
+    /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
+    counted: BTreeSet<(EndpointId, Option<Place>)>,
+    totals: BTreeMap<String, Totals>,
+    /// The tunnels that count from their handshake until they close, even without a route.
+    reserved: BTreeMap<Place, EndpointId>,
+    /// The unresponsive tunnels, which do not count.
+    silent: BTreeMap<Place, EndpointId>,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct Totals {
+    endpoints: u64,
+    tunnels: u64,
+}
+
+impl TenantQuotas {
+    pub(super) fn new(routes: &Routes) -> Self {
+        let mut quotas = Self::default();
+        for (key, upstreams) in routes.iter() {
+            for upstream in upstreams {
+                quotas.add(key, upstream.place);
+            }
+        }
+        quotas
+    }
+
+    pub(super) fn on_route(&mut self, change: &Change) {
+        match change {
+            Change::Put(key, upstream) => self.add(key, upstream.place),
+            Change::Remove(_, place) if self.reserved.contains_key(place) => {}
+            Change::Remove(key, place) => self.remove(key, *place),
+        }
+    }
+
+    pub(super) fn reserve(&mut self, key: &EndpointId, place: Place) {
+        self.reserved.insert(place, key.clone());
+        self.add(key, place);
+    }
+
+    pub(super) fn release(&mut self, place: Place) {
+        if let Some(key) = self.reserved.remove(&place) {
+            self.remove(&key, place);
+        }
+    }
+
+    pub(super) fn stop_counting(&mut self, key: &EndpointId, place: Place) {
+        self.remove(key, place);
+        self.silent.insert(place, key.clone());
+    }
+
+    pub(super) fn resume_counting(&mut self, place: Place) {
+        if let Some(key) = self.silent.remove(&place) {
+            self.add(&key, place);
+        }
+    }
+
+    /// Fails with a [tenant's claim](Claim::tenant_limit) if another tunnel would exceed a limit.
+    pub(super) fn check(&self, key: &EndpointId, limits: TenantLimits) -> Result<(), Exceeded> {
+        let totals = self.totals.get(owner_of_key(key)).copied().unwrap_or_default();
+        let quota = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
+            Quota::TokenTunnels
+        } else if limits.endpoints.is_some_and(|most| totals.endpoints >= most)
+            && !self.is_online(key)
+        {
+            Quota::TokenEndpoints
+        } else {
+            return Ok(());
+        };
+        let owner = Owner::Endpoint(key.without_protocol());
+        Err(Exceeded { claim: Claim { quota, owner }, excess: 1 })
+    }
+
+    fn add(&mut self, key: &EndpointId, place: Place) {
+        let is_first = !self.is_online(key);
+        if self.counted.insert((key.clone(), Some(place))) {
+            let totals = self.totals.entry(owner_of_key(key).into()).or_default();
+            totals.endpoints += u64::from(is_first);
+            totals.tunnels += u64::from(!place.is_remote());
+        }
+    }
+
+    fn remove(&mut self, key: &EndpointId, place: Place) {
+        self.silent.remove(&place);
+        if self.counted.remove(&(key.clone(), Some(place))) {
+            let is_last = !self.is_online(key);
+            let totals =
+                self.totals.get_mut(owner_of_key(key)).expect("`add` has counted the target");
+            totals.endpoints -= u64::from(is_last);
+            totals.tunnels -= u64::from(!place.is_remote());
+            if totals.endpoints == 0 {
+                self.totals.remove(owner_of_key(key));
+            }
+        }
+    }
+
+    /// Returns whether the endpoint has a target for HTTP or for TCP.
+    fn is_online(&self, key: &EndpointId) -> bool {
+        let other = key.other_protocol().filter(|it| it.other_protocol().as_ref() == Some(key));
+        other.iter().chain([key]).any(|key| {
+            self.counted.range((key.clone(), None)..).next().is_some_and(|(own, _)| own == key)
+        })
+    }
+}
