@@ -26,6 +26,7 @@ use crate::rpc::Word;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -157,6 +158,10 @@ pub enum ToNode {
     Enforced(WorkerId, u64),
     /// This worker enforces the registry with this serial number.
     RegistryEnforced(WorkerId, u64),
+    /// The credential with this key was presented.
+    CredentialUsed(String),
+    /// The response to [`ToWorker::SurveyCredentials`]: the credentials of a worker's tunnels.
+    CredentialsHeld(BTreeSet<String>),
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<RevokedName>),
     /// The new endpoint rules for the proxy port.
@@ -286,6 +291,8 @@ pub enum ToWorker {
     HandshakeFailed(Box<crate::host::HandshakeFailure>),
     /// Keys or rules have changed, so all tokens in use must be verified again.
     VerifyAgain,
+    /// Report the credentials that are in use.
+    SurveyCredentials,
     /// A token revocation to enforce.
     Revoked(Revocation),
     /// Changes to the revocations, which the verifier has already applied. The worker responds with

@@ -1,7 +1,7 @@
 //! The routes under `/tenants/NAME/credentials`.
 
 use super::transaction::common;
-use super::{Body, Error, Output, Transaction, tenants};
+use super::{Body, Error, Output, Transaction, last_use, tenants};
 use crate::api::management as api;
 use crate::auth::EndpointPattern;
 use crate::host::Port;
@@ -19,14 +19,14 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let all = tx.records.with_prefix(Kind::CREDENTIAL, prefix, &after).filter_map(|record| {
         let key = record.key_text();
         tx.registry().credentials.get(key)?;
-        Some((key.split_once('/')?.1, view(key, Entry::decode(record)?).ok()?))
+        Some((key.split_once('/')?.1, view(tx, key, Entry::decode(record)?).ok()?))
     });
     Ok(listing.page("credentials", all))
 }
 
 pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (key, entry) = find(tx)?;
-    Ok(Output::new(&view(&key, entry)?))
+    Ok(Output::new(&view(tx, &key, entry)?))
 }
 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -56,7 +56,7 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let host = String::from_utf8_lossy(tx.command.head.fields.get("host").unwrap_or_default());
     let invite = tx.node.invites.map(|invites| invites.write(&token, &host));
     let mut output =
-        Output::new(&api::Credential { token: Some(token), invite, ..view(&key, entry)? });
+        Output::new(&api::Credential { token: Some(token), invite, ..view(tx, &key, entry)? });
     if !tx.node.settings.tokens.contains(&Port::Upstream) {
         output.warn(OPEN_PORT);
     }
@@ -76,7 +76,7 @@ pub(in crate::server) fn patch(tx: &mut Transaction<'_>) -> Result<Output, Error
     let description = description(&mut body)?;
     body.finish(&[])?;
     tx.save((&key, tx.name(0)), &mut entry, Some(Credential { description, ..current }))?;
-    Ok(Output::new(&view(&key, entry)?))
+    Ok(Output::new(&view(tx, &key, entry)?))
 }
 
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -84,7 +84,9 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
     tx.check_conditions(&entry)?;
     // No concurrent change can replace a higher generation.
     entry.generation = entry.generation.saturating_add(1);
-    tx.save((&key, tx.name(0)), &mut entry, None).map(|()| Output::deleted())
+    tx.save((&key, tx.name(0)), &mut entry, None)?;
+    last_use::erase(tx.records, &key);
+    Ok(Output::deleted())
 }
 
 /// Returns the name of the tenant in the path, which must exist.
@@ -158,11 +160,18 @@ fn missing(key: &str) -> Error {
     Error::not_found(Credential::NAME, key)
 }
 
-fn view(key: &str, entry: Entry<Credential>) -> Result<api::Credential, Error> {
+fn view(
+    tx: &Transaction<'_>,
+    key: &str,
+    entry: Entry<Credential>,
+) -> Result<api::Credential, Error> {
     let (common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
     let Credential { scope, endpoints, expires, description, .. } =
         entry.object.ok_or_else(|| missing(key))?;
-    let (id, tenant, rest) = (id.into(), tenant.into(), api::Credential::default());
+    let nodes = (tx.node.settings.boot, tx.node.peers);
+    let last_used = last_use::read(tx.records, key, nodes, tx.request.unix);
+    let rest = api::Credential { last_used, ..api::Credential::default() };
+    let (id, tenant) = (id.into(), tenant.into());
     Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
 }
 

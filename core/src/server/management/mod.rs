@@ -8,6 +8,7 @@ pub(crate) mod backup;
 mod body;
 pub(super) mod credentials;
 pub(super) mod domains;
+mod last_use;
 mod machine;
 mod output;
 mod peers;
@@ -16,6 +17,7 @@ pub(super) mod tenants;
 mod transaction;
 pub(super) mod usage;
 
+pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Management, Surroundings};
 pub(super) use peers::read_entry;
 

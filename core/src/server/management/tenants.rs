@@ -1,7 +1,7 @@
 //! The routes under `/tenants`.
 
 use super::transaction::common;
-use super::{Error, Output, Transaction};
+use super::{Error, Output, Transaction, last_use};
 use crate::api::management as api;
 use crate::management::{
     Credential, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
@@ -76,6 +76,9 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         // The new epoch has voided the tenant's objects. The following writes only erase their data.
         let credentials = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(&name), "");
         let (credentials, rules) = (keys(credentials), keys(owned_rules(tx.records, &name, "")));
+        for key in &credentials {
+            last_use::erase(tx.records, key);
+        }
         erase::<Credential>(tx, &credentials, entry.generation);
         // In the new epoch, these entries would conflict with the rules of the name's next tenant.
         erase::<Rule>(tx, &rules, entry.generation - 1);

@@ -9,6 +9,7 @@ use crate::routing::Peers;
 use crate::server::admin::{Request, Response};
 use crate::server::management::{Action, Command, Management, Surroundings};
 use crate::server::message::ToWorker;
+use crate::time::Instant;
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -44,6 +45,15 @@ impl Node {
             management.audit(request, &self.settings, change, &mut self.records);
             self.pump_records();
         }
+    }
+
+    pub(super) fn tick_last_use(&mut self, now: Instant) {
+        if self.last_use.start_survey(now, self.workers) {
+            self.broadcast(&ToWorker::SurveyCredentials);
+        }
+        let none = Peers::new();
+        let nodes = (self.settings.boot, self.cluster.as_ref().map_or(&none, |it| &it.peers));
+        self.last_use.write(now, nodes, &self.snapshot.registry, &mut self.records);
     }
 
     /// Merges the records that another node has pushed, and returns the response body. The workers

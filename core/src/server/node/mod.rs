@@ -30,7 +30,7 @@ pub use cluster::Membership;
 use super::acme_client::ToAcme;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
-use super::management::Management;
+use super::management::{LastUse, Management};
 use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
@@ -102,6 +102,7 @@ pub struct Node {
     revocations: Revocations,
     management: Option<Management>,
     queries: Queries,
+    last_use: LastUse,
     quotas: Quotas,
     lifecycle: Lifecycle,
     /// The agents' moves to other nodes, while a member of a cluster drains.
@@ -155,6 +156,7 @@ impl Node {
             revocations: Revocations::new(workers, settings.tokens.clone()),
             management: assembly.management.then(|| Management::new(assembly, seed)),
             queries: Queries::new(workers, Arc::clone(&settings)),
+            last_use: LastUse::default(),
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
@@ -292,6 +294,8 @@ impl Node {
                 self.management.iter_mut().for_each(|it| it.on_enforced(worker, serial));
             }
             ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
+            ToNode::CredentialUsed(key) => self.last_use.on_used(now, key),
+            ToNode::CredentialsHeld(keys) => self.last_use.on_held(now, keys),
             ToNode::ClusterKeys(keys) => {
                 if let Some(cluster) = &mut self.cluster {
                     cluster.gossip.set_keys(keys);
@@ -648,6 +652,7 @@ impl Machine for Node {
             self.tick_management();
             self.tick_history(now);
             self.tick_usage(now);
+            self.tick_last_use(now);
             self.records.tick(now);
             self.pump_records();
             self.pump();
@@ -687,6 +692,7 @@ impl Machine for Node {
             self.evacuation.as_ref().and_then(Evacuation::deadline),
             self.pending.deadline(),
             self.quotas.deadline(),
+            self.last_use.deadline(),
             self.records.deadline(),
             self.queries.deadline(),
             self.management.as_ref().and_then(Management::deadline),

@@ -125,6 +125,9 @@ impl Worker {
     fn deliver_access(&mut self, conn: ConnId, at: (Port, Token), access: Result<Access, Reason>) {
         let Some(entry) = self.conns.get(conn) else { return };
         let access = access.map(|it| self.revocations.restrict(self.unix_time(), entry, it));
+        if let Ok(access) = &access {
+            self.record_use(conn, access.grant());
+        }
         self.decide(conn, &Decision::Token(at, access.clone()));
         if let Some(entry) = self.conns.get(conn) {
             self.revocations.index_holder(conn, &entry.kind, access.as_ref().ok());

@@ -6,6 +6,7 @@ mod bandwidth;
 mod calls;
 mod checks;
 mod count;
+mod credential_uses;
 mod drain;
 mod eviction;
 mod health;
@@ -60,6 +61,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
+use credential_uses::CredentialUses;
 use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use health::Health;
@@ -122,6 +124,7 @@ pub struct Worker {
     meter: Meter,
     refusals: Refusals,
     tokens: Tokens,
+    credential_uses: CredentialUses,
     revocations: Revocations,
     /// The requests that wait for a password hash, by connection and serial number.
     passwords: Passwords<(ConnId, u64)>,
@@ -184,6 +187,7 @@ impl Worker {
             meter: Meter::default(),
             refusals: Refusals::default(),
             tokens: Tokens::default(),
+            credential_uses: CredentialUses::default(),
             revocations: Revocations::default(),
             snapshot: assembly.snapshot(),
             registry_sweep: None,
@@ -431,6 +435,7 @@ impl Worker {
         self.agenda.forget(conn);
         self.retired.remove(&conn);
         self.revocations.holders.remove(conn);
+        self.credential_uses.holders.remove(&conn);
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
@@ -521,6 +526,7 @@ impl Worker {
             ToWorker::Lapsed(token, cause, grant) => self.history.announce(token, cause, grant),
             ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
             ToWorker::VerifyAgain => self.verify_again(),
+            ToWorker::SurveyCredentials => self.survey_credentials(),
             ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
