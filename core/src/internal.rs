@@ -69,6 +69,11 @@ pub mod domains {
     pub use crate::server::domains::{Answer, Lookup};
 }
 
+/// The digests by which nodes compare their configuration.
+pub mod digests {
+    pub use crate::endpoints::digest::{digest, rules_digest};
+}
+
 /// The state machine of `pico forward`.
 pub mod forward {
     pub use crate::forward::{Failure, Forwarder, Message, Options, Outcome, Report};

@@ -21,6 +21,11 @@ impl PathPattern {
         Some(Self { start, is_exact })
     }
 
+    /// Returns the normalized path, and whether it must match exactly.
+    pub(super) fn parts(&self) -> (&[u8], bool) {
+        (&self.start, self.is_exact)
+    }
+
     /// Returns `true` if the pattern matches `path`, which must have been normalized by
     /// [`normalize`].
     pub(super) fn fits(&self, path: &[u8]) -> bool {

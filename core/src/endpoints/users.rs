@@ -55,6 +55,17 @@ impl Users {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    /// Returns a number that only the clones of this list share.
+    pub(super) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    /// Iterates over the digests and hashes, in an order that depends only on their values.
+    pub(super) fn entries(&self) -> impl Iterator<Item = String> {
+        let hashed = self.0.hashed.iter().map(|(user, hash)| BASE64.encode(&user.0) + &hash.text);
+        self.0.plain.iter().map(|digest| BASE64.encode(&digest.0)).chain(hashed)
+    }
+
     /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.count

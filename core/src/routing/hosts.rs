@@ -74,6 +74,11 @@ impl Hosts {
         Self { file: Arc::clone(&self.file), managed, managed_names }
     }
 
+    /// Iterates over the wildcard domains, without `*.`, and their endpoints.
+    pub(crate) fn wildcards(&self) -> impl Iterator<Item = (&String, &EndpointId)> {
+        self.file.wildcards.iter()
+    }
+
     /// Iterates over the file's exact (non-wildcard) host names and their endpoints.
     pub(crate) fn exact(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
         self.file.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))

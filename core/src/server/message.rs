@@ -166,6 +166,8 @@ pub enum ToNode {
     TrustedIssuers(BTreeSet<RevokedName>),
     /// The new endpoint rules for the proxy port.
     Rules(Arc<EndpointRules>),
+    /// The digest of what a configuration key has loaded, or `None` if it has loaded nothing.
+    Digest(String, Option<String>),
     /// The new template of the error pages.
     ErrorPage(ErrorPage),
     /// New keys for gossip datagrams. A node that started without keys ignores them.

@@ -1,10 +1,11 @@
 //! Keys for verifying token signatures, and key selection by `kid` and `alg`.
 
 use super::jwk;
-use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Header, Validation, decode};
 use pico_core::gossip::Ring;
-use serde_json::{Map, Value};
-use std::collections::HashSet;
+use pico_core::internal::digests::digest;
+use serde_json::{Map, Value, json};
+use std::collections::{BTreeSet, HashSet};
 
 /// The claims of a JWT.
 pub(crate) type Claims = Map<String, Value>;
@@ -100,6 +101,15 @@ impl KeySet {
         let keys =
             keys.map(|decoding| Key { id: None, algorithms: vec![Algorithm::HS256], decoding });
         Self { keys: keys.collect(), skipped: Vec::new() }
+    }
+
+    /// Returns a digest of the keys and their IDs, whatever their order.
+    pub(super) fn digest(&self) -> String {
+        let each = self.keys.iter().map(|key| match key.decoding.kind() {
+            DecodingKeyKind::SecretOrDer(bytes) => digest(&json!([key.id, bytes])),
+            DecodingKeyKind::RsaModulusExponent { n, e } => digest(&json!([key.id, n, e])),
+        });
+        digest(&json!(each.collect::<BTreeSet<_>>()))
     }
 
     /// Verifies the token's signature and returns its claims.

@@ -3,6 +3,7 @@
 //! verified here too.
 
 mod claims;
+mod digests;
 mod fetch;
 mod jwk;
 mod keys;
@@ -189,6 +190,7 @@ pub(crate) fn explain<P: Platform>(
 pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Message>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
         post.to_verifier(ToVerifier::VerifyAgain);
+        ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
     }
     ports.iter().map(|port| port.unusable()).sum()
 }

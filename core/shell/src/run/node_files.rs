@@ -11,11 +11,14 @@ use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
+use pico_core::endpoints::EndpointRules;
+use pico_core::gossip::{Key, Ring};
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
+use pico_core::internal::digests::{digest, rules_digest};
 use pico_core::internal::passthrough;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::replace;
 use std::sync::Arc;
@@ -36,6 +39,9 @@ pub(super) fn watch(
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
+    post.to_node(endpoints_digest(&server.node.endpoints));
+    post.to_node(cluster_keys_digest(&server.ring));
+    auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
     if ports.is_empty() && auth_ports.is_empty() && !has_files {
         return Ok(None);
@@ -64,6 +70,7 @@ pub(super) fn watch(
         if let Some(file) = &cluster_keys {
             unusable += u64::from(file.reload_if_changed(|keys| {
                 wires.set_keys(&keys);
+                post.to_node(cluster_keys_digest(&keys));
                 post.to_node(ToNode::ClusterKeys(keys));
             }));
         }
@@ -72,6 +79,7 @@ pub(super) fn watch(
                 if let Some(warning) = bypass.take_if(|_| passthrough::is_used(&rules)) {
                     log::suspicious_setting(&warning);
                 }
+                post.to_node(endpoints_digest(&rules));
                 post.to_node(ToNode::Rules(rules));
             });
         }
@@ -89,6 +97,15 @@ pub(super) fn watch(
         if unusable > before { RECHECK_DELAY } else { POLL_INTERVAL }
     };
     Watcher::spawn(Duration::ZERO, poll).map(Some)
+}
+
+fn endpoints_digest(rules: &EndpointRules) -> ToNode {
+    ToNode::Digest("proxy.endpoints-file".into(), rules_digest(rules))
+}
+
+fn cluster_keys_digest(keys: &Ring) -> ToNode {
+    let keys: BTreeSet<_> = keys.iter().map(Key::bytes).collect();
+    ToNode::Digest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
 }
 
 /// Lists the certificate files for the status API.

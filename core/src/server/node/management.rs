@@ -38,6 +38,12 @@ impl Node {
         self.pump_records();
     }
 
+    /// Iterates over the names of the live nodes that do not enforce managed objects.
+    pub(in crate::server) fn unsupported_nodes(&self) -> impl Iterator<Item = &str> {
+        let both = self.management.iter().zip(&self.cluster);
+        both.flat_map(|(management, cluster)| management.peers.unsupported(&cluster.peers))
+    }
+
     /// Adds a change outside of the management API, such as a revocation, to the audit log.
     pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
         if let Some(management) = &mut self.management {

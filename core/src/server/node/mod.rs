@@ -75,6 +75,8 @@ pub struct Node {
     snapshot: Arc<Snapshot>,
     /// For metrics: when a certificate's renewal is overdue, by port name.
     renew_by: BTreeMap<&'static str, u64>,
+    /// The digests of the settings that all nodes should share.
+    pub(super) digests: super::problems::Digests,
     acme: acme::Acme,
     routes: Routes,
     balance: Balance,
@@ -136,6 +138,7 @@ impl Node {
             workers,
             snapshot: assembly.snapshot(),
             renew_by: BTreeMap::new(),
+            digests: BTreeMap::new(),
             acme: acme::Acme::new(assembly.acme),
             routes: Routes::new(),
             balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
@@ -254,6 +257,7 @@ impl Node {
                 self.review_all_endpoints();
             }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
+            ToNode::Digest(key, digest) => _ = self.digests.insert(key, digest),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {
                 let total = self.lifecycle.count_calls(calls).map(narrow);

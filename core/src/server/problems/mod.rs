@@ -1,9 +1,12 @@
 //! `/status/problems`: everything that needs an operator's attention (`spec/problems.md`).
 
 mod agents;
+mod drift;
 mod endpoints;
 mod list;
 mod nodes;
+
+pub(super) use drift::Digests;
 
 use super::cluster_query::overview::{Health, Overview};
 use super::cluster_query::response::NodePart;
@@ -37,6 +40,8 @@ pub(super) struct Part {
     usage_full: BTreeSet<String>,
     /// The failing automatic certificates, by name.
     renewals: BTreeMap<String, Renewal>,
+    /// The digests of each node's settings.
+    digests: BTreeMap<String, Digests>,
 }
 
 impl ClusterQuery for Problems {
@@ -58,6 +63,7 @@ impl ClusterQuery for Problems {
         part.traffic = traffic::Part::worst(node, cx);
         part.usage_full.extend(node.is_usage_full().then(|| cx.node.into()));
         part.renewals = node.certificates().filter_map(Renewal::of).take(RENEWALS_MAX).collect();
+        part.digests.insert(cx.node.into(), node.digests.clone());
     }
 
     fn read_fallback(query: &str, json: &[u8]) -> Option<NodePart<Part>> {
@@ -74,6 +80,8 @@ impl ClusterQuery for Problems {
         part.usage_full.extend(other.usage_full);
         let room = RENEWALS_MAX.saturating_sub(part.renewals.len());
         part.renewals.extend(other.renewals.into_iter().take(room));
+        // A part comes from one node.
+        part.digests.extend(other.digests.into_iter().take(1));
     }
 
     fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
@@ -84,6 +92,8 @@ impl ClusterQuery for Problems {
         }
         nodes::usage_full(&mut list, &part.usage_full);
         nodes::renewals(&mut list, &part.renewals, unix);
+        drift::settings(&mut list, &part.digests);
+        drift::objects(&mut list, node);
         let lost_endpoints = endpoints::find(&mut list, node, cx.now, &part.traffic);
         if let Some(history) = node.history() {
             agents::refused(&mut list, history, cx.now);
