@@ -1413,6 +1413,43 @@
   replace: false && self.subdomains && self.grant
   killed-by: { tests: [server::tokens] }
 
+# Credentials
+- name: credential-secret-is-not-compared
+  file: core/src/management/grants.rs
+  find: "token::hash(token).as_bytes()"
+  replace: "credential.hash.as_bytes()"
+  killed-by: { tests: [server::credentials] }
+- name: connect-credential-can-manage
+  file: core/src/management/grants.rs
+  find: "credential.scope != Scope::Manage"
+  replace: "credential.scope != Scope::Manage && self.again"
+  killed-by: { tests: [server::credentials] }
+- name: verification-outlasts-a-deletion
+  file: core/src/management/grants.rs
+  find: "is_deleted || is_locked"
+  replace: "is_deleted && is_locked"
+  killed-by: { tests: [server::credentials] }
+- name: signed-token-outlasts-its-tenant
+  file: core/src/management/grants.rs
+  find: "issued <= tenant.deleted"
+  replace: "issued < tenant.deleted"
+  killed-by: { tests: [server::credentials] }
+- name: deleted-credential-stays-cached
+  file: core/src/server/worker/tokens.rs
+  find: "!is_match(access.grant())"
+  replace: "!is_match(access.grant()) || true"
+  killed-by: { tests: [server::credentials] }
+- name: suspension-misses-tunnels-without-tokens
+  file: core/src/server/worker/tenant_access.rs
+  find: "self.revocations.holders.add_tunnel(conn, endpoint);"
+  replace: ""
+  killed-by: { tests: [server::credentials] }
+- name: tenant-limit-ignores-handshakes
+  file: core/src/server/node/quotas.rs
+  find: "tenants.reserve(key, place_of(who));"
+  replace: "tenants.reserve(key, place_of(who)); tenants.release(place_of(who));"
+  killed-by: { tests: [server::credentials] }
+
 # Clocks and problems
 - name: revocation-ignores-other-clocks
   file: core/src/server/node/clocks.rs

@@ -14,6 +14,7 @@ mod cluster_link;
 mod cluster_local;
 mod cluster_tls;
 mod conformance;
+mod credentials;
 mod dashboard;
 mod direct_tcp;
 mod dns;

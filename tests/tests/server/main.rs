@@ -8,6 +8,7 @@ mod calls;
 mod chunked_upgrades;
 mod clocks;
 mod cluster_queries;
+mod credentials;
 mod domains;
 mod drain;
 mod early_ends;

@@ -1,0 +1,346 @@
+//! Credentials, suspension, deletion and the limits on tunnels (`spec/credentials.md`).
+
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
+use crate::cluster_queries::settings;
+use crate::history_kit::story;
+use crate::kit::{Agent, At, Rig};
+use crate::management_kit::{UNIX, backup, exchange, managed, ok, restore, send, set_clock};
+use crate::mesh::Mesh;
+use pico_core::auth::{EndpointPattern, Grant, RevokedName};
+use pico_core::host::{Address, Port};
+use pico_core::id::{Boot, WorkerId};
+use pico_core::internal::records::Kind;
+use pico_core::internal::server::{Message, ToNode};
+use pico_core::routing::{Change, Place, Upstream};
+use pico_core::server::Settings;
+use serde_json::Value;
+use std::time::Duration;
+
+const ALL: [Port; 3] = [Port::Admin, Port::Upstream, Port::Proxy];
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a node with the tenant `acme`.
+fn node(number: u16, tokens: &[Port]) -> Rig {
+    let settings = Settings { tokens: tokens.into(), agents_at_proxy: true, ..settings(number) };
+    let mut rig = managed(Rig::with(2, settings).with_history());
+    ok(&mut rig, "PUT /tenants/acme", "");
+    rig
+}
+
+/// Returns the token and the path of a new credential.
+fn create(rig: &mut Rig, body: &str) -> (String, String) {
+    let new = ok(rig, "POST /tenants/acme/credentials", body);
+    let path = format!("/tenants/acme/credentials/{}", new["id"].as_str().unwrap());
+    (new["token"].as_str().unwrap().into(), path)
+}
+
+/// Sets the claims of the signed tokens that are verified from now on.
+fn sign(rig: &mut Rig, patterns: &[&str], issued: u64) {
+    let grant = rig.grant.as_mut().unwrap();
+    let endpoints = patterns.iter().map(|it| EndpointPattern::parse(it).unwrap()).collect();
+    *grant = Grant { endpoints, issued, id: Some(RevokedName::new("j")), ..grant.clone() };
+}
+
+fn online(rig: &mut Rig, endpoint: &str, token: &str) -> Agent {
+    let (target, bearer) = (format!("/pico/v1/listener/{endpoint}"), format!("Bearer {token}"));
+    Agent::open(rig, 1, Port::Upstream, &target, [("authorization", &*bearer)])
+}
+
+fn is_open(rig: &mut Rig, agent: &mut Agent) -> bool {
+    agent.pump(rig);
+    agent.tunnel.is_open()
+}
+
+fn handshake(rig: &mut Rig, port: Port, endpoint: &str, token: &str) -> At {
+    let request = format!(
+        "GET /pico/v1/listener/{endpoint} HTTP/1.1\r\nHost: n\r\nUpgrade: websocket\r\n\
+         Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\nAuthorization: Bearer {token}\r\n\
+         Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\r\n"
+    );
+    let at = rig.accept(1, port);
+    rig.receive(at, request.as_bytes());
+    at
+}
+
+fn status(rig: &mut Rig, at: At) -> u16 {
+    rig.text(at)[9..12].parse().unwrap()
+}
+
+/// Returns the status of a registration, which is the same on both ports.
+#[track_caller]
+fn register(rig: &mut Rig, endpoint: &str, token: &str) -> u16 {
+    let [first, second] = [Port::Upstream, Port::Proxy].map(|port| {
+        let at = handshake(rig, port, endpoint, token);
+        rig.lose(at);
+        status(rig, at)
+    });
+    assert_eq!(first, second);
+    first
+}
+
+fn request(token: &str) -> String {
+    let headers = format!("x-pico-endpoint: acme\r\nauthorization: Bearer {token}");
+    format!("GET /tenants/acme HTTP/1.1\r\nhost: n\r\n{headers}\r\n\r\n")
+}
+
+fn manage(rig: &mut Rig, token: &str) -> u16 {
+    let at = rig.accept(0, Port::Admin);
+    rig.receive(at, request(token).as_bytes());
+    status(rig, at)
+}
+
+fn history(rig: &mut Rig, endpoint: &str) -> String {
+    rig.pass(SECOND);
+    story(&ok(rig, &format!("GET /status/history/{endpoint}"), "")).join(", ")
+}
+
+#[test]
+fn credential_allows_only_its_endpoints_and_its_scope() {
+    let rig = &mut node(0, &ALL);
+    let (narrow, _) = create(rig, r#"{"endpoints": ["acme-a"]}"#);
+    let (wide, _) = create(rig, r#"{"scope": "manage"}"#);
+    let names = ["acme-a", "acme", "acme2"];
+    assert_eq!(names.map(|name| register(rig, name, &narrow)), [101, 403, 403]);
+    assert_eq!(names.map(|name| register(rig, name, &wide)), [101, 101, 403]);
+    assert_eq!([manage(rig, &narrow), manage(rig, &wide)], [401, 200]);
+    let mixed = [wide.rsplit_once('.').unwrap().0, narrow.rsplit_once('.').unwrap().1].join(".");
+    assert_eq!(register(rig, "acme-a", &mixed), 401);
+    ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    assert_eq!(manage(rig, &wide), 401);
+}
+
+#[test]
+fn credential_expires_only_if_it_has_a_lifetime() {
+    let rig = &mut node(0, &ALL);
+    let ((short, _), (long, _)) = (create(rig, r#"{"lifetime": 2}"#), create(rig, ""));
+    let mut agents = [online(rig, "acme-a", &short), online(rig, "acme-b", &long)];
+    rig.pass(2 * SECOND);
+    set_clock(rig, UNIX + 2);
+    assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, true]);
+    assert_eq!(history(rig, "acme-a"), "connected, disconnected token_expired");
+    assert_eq!(register(rig, "acme-a", &short), 401);
+    let listed = ok(rig, "GET /status/agents", "");
+    assert!(listed["total"] == 1 && listed["items"][0]["token_expires_ms"].is_null(), "{listed}");
+}
+
+#[test]
+fn revocations_apply_to_credentials() {
+    for (query, expected) in [("token=ID", 401), ("subject=acme", 401), ("endpoint=acme", 403)] {
+        let rig = &mut node(0, &ALL);
+        let (token, path) = create(rig, "");
+        let mut agent = online(rig, "acme", &token);
+        sign(rig, &["acme-*"], UNIX);
+        rig.grant.as_mut().unwrap().name = "acme".into();
+        let _invited = online(rig, "acme-old", "signed");
+        let query = query.replace("ID", path.rsplit('/').next().unwrap());
+        ok(rig, &format!("POST /revocations?{query}"), "");
+        assert!(!is_open(rig, &mut agent));
+        assert_eq!(register(rig, "acme", &token), expected);
+    }
+}
+
+#[test]
+fn credential_that_has_not_arrived_is_retried_for_a_while() {
+    let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
+    let ((token, _), (deleted, path)) = (create(first, ""), create(first, ""));
+    ok(first, &format!("DELETE {path}"), "");
+    assert_eq!(register(second, "acme", &token), 503);
+    set_clock(second, UNIX + 300);
+    assert_eq!(register(second, "acme", &token), 401);
+    set_clock(second, UNIX);
+    restore(second, &backup(first));
+    assert_eq!([register(second, "acme", &token), register(second, "acme", &deleted)], [101, 401]);
+}
+
+#[test]
+fn deleting_a_credential_closes_only_its_tunnels_and_calls() {
+    let rig = &mut node(0, &ALL);
+    let ((old, path), (new, _)) = (create(rig, ""), create(rig, ""));
+    let mut agents = [("acme", &new), ("acme-a", &old), ("acme-b/tcp", &old)]
+        .map(|(name, token)| online(rig, name, token));
+    let [idle, busy, other] = [&old, &old, &new].map(|token| rig.ask(0, &request(token)));
+    let (stream, _) = agents[0].called(rig);
+    agents[0].respond(rig, stream, &[("content-length", "0")], true);
+    assert_eq!(status(rig, idle), 200);
+    ok(rig, &format!("DELETE {path}"), "");
+    assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [true, false, false]);
+    rig.receive(idle, request(&old).as_bytes());
+    assert_eq!([status(rig, idle), status(rig, busy), register(rig, "acme", &old)], [401; 3]);
+    assert_eq!(rig.text(other), "");
+    assert_eq!(history(rig, "acme-a"), "connected, disconnected credential_deleted");
+}
+
+#[test]
+fn deletion_waits_for_all_workers_and_overrides_a_verification_in_progress() {
+    let rig = &mut node(0, &ALL);
+    let (token, path) = create(rig, "");
+    rig.deaf.insert(1);
+    let agent = handshake(rig, Port::Upstream, "acme", &token);
+    let operator = send(rig, &format!("DELETE {path}"), "", "");
+    assert_eq!(rig.text(operator), "");
+    rig.deaf.clear();
+    while let Some(message) = rig.unheard.pop() {
+        rig.write_to(Address::Worker(WorkerId(1)), message);
+    }
+    assert_eq!([status(rig, operator), status(rig, agent)], [200, 401]);
+}
+
+#[test]
+fn suspension_closes_all_tunnels_of_the_tenant_until_it_is_lifted() {
+    for tokens in [&ALL[..], &[Port::Admin]] {
+        let rig = &mut node(0, tokens);
+        sign(rig, &["*"], UNIX);
+        let mut agents = ["acme", "acme-db/tcp", "acme2"].map(|name| online(rig, name, "signed"));
+        let nodes = format!("{:016x} {:016x}", 1, 2);
+        let headers = [("authorization", "Bearer signed"), ("x-pico-shortcut", &*nodes)];
+        let mut shortcut = Agent::open(rig, 0, Port::Proxy, "/pico/v1/listener/acme-s", headers);
+        ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+        assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, false, true]);
+        assert!(!is_open(rig, &mut shortcut));
+        assert_eq!(register(rig, "acme", "signed"), 423);
+        let history = history(rig, "acme");
+        assert!(history.contains("disconnected tenant_suspended"), "{history}");
+        assert!(history.contains("refused tenant_suspended"), "{history}");
+        ok(rig, "PATCH /tenants/acme", r#"{"suspended": false}"#);
+        assert_eq!(register(rig, "acme", "signed"), 101);
+    }
+}
+
+#[test]
+fn deleting_a_tenant_removes_its_names_from_earlier_tokens_for_good() {
+    let rig = &mut node(0, &ALL);
+    let (token, _) = create(rig, "");
+    sign(rig, &["*"], UNIX);
+    let mut wide = online(rig, "acme-w", "wide");
+    sign(rig, &["acme", "acme-*", "shop"], UNIX);
+    let mut agents = ["acme-a", "shop"].map(|name| online(rig, name, "old"));
+    let client = rig.ask(0, &request("old"));
+    rig.pass(SECOND);
+    assert_eq!(status(rig, client), 502);
+    ok(rig, "DELETE /tenants/acme", "");
+    assert_eq!(agents.each_mut().map(|it| is_open(rig, it)), [false, true]);
+    assert!(!is_open(rig, &mut wide));
+    set_clock(rig, UNIX + 1);
+    ok(rig, "PUT /tenants/acme", "");
+    rig.receive(client, request("old").as_bytes());
+    assert_eq!(status(rig, client), 403);
+    assert_eq!(["old", &token, "wide"].map(|it| register(rig, "acme-a", it)), [403, 401, 101]);
+    sign(rig, &["acme"], UNIX + 1);
+    assert_eq!(register(rig, "acme", "new"), 101);
+}
+
+#[test]
+fn deleting_a_tenant_revokes_a_token_from_a_clock_that_is_ahead() {
+    let rig = &mut node(0, &ALL);
+    sign(rig, &["acme"], UNIX + 30);
+    assert_eq!(register(rig, "acme", "early"), 101);
+    ok(rig, "DELETE /tenants/acme", "");
+    assert_eq!(register(rig, "acme", "early"), 403);
+    assert_eq!(ok(rig, "GET /status/revocations", "")["total"], 1);
+}
+
+#[test]
+fn latest_deletion_of_a_tenant_applies_after_a_partition() {
+    let (one, other) = (&mut node(0, &ALL), &mut node(1, &ALL));
+    for method in ["DELETE", "PUT", "DELETE"] {
+        ok(one, &format!("{method} /tenants/acme"), "");
+    }
+    set_clock(other, UNIX + 100);
+    ok(other, "DELETE /tenants/acme", "");
+    exchange(one, other);
+    sign(other, &["acme"], UNIX + 50);
+    assert_eq!(register(other, "acme", "signed"), 403);
+}
+
+#[test]
+fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_without_objects() {
+    let mut mesh = Mesh::with(&[-600, 0, 0], |assembly| assembly.management = true);
+    let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
+    mesh.nodes[0].write_to(Address::Node, Message::Node(ToNode::Restore(records)));
+    let (_, problems) = mesh.request(0, "GET /status/problems");
+    let mut problems = problems["problems"].as_array().unwrap().iter();
+    assert_eq!(problems.find(|it| it["kind"] == "objects_not_enforced").unwrap()["total"], 2);
+    assert_eq!(mesh.request(0, "DELETE /tenants/acme").0, 200);
+    let deleted = mesh.nodes[0].node.snapshot().registry.tenants.get("acme").unwrap().deleted;
+    assert!(deleted.cast_signed() >= mesh.unix() - 1);
+}
+
+#[test]
+fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
+    let rig = &mut node(0, &[Port::Admin]);
+    let older = online(rig, "acme-a", "-");
+    let remote = Upstream { place: Place::Node(Boot(9)), weight: 1 };
+    let change = ToNode::Changed(Change::Put("acme-b".parse().unwrap(), remote));
+    rig.write_to(Address::Node, Message::Node(change));
+    ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);
+    handshake(rig, Port::Upstream, "acme", "-");
+    let names = ["acme-c", "acme-c/tcp", "acme-a/tcp", "acme-b", "shop"];
+    assert_eq!(names.map(|name| register(rig, name, "-")), [429, 429, 101, 101, 101]);
+    rig.lose(older.at);
+    assert_eq!(register(rig, "acme-c", "-"), 101);
+}
+
+#[test]
+fn tunnel_limit_lets_an_agent_replace_only_an_unresponsive_tunnel() {
+    let rig = &mut node(0, &[Port::Admin]);
+    ok(rig, "PATCH /tenants/acme", r#"{"limits": {"tunnels": 1}}"#);
+    let mut first = online(rig, "acme", "-");
+    let refused = handshake(rig, Port::Upstream, "acme", "-");
+    first.pump(rig);
+    assert!(rig.text(refused).contains("limits.tunnels"));
+    let second = handshake(rig, Port::Upstream, "acme", "-");
+    rig.pass(SECOND);
+    assert_eq!(status(rig, second), 101);
+    rig.lose(first.at);
+    assert_eq!(register(rig, "acme-a", "-"), 429);
+    rig.lose(second);
+    assert_eq!(register(rig, "acme-a", "-"), 101);
+}
+
+#[test]
+fn last_use_follows_a_tunnel_without_further_writes() {
+    let rig = &mut node(0, &ALL);
+    let ((token, path), (client, client_path)) = (create(rig, ""), create(rig, ""));
+    let used = |rig: &mut Rig, path| ok(rig, &format!("GET {path}"), "")["last_used"].clone();
+    let record = |rig: &Rig| {
+        let key = format!("~acme/{}", path.rsplit('/').next().unwrap());
+        rig.node.records().record(Kind::USAGE, key.as_bytes()).cloned().unwrap()
+    };
+    assert_eq!(used(rig, &path), Value::Null);
+    let (mut agent, mut unix) = (online(rig, "acme-a", &token), UNIX);
+    let (tunnel, conn) = (agent.at, rig.ask(0, &request(&client)));
+    let mut pass = |rig: &mut Rig, seconds: u64, has_client| {
+        for _ in 0..seconds / 5 {
+            rig.pass(5 * SECOND);
+            unix += 5;
+            set_clock(rig, unix);
+            agent.pump(rig);
+            if has_client {
+                rig.receive(conn, request(&client).as_bytes());
+            }
+        }
+    };
+    pass(rig, 5, true);
+    assert_eq!(used(rig, &path), UNIX);
+    pass(rig, 65, true);
+    let before = record(rig);
+    pass(rig, 230, true);
+    assert_eq!(record(rig), before);
+    assert_eq!(used(rig, &path), UNIX + 240);
+    rig.lose(tunnel);
+    pass(rig, 600, false);
+    for path in [&path, &client_path] {
+        assert!((UNIX + 180..=UNIX + 300).contains(&used(rig, path).as_u64().unwrap()));
+    }
+    ok(rig, &format!("DELETE {path}"), "");
+    assert_eq!(record(rig).value, None);
+}
+
+#[test]
+fn new_credential_has_a_warning_if_agents_need_no_token() {
+    for (tokens, warns) in [(&ALL[..], false), (&[Port::Admin], true)] {
+        let new = ok(&mut node(0, tokens), "POST /tenants/acme/credentials", "");
+        assert_eq!(new["warnings"].to_string().contains("upstream.auth"), warns);
+    }
+}
