@@ -19,6 +19,7 @@ mod http2_frames;
 mod http2_server;
 mod inspector;
 mod invite;
+mod management;
 mod prefaces;
 mod records;
 mod resume;
@@ -35,7 +36,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 37] = [
+pub const TARGETS: [(&str, Target); 38] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
@@ -54,6 +55,7 @@ pub const TARGETS: [(&str, Target); 37] = [
     ("http2_server", http2_server),
     ("inspector", inspector),
     ("invite", invite),
+    ("management", management),
     ("node", node),
     ("proxy_protocol", proxy_protocol),
     ("history", history),
@@ -181,6 +183,11 @@ pub fn invite(data: &[u8]) {
 /// Fuzzes the PROXY protocol codec.
 pub fn proxy_protocol(data: &[u8]) {
     prefaces::proxy_header(data);
+}
+
+/// Fuzzes the management API with requests, records, backup pages and tokens.
+pub fn management(data: &[u8]) {
+    management::play(data);
 }
 
 /// Fuzzes the history with arbitrary records and agent headers.

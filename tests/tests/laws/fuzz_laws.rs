@@ -22,6 +22,7 @@ hold! {
     proxy_chain_delivers_valid_requests_and_complete_responses: fuzz::chain,
     sni_is_parsed_from_a_client_hello_in_any_fragments: fuzz::client_hello,
     a_proxy_protocol_header_survives_a_round_trip: fuzz::proxy_protocol,
+    invalid_management_input_changes_nothing: fuzz::management,
     dns_responses_are_bounded_and_agree_on_udp_and_tcp: fuzz::dns,
     endpoint_selection_from_headers_is_unambiguous: fuzz::endpoint,
     http1_client_upholds_the_state_machine_invariants: fuzz::http1_client,
