@@ -8,6 +8,7 @@
 pub(crate) mod index;
 pub(crate) mod invite;
 pub(crate) mod jwt;
+pub(crate) mod read_only;
 mod revocation;
 
 pub use revocation::{Revocation, Revoked, RevokedName};

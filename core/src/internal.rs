@@ -13,6 +13,7 @@ pub mod acme {
 
 /// The requests of the admin API.
 pub mod admin {
+    pub use crate::auth::read_only::{is_read_only, make_read_only};
     pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
     pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
     pub use crate::server::node::revocations::Edit;
@@ -36,7 +37,8 @@ pub mod agent {
 /// The JSON responses of cluster-wide queries.
 pub mod api {
     pub use crate::api::{
-        Absence, Envelope, Error, MissingNode, Text, history, management, problems, traffic,
+        Absence, Envelope, Error, Identity, MissingNode, Text, history, management, problems,
+        traffic,
     };
 }
 
@@ -83,8 +85,8 @@ pub mod forward {
 pub mod history {
     pub use crate::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
     pub use crate::history::{
-        Action, Agent, Cause, Delivery, History, Input, Introduction, Observation, Options, Outage,
-        Outcome, PeerState, Stranger, TunnelChange, Validity, WebhookOptions,
+        Action, Agent, Cause, Deletion, Delivery, History, Input, Introduction, Observation,
+        Options, Outage, Outcome, PeerState, Stranger, TunnelChange, Validity, WebhookOptions,
     };
 }
 

@@ -59,6 +59,15 @@ pub enum Absence {
     Other(String),
 }
 
+/// `/whoami`.
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Identity {
+    pub scope: Text,
+    pub tenant: Option<String>,
+    pub subject: Option<String>,
+}
+
 /// An error response (`spec/errors.md`).
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Error {

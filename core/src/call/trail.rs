@@ -46,6 +46,11 @@ impl Trail {
         Self { uploaded: began, ..Self::default() }
     }
 
+    /// Keeps a request that is meant for the node itself from counting as one for an unknown name.
+    pub(crate) const fn exclude(&mut self) {
+        self.reported.request = true;
+    }
+
     pub(super) fn begin_attempt(&mut self, now: Instant, place: Place, holder: Option<Boot>) {
         let previous = self.attempt.replace(Attempt { place, holder, began: now, reset: None });
         if let Some(previous) = previous.filter(|_| self.earlier.len() < ATTEMPTS_MAX) {

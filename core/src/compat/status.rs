@@ -9,6 +9,7 @@ use crate::host::{Action, Address, Input};
 use crate::id::{AskId, WorkerId};
 use crate::machine::Machine;
 use crate::reason::Reason;
+use crate::routing::TenantFilter;
 use crate::server::Settings;
 use crate::server::admin::{Caller, Operation, Request, Response};
 use crate::server::cluster_query::Job;
@@ -45,7 +46,7 @@ impl Collector {
             }
         } else if let Input::Letter(Letter::Inquire(inquiry)) = input {
             self.tick(worker, now);
-            let (id, part) = worker.status_part(&inquiry.query);
+            let (id, part) = worker.status_part(&inquiry.query, TenantFilter::ALL);
             self.replies.push_back(report(inquiry.by, inquiry.ask, Part::Worker(id, part)));
         } else if let Some(input) = input.translate(convert) {
             worker.handle(now, input);
@@ -73,6 +74,8 @@ impl Collector {
             };
             let (ask, writes) = (request.id.1, self.settings.write.is_some());
             let reason = match request.job() {
+                // An inquiry cannot carry the filter.
+                Some(job) if job.tenant().is_some() => Reason::InvalidQuery,
                 Some(Job::Status(query)) if writes => {
                     let mut query = StatusQuery::clone(query);
                     query.gather_worker(worker);

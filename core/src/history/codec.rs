@@ -131,6 +131,10 @@ impl Log {
             out.count(agents.partition_point(|agent| **agent < *entry.agent));
             entry.encode(&mut out);
         }
+        // Nodes before version 0.1.3 ignore what follows the entries.
+        if self.epoch > 0 {
+            out.number(self.epoch);
+        }
         out.0
     }
 
@@ -143,7 +147,7 @@ impl Log {
             let (node, agent) = (*from.index(&nodes)?, Arc::clone(from.index(&agents)?));
             Entry::decode(from, node, agent)
         })?;
-        Some(Self { entries, horizon, notice })
+        Some(Self { entries, horizon, notice, epoch: from.number().unwrap_or(0) })
     }
 }
 

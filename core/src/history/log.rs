@@ -18,6 +18,8 @@ pub(super) struct Log {
     pub(super) horizon: Millis,
     /// The latest webhook event for the endpoint.
     pub(super) notice: Option<Notice>,
+    /// How often the endpoint's tenant had been deleted when this history began.
+    pub(super) epoch: u64,
 }
 
 /// The node that changes a log, and the time of the change.

@@ -6,7 +6,7 @@ use super::nodes::{Instance, Nodes, PeerState};
 use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
 use super::strangers::{self, Stranger, Strangers};
 use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
-use super::{Cause, Millis, Observation, TunnelChange, Validity, millis};
+use super::{Cause, Deletion, Millis, Observation, TunnelChange, Validity, millis};
 use crate::event::Event;
 use crate::id::Boot;
 use crate::machine::{Machine, next_action};
@@ -58,6 +58,8 @@ pub enum Input {
     Online(EndpointId, bool),
     /// The result of the [`Action::Deliver`] for this endpoint.
     Delivered(EndpointId, Outcome),
+    /// The tenant with this name was deleted, or a new tenant has taken the name.
+    TenantDeleted(String, Deletion),
     /// The node has joined the cluster, and knows its routes and records.
     Ready,
     /// The node has started to shut down.
@@ -177,6 +179,8 @@ impl History {
         self.changes += 1;
         let by = Author { node: self.nodes.me(), now: self.now().unix, serial: self.changes };
         match observation {
+            Observation::Tunnel(endpoint, _, TunnelChange::Opened(agent, ..))
+                if self.store.deletions.is_straggler(by.now, &endpoint, &agent) => {}
             Observation::Tunnel(endpoint, place, change) => {
                 let is_renewal = matches!(change, TunnelChange::Renewed(..));
                 let mut log = self.store.get(&endpoint).unwrap_or_default();
@@ -287,6 +291,19 @@ impl History {
         let now = self.now().unix;
         let is_repeat = self.strangers.entry(self.nodes.me()).or_default().add(stranger, now);
         self.set_timer(Timer::Strangers, if is_repeat { REPEAT_DELAY } else { STRANGER_DELAY });
+    }
+
+    /// Removes the history of a deleted tenant. Its closing tunnels then find no entry to change.
+    fn erase(&mut self, name: &str, deletion: Deletion) {
+        if !self.store.deletions.insert(name, deletion) {
+            return;
+        }
+        self.store.erase(self.clock.now(), name);
+        if let Some(own) = self.strangers.get_mut(&self.nodes.me())
+            && own.0.extract_if(.., |it| it.stranger.tenants().any(|one| one == name)).count() > 0
+        {
+            self.set_timer(Timer::Strangers, Duration::ZERO);
+        }
     }
 
     fn receive(&mut self, record: Record) -> Option<()> {
@@ -431,6 +448,7 @@ impl Machine for History {
             Input::Delivered(endpoint, outcome) => {
                 self.with_webhook(|webhook, cx| webhook.finish(cx, &endpoint, outcome));
             }
+            Input::TenantDeleted(name, deletion) => self.erase(&name, deletion),
             Input::Ready => {
                 self.nodes.own.started = self.now().unix.max(1);
                 self.fire(Timer::Instance);

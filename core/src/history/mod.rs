@@ -12,6 +12,7 @@
 mod budget;
 mod cause;
 mod codec;
+mod deletions;
 mod entry;
 mod introduction;
 mod log;
@@ -28,6 +29,7 @@ pub(crate) mod view;
 mod webhook;
 
 pub use cause::Cause;
+pub use deletions::Deletion;
 pub use entry::Agent;
 pub use introduction::{Introduction, Outage};
 pub use machine::{Action, History, Input, Options};

@@ -1,6 +1,7 @@
 //! The histories of all endpoints, and the pacing and size limits of their records.
 
 use super::budget::{CAPACITY_MAX, Plan, Usage};
+use super::deletions::Deletions;
 use super::log::{Log, Missing};
 use super::machine::Action;
 use super::nodes::Nodes;
@@ -8,7 +9,7 @@ use super::schedule::Schedule;
 use super::summary::Summary;
 use super::{Millis, millis};
 use crate::records::Kind;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, TenantFilter};
 use crate::seed::{Dice, fnv1a, splitmix64};
 use crate::time::Instant;
 use crate::wall::Wall;
@@ -28,6 +29,7 @@ pub(super) struct Now {
 #[derive(Debug)]
 pub(super) struct Store {
     slots: BTreeMap<EndpointId, Slot>,
+    pub(super) deletions: Deletions,
     /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
     next_batch: Instant,
@@ -69,6 +71,7 @@ impl Store {
     pub(super) fn new(retention: Duration, budget: usize, dice: Dice) -> Self {
         Self {
             slots: BTreeMap::new(),
+            deletions: Deletions::default(),
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
             cost: 0,
@@ -89,6 +92,7 @@ impl Store {
         mut log: Log,
         urgency: Urgency,
     ) {
+        log.epoch = log.epoch.max(self.deletions.epoch(endpoint));
         log.trim(nodes, self.oldest(now), self.capacity(endpoint));
         self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
         let delay = match urgency {
@@ -110,6 +114,14 @@ impl Store {
     ) {
         let known = self.slots.get(endpoint).filter(|slot| slot.value != value);
         let theirs = Log::decode(&value);
+        let epoch = known.map_or_else(|| self.deletions.epoch(endpoint), |it| it.summary.epoch);
+        if theirs.as_ref().is_some_and(|log| log.epoch < epoch) {
+            // Replace the history of a deleted tenant with the current one, or with an eviction.
+            let at = now.instant + REPAIR_DELAY + self.jitter(REPAIR_DELAY);
+            self.dirty.add(endpoint, at);
+            return self.schedule(endpoint, at);
+        }
+        let known = known.filter(|_| theirs.as_ref().is_none_or(|log| log.epoch == epoch));
         if let Some(mut log) = known.and_then(|slot| Log::decode(&slot.value)) {
             // Do not answer a value in an unknown format, or two nodes could overwrite each other
             // forever.
@@ -141,6 +153,16 @@ impl Store {
         } else {
             self.remove(endpoint);
             self.dirty.remove(endpoint);
+        }
+    }
+
+    /// Evicts the histories that began before the latest deletion of the tenant `name`.
+    pub(super) fn erase(&mut self, now: Instant, name: &str) {
+        let owned = self.iter(TenantFilter(Some(name)));
+        let void = owned.filter(|(id, summary)| summary.epoch < self.deletions.epoch(id));
+        for endpoint in void.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.remove(&endpoint);
+            self.dirty.add(&endpoint, now);
         }
     }
 
@@ -258,9 +280,12 @@ impl Store {
         self.slots.get_key_value(endpoint).map(|(endpoint, slot)| (endpoint, &slot.summary))
     }
 
-    /// Iterates over all endpoints in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&EndpointId, &Summary)> {
-        self.slots.iter().map(|(endpoint, slot)| (endpoint, &slot.summary))
+    /// Iterates over the selected endpoints in order.
+    pub(super) fn iter(
+        &self,
+        tenant: TenantFilter<'_>,
+    ) -> impl Iterator<Item = (&EndpointId, &Summary)> {
+        tenant.entries(&self.slots).map(|(endpoint, slot)| (endpoint, &slot.summary))
     }
 
     /// Returns whether the changes that were made to an endpoint up to `time` have been written.

@@ -46,6 +46,11 @@ impl Stranger {
         Self { endpoint: Some(endpoint), subject: truncated(subject), ..self }
     }
 
+    /// Returns the names of the tenants that the failure may concern.
+    pub(super) fn tenants(&self) -> impl Iterator<Item = &str> {
+        self.endpoint.iter().map(EndpointId::tenant_name).chain([self.subject.as_str()])
+    }
+
     fn size(&self) -> usize {
         let endpoint = self.endpoint.as_ref().map_or(0, |endpoint| endpoint.as_str().len());
         FIXED_SIZE_MAX + self.server_name.len() + endpoint + self.subject.len()

@@ -24,6 +24,7 @@ pub(super) struct Summary {
     pub(super) refusal: Option<Cause>,
     /// The start of the oldest entry.
     pub(super) first: Millis,
+    pub(super) epoch: u64,
     /// The entries that their nodes have not closed.
     open: Box<[OpenEntry]>,
     /// The latest end of a tunnel that its node has closed, and the reason.
@@ -56,6 +57,7 @@ impl Summary {
             refused: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
             refusal: of_kind(Kind::Refused).max_by_key(|it| it.last).and_then(|it| it.cause),
             first: log.entries.iter().map(|entry| entry.first).min().unwrap_or(0),
+            epoch: log.epoch,
             open: log.entries.iter().filter(|entry| entry.end.is_none()).map(open).collect(),
             closed: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
         }

@@ -17,7 +17,7 @@ pub const HEADER: &str = "x-pico-endpoint";
 pub(super) const BYTES_MAX: usize = 128;
 
 /// The start of a TCP endpoint's routing key (`spec/tcp.md`).
-const TCP_PREFIX: &str = "~tcp~";
+pub(super) const TCP_PREFIX: &str = "~tcp~";
 
 /// The name of an endpoint: 1 to 128 unreserved URI characters (RFC 3986, section 2.3), in
 /// lowercase.

@@ -12,6 +12,7 @@ mod peers;
 mod public_url;
 mod routes;
 mod shortcuts;
+mod tenant_filter;
 
 pub(crate) use availability::{AgentState, AvailabilityKey};
 pub(crate) use choose::{BUSY, choose_sticky};
@@ -34,6 +35,7 @@ pub use routes::Place;
 #[doc(hidden)]
 pub use routes::{Change, Routes, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
+pub(crate) use tenant_filter::TenantFilter;
 
 #[doc(hidden)]
 pub use crate::compat::aliases::Standing;

@@ -1,40 +1,37 @@
 //! The admin API: health, readiness, metrics, status and revocation (`spec/admin.md`).
 //!
-//! A connection finds the route of a request, authorizes the caller and reads the body. It answers
-//! probes and static pages itself. Any other [`Request`] waits in the worker's [`OpenRequests`]
-//! for the control plane, which runs it with [`queries::Queries`] or changes the revocations.
+//! An [`Intake`] finds the route of a request, authorizes the caller and reads the body. The
+//! worker answers probes and static pages itself. Any other [`Request`] waits in its
+//! [`OpenRequests`] for the control plane, which runs it with [`queries::Queries`] or makes a change.
 
+mod intake;
 mod open_requests;
 pub(super) mod queries;
 mod request;
 mod routes;
+mod scopes;
+mod tenant_rates;
 
-pub(super) use open_requests::OpenRequests;
+pub(super) use intake::{Intake, Next};
 pub use open_requests::Renderer;
+pub(super) use open_requests::{Asker, OpenRequests};
 pub use request::{Caller, Operation, Request, RequestId, Response};
 pub(super) use routes::peer_request;
+pub(super) use tenant_rates::TenantRates;
 
 use super::admit::Admission;
 use super::answer::{self, Reply};
 use super::check::{Check, Decision};
 use super::connection::{Action, Connection, Inactivity, Role, Step};
-use crate::auth::Token;
-use crate::head::{Fields, ResponseHead};
 use crate::host::{Event, Port};
-use crate::http1::{framing, server as http1};
+use crate::http1::server as http1;
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
-use crate::reason::Reason;
 use crate::time::{Instant, Monotonic};
-use crate::varint::{narrow, wide};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::format;
 use alloc::sync::Arc;
-use bytes::{Bytes, BytesMut};
-use http::{Method, StatusCode};
-use routes::{Route, route};
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]
@@ -60,10 +57,8 @@ enum State {
     /// There is no request, or it has been answered.
     #[default]
     Idle,
-    /// The token is being verified. Holds the body, if it has been read.
-    Verifying(Token, http1::Request, Option<Bytes>),
-    /// The caller is authorized, and has sent this much of the body.
-    Reading(Token, http1::Request, BytesMut),
+    /// The token is being verified, or the body is being read.
+    Intake(Box<Intake>),
     /// The control plane has the request.
     Running,
 }
@@ -94,7 +89,7 @@ impl AdminConnection {
     fn pump(&mut self) {
         while let Some(action) = self.http.poll() {
             match action {
-                http1::Action::Request(request) => self.authorize(request),
+                http1::Action::Request(request) => self.begin(request),
                 http1::Action::Malformed(reason) => self.answer(answer::error_response(reason, "")),
                 http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
                 http1::Action::Trailers(_) => self.add_to_body(&[], true),
@@ -106,83 +101,42 @@ impl AdminConnection {
         }
     }
 
-    /// Authorizes a request. Routes that expose node data require a token if the admin port is
-    /// configured for tokens.
-    fn authorize(&mut self, request: http1::Request) {
-        let route = route(&request.head, self.wall);
-        // Probes are exempt, because some load balancers send a name of their own as `Host`.
-        if !self.admission.allows_admin_host(&request.head)
-            && !matches!(route, Ok(Route::Health | Route::Ready))
-        {
-            return self.answer(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
-        }
-        let is_protected = matches!(route, Ok(Route::Run(_) | Route::Refuse(_)));
-        match self.admission.token(Port::Admin, &request.head.fields, None) {
-            // Without authentication the admin port is read-only.
-            Ok(None) if is_protected && modifies(&request) => {
-                self.answer(answer::error_with_message(Reason::Unauthenticated, &NO_TOKENS, ""));
-            }
-            Ok(Some(token)) if is_protected => self.verify(token, request, None),
-            Err(reason) if is_protected => self.answer(answer::error_response(reason, "")),
-            Ok(_) | Err(_) => self.dispatch(route, Caller::Operator(None), Bytes::new()),
-        }
-    }
-
-    fn verify(&mut self, token: Token, request: http1::Request, body: Option<Bytes>) {
-        self.actions.push_back(Action::Check(Check::Token(Port::Admin, token.clone(), None)));
-        self.state = State::Verifying(token, request, body);
-    }
-
-    /// Starts to read the body of an authorized request.
-    fn read_body(&mut self, token: Token, request: http1::Request) {
-        if content_length(&request) > Some(wide(BODY_MAX_BYTES)) {
-            return self.refuse_body();
-        }
-        let now = self.clock.now();
-        if request.head.fields.has_token("expect", "100-continue") {
-            let head = ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
-            self.http.handle(now, http1::Input::Respond { head, end: false });
-        }
-        self.http.handle(now, http1::Input::Credit(BODY_MAX_BYTES + 1));
-        self.state = State::Reading(token, request, BytesMut::new());
-        self.add_to_body(&[], false);
+    fn begin(&mut self, request: http1::Request) {
+        let mut intake = Box::new(Intake::new(Port::Admin, request));
+        let next = intake.start(&self.admission, self.wall);
+        self.state = State::Intake(intake);
+        self.perform(next);
     }
 
     fn add_to_body(&mut self, bytes: &[u8], end: bool) {
-        let State::Reading(_, request, body) = &mut self.state else { return };
-        body.extend_from_slice(bytes);
-        // The end of a body that precedes a protocol upgrade is not signaled.
-        let end =
-            end || request.upgrade && body.len() >= narrow(content_length(request).unwrap_or(0));
-        if body.len() > BODY_MAX_BYTES {
-            self.refuse_body();
-        } else if end && let State::Reading(token, request, body) = core::mem::take(&mut self.state)
+        if let State::Intake(intake) = &mut self.state
+            && let Some(next) = intake.on_data(bytes, end)
         {
-            // The token may have expired or been revoked while the body arrived.
-            self.verify(token, request, Some(body.freeze()));
+            self.perform(next);
         }
     }
 
-    fn refuse_body(&mut self) {
-        let why = format!("the request body is larger than {BODY_MAX_BYTES} bytes");
-        let json = format!(r#"{{"error":"{why}","code":"body_too_large","request_id":""}}"#) + "\n";
-        self.answer(answer::json(413, json.as_bytes()));
-    }
-
-    fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller, body: Bytes) {
-        let reply = match route {
-            Ok(Route::Health) => answer::plain(200, "ok\n"),
-            Ok(Route::Ready) if self.ready => answer::plain(200, "ready\n"),
-            Ok(Route::Ready) => answer::plain(503, "not ready\n"),
-            Ok(Route::Page(page)) => self.renderer.page(page, None),
-            Ok(Route::Refuse(reply)) | Err(reply) => reply,
-            Ok(Route::Run(operation)) => {
-                self.state = State::Running;
-                let request = Request { body, ..Request::new(caller, operation) };
-                return self.actions.push_back(Action::Admin(Box::new(request)));
+    fn perform(&mut self, next: Next) {
+        let now = self.clock.now();
+        match next {
+            Next::Verify(token) => {
+                self.actions.push_back(Action::Check(Check::Token(Port::Admin, token, None)));
             }
-        };
-        self.answer(reply);
+            Next::Read(interim, credit) => {
+                if let Some(head) = interim {
+                    self.http.handle(now, http1::Input::Respond { head, end: false });
+                }
+                self.http.handle(now, http1::Input::Credit(credit));
+            }
+            Next::Reply(reply) => self.answer(reply),
+            Next::Ready if self.ready => self.answer(answer::plain(200, "ready\n")),
+            Next::Ready => self.answer(answer::plain(503, "not ready\n")),
+            Next::Page(page) => self.answer(self.renderer.page(page, None)),
+            Next::Run(request) => {
+                self.state = State::Running;
+                self.actions.push_back(Action::Admin(request));
+            }
+        }
     }
 
     fn answer(&mut self, (head, bytes): Reply) {
@@ -282,24 +236,12 @@ impl Connection for AdminConnection {
     }
 
     fn decided(&mut self, now: Instant, decision: &Decision) {
-        let Decision::Token(at, access) = decision else { return };
         self.clock.advance(now);
-        let is_awaited = matches!(&self.state, State::Verifying(token, ..) if *token == at.1);
         if !self.closed
-            && is_awaited
-            && let State::Verifying(token, request, body) = core::mem::take(&mut self.state)
+            && let State::Intake(intake) = &mut self.state
+            && let Some(next) = intake.on_decision(now, decision, self.wall)
         {
-            match access.clone().and_then(|access| access.unexpired(now)) {
-                Ok(_) if body.is_none() && modifies(&request) && !request.end => {
-                    self.read_body(token, request);
-                }
-                Ok(access) => {
-                    let caller = Caller::Operator(Some(access.shared_grant()));
-                    let route = route(&request.head, self.wall);
-                    self.dispatch(route, caller, body.unwrap_or_default());
-                }
-                Err(reason) => self.answer(answer::error_response(reason, "")),
-            }
+            self.perform(next);
             self.pump();
         }
     }
@@ -312,23 +254,3 @@ impl Connection for AdminConnection {
         }
     }
 }
-
-fn modifies(request: &http1::Request) -> bool {
-    request.head.method != Method::GET && request.head.method != Method::HEAD
-}
-
-fn content_length(request: &http1::Request) -> Option<u64> {
-    framing::content_length(&request.head.fields).ok().flatten()
-}
-
-/// The maximum size of a request body. Only callers with a valid token can send one.
-const BODY_MAX_BYTES: usize = 1 << 20;
-
-/// The error message for a request that would change something, on
-/// an admin port without authentication.
-const NO_TOKENS: &str = "cannot make changes because the admin port has no \
-    authentication: set admin.auth.keys-file or admin.auth.rules-file";
-
-/// The error message for a request to a host name that the admin port does not accept.
-const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
-    localhost, or add the name to admin.allowed-hosts";

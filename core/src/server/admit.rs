@@ -41,7 +41,7 @@ pub(super) use tcp::{TcpRequest, Way};
 #[derive(Debug)]
 pub(super) struct Admission {
     /// The refusal reason, if this connection exceeds the connection limit or a quota.
-    full: Option<Reason>,
+    pub(super) full: Option<Reason>,
     /// Whether the node is draining.
     draining: bool,
     /// Whether the worker has reached its limit of concurrent queries from other nodes.

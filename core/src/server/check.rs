@@ -4,6 +4,9 @@
 //! which can happen at once or after a message from another thread.
 
 use super::access::Access;
+use super::admin::Request;
+use super::answer::Reply;
+use super::status::Page;
 use crate::auth::Token;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::host::Port;
@@ -25,6 +28,10 @@ pub(super) enum Check {
     Token(Port, Token, Option<Owner>),
     /// Compare the password of the request with this serial number with its hash.
     Password(u64, Box<PasswordCheck>),
+    /// Run the request with this serial number, which is for the tenants' API.
+    Api(u64, Box<Request>),
+    /// Render a file of the dashboard for the request with this serial number.
+    Page(u64, Page<'static>),
 }
 
 /// The result of a [`Check`].
@@ -38,6 +45,8 @@ pub(super) enum Decision {
     Password(u64, Result<(), Reason>),
     /// The request with this serial number exceeds its tenant's rate limit.
     TenantRateExceeded(u64),
+    /// The response of the tenants' API to the request with this serial number.
+    Reply(u64, Box<Reply>),
 }
 
 impl Decision {
@@ -46,6 +55,7 @@ impl Decision {
         match self {
             Self::Quota(serial, _)
             | Self::Password(serial, _)
+            | Self::Reply(serial, _)
             | Self::TenantRateExceeded(serial) => Some(*serial),
             Self::Token(..) => None,
         }

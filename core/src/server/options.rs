@@ -21,6 +21,8 @@ use ipnet::IpNet;
 pub struct Options {
     /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only.
     pub ignore_endpoint_header: bool,
+    /// Whether the proxy port serves the tenants' part of the admin API.
+    pub tenant_api: bool,
     /// The initial template of the error pages for browsers.
     pub error_page: ErrorPage,
     /// Writes the invites of new credentials.

@@ -32,6 +32,8 @@ pub struct Batch {
 pub(super) struct Reading {
     pub(super) endpoint: Option<EndpointId>,
     pub(super) routed: bool,
+    /// The time of the first sample.
+    pub(super) since: Instant,
     pub(super) counts: Counts,
     pub(super) usage: Totals,
     pub(super) open: i32,
@@ -71,7 +73,7 @@ impl Meter {
         let found = same_hash.map(|(_, at)| *at).find(|at| is_same(*at));
         let at = found.unwrap_or_else(|| {
             self.index.insert(first, (hash, self.readings.len()));
-            self.readings.push(Reading { endpoint, ..Reading::default() });
+            self.readings.push(Reading { endpoint, since: now, ..Reading::default() });
             self.readings.len() - 1
         });
         let reading = self.readings.get_mut(at).expect("the index holds positions of readings");

@@ -5,10 +5,11 @@ use super::meter::{INTERVAL_SECONDS, Reading};
 use super::series::Series;
 use super::traces::Traces;
 use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, Sparse, Trace};
-use crate::routing::{EndpointId, Routes};
+use crate::routing::{EndpointId, Routes, TenantFilter};
 use crate::time::Instant;
 use crate::wall::Wall;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 use core::time::Duration;
@@ -25,6 +26,8 @@ pub(crate) struct Store {
     unknown: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
     departed: [BTreeSet<EndpointId>; 2],
+    /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
+    erased: BTreeMap<String, (Instant, bool)>,
     labeled: Labeled,
     traces: Traces,
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
@@ -82,11 +85,43 @@ impl Store {
         if !routes.get(endpoint).is_empty() {
             return;
         }
+        if self.erased.get(endpoint.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
+            return self.remove(endpoint);
+        }
         let [newer, older] = &mut self.departed;
         if newer.len() >= DEPARTED_MAX {
             *older = core::mem::take(newer);
         }
         newer.insert(endpoint.clone());
+    }
+
+    /// Forgets the traffic of a tenant that was deleted, or whose name `is_reused` by a new tenant.
+    pub(crate) fn erase(&mut self, now: Instant, name: &str, is_reused: bool) {
+        let tenant = TenantFilter(Some(name));
+        let owned: Vec<_> = tenant.entries(&self.endpoints).map(|(id, _)| id.clone()).collect();
+        for endpoint in &owned {
+            self.remove(endpoint);
+        }
+        for generation in &mut self.departed {
+            generation.retain(|id| !tenant.includes(id));
+        }
+        self.traces.erase(|id| tenant.includes(id));
+        self.erased.insert(name.into(), (now, is_reused));
+    }
+
+    fn remove(&mut self, endpoint: &EndpointId) {
+        self.series_bytes -= self.endpoints.remove(endpoint).map_or(0, |it| it.series.size());
+    }
+
+    /// Returns whether a reading has traffic of a deleted tenant. Workers report with a delay, and
+    /// the tenant's last calls end after the deletion.
+    fn is_erased(&self, reading: &Reading, routes: &Routes) -> bool {
+        let Some(id) = &reading.endpoint else { return false };
+        self.erased.get(id.tenant_name()).is_some_and(|(at, is_reused)| {
+            reading.since <= *at
+                || reading.traces.iter().flatten().any(|trace| trace.began <= *at)
+                || !is_reused && reading.routed && routes.get(id).is_empty()
+        })
     }
 
     /// Adds a worker's readings.
@@ -101,6 +136,10 @@ impl Store {
                     || self.departed.iter().any(|generation| generation.contains(id))
             };
             let endpoint = reading.endpoint.clone().filter(is_known);
+            let is_erased = self.is_erased(&reading, routes);
+            if is_erased {
+                reading.traces = Default::default();
+            }
             for trace in core::mem::take(&mut reading.traces).into_iter().flatten() {
                 self.traces.add(endpoint.clone(), trace);
             }
@@ -108,7 +147,9 @@ impl Store {
                 total.counts.add(&reading.counts);
                 total.open += reading.open;
                 self.labeled.add(&endpoint, step, &reading.counts);
-                self.add_to_endpoint(endpoint, step, &reading);
+                if !is_erased {
+                    self.add_to_endpoint(endpoint, step, &reading);
+                }
             } else {
                 unknown.add(&reading.counts);
             }
@@ -167,14 +208,21 @@ impl Store {
         self.cleanup.as_ref().map(|(due, _)| *due)
     }
 
-    /// Returns the traffic of an endpoint, or of all known endpoints, in the current step and the
-    /// `window` steps before it.
-    pub(crate) fn activity(&self, of: Option<&EndpointId>, now: Instant, window: u64) -> Activity {
-        let activity = |entry: &Entry| {
-            let (open, waiting) = (entry.open.into(), entry.waiting.into());
-            Activity::new(&entry.series, self.step(now), window, open, waiting)
-        };
-        self.entry(of).map(activity).unwrap_or_default()
+    /// Returns the traffic of an endpoint in the current step and the `window` steps before it.
+    pub(crate) fn activity(&self, of: &EndpointId, now: Instant, window: u64) -> Activity {
+        self.endpoints.get(of).map(|it| it.activity(self.step(now), window)).unwrap_or_default()
+    }
+
+    /// Returns the activity and the series for the sum of the known endpoints that `tenant` selects.
+    pub(crate) fn total(
+        &self,
+        tenant: TenantFilter<'_>,
+        now: Instant,
+        window: u64,
+    ) -> (Activity, BTreeMap<u8, Sparse>) {
+        let own = tenant.0.map(|_| Entry::sum(tenant.entries(&self.endpoints).map(|it| it.1)));
+        let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step(now));
+        (sum.activity(step, window), sum.steps_by_age(step))
     }
 
     /// Returns the number of requests in the window that named no known endpoint.
@@ -182,27 +230,21 @@ impl Store {
         Activity::new(&self.unknown, self.step(now), window, 0, 0).counts.counts().requests()
     }
 
-    /// Returns the steps of an endpoint, or of all known endpoints, by how many steps ago they were.
-    pub(crate) fn series(&self, of: Option<&EndpointId>, now: Instant) -> BTreeMap<u8, Sparse> {
-        let point = |(step, bytes): (u64, &[u8])| {
-            let age = Some(self.step(now).saturating_sub(step)).filter(|age| *age < STEPS)?;
-            let mut counts = Counts::default();
-            counts.add_encoded(bytes);
-            Some((u8::try_from(age).ok()?, counts.to_sparse()))
-        };
-        let steps = self.entry(of).into_iter().flat_map(|entry| entry.series.steps());
-        steps.filter_map(point).collect()
+    /// Returns the steps of an endpoint, by how many steps ago they were.
+    pub(crate) fn series(&self, of: &EndpointId, now: Instant) -> BTreeMap<u8, Sparse> {
+        self.endpoints.get(of).map(|it| it.steps_by_age(self.step(now))).unwrap_or_default()
     }
 
     /// Iterates over the endpoints with traffic in the window, each with an estimate of its `rank`.
     pub(crate) fn active(
         &self,
+        tenant: TenantFilter<'_>,
         now: Instant,
         window: u64,
         rank: Rank,
     ) -> impl Iterator<Item = (u64, &EndpointId)> {
         let step = self.step(now);
-        let entries = self.endpoints.iter();
+        let entries = tenant.entries(&self.endpoints);
         let active = entries.filter(move |(_, one)| one.active + window >= step || one.open > 0);
         active.map(move |(endpoint, entry)| (entry.estimate(step, rank), endpoint))
     }
@@ -225,13 +267,23 @@ impl Store {
     fn step(&self, at: Instant) -> u64 {
         (seconds(at) + self.phase.unwrap_or_default()) / STEP_SECONDS
     }
-
-    fn entry(&self, of: Option<&EndpointId>) -> Option<&Entry> {
-        of.map_or(Some(&self.total), |endpoint| self.endpoints.get(endpoint))
-    }
 }
 
 impl Entry {
+    fn sum<'a>(entries: impl Iterator<Item = &'a Self>) -> Self {
+        let (mut sum, mut steps) = (Self::default(), BTreeMap::<u64, Counts>::new());
+        for entry in entries {
+            sum.open = sum.open.saturating_add(entry.open);
+            for (step, bytes) in entry.series.steps() {
+                steps.entry(step).or_default().add_encoded(bytes);
+            }
+        }
+        for (step, counts) in &steps {
+            sum.series.add(*step, counts);
+        }
+        sum
+    }
+
     fn add(&mut self, step: u64, reading: &Reading) {
         self.open = self.open.saturating_add_signed(reading.open);
         self.waiting = self.waiting.saturating_add_signed(reading.waiting);
@@ -251,6 +303,20 @@ impl Entry {
             bytes: add(add(old.bytes, received), sent),
         };
         self.active = self.active.max(step);
+    }
+
+    fn activity(&self, now: u64, window: u64) -> Activity {
+        Activity::new(&self.series, now, window, self.open.into(), self.waiting.into())
+    }
+
+    fn steps_by_age(&self, now: u64) -> BTreeMap<u8, Sparse> {
+        let point = |(step, bytes): (u64, &[u8])| {
+            let age = Some(now.saturating_sub(step)).filter(|age| *age < STEPS)?;
+            let mut counts = Counts::default();
+            counts.add_encoded(bytes);
+            Some((u8::try_from(age).ok()?, counts.to_sparse()))
+        };
+        self.series.steps().filter_map(point).collect()
     }
 
     fn scores_at(&self, step: u64) -> Scores {

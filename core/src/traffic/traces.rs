@@ -151,6 +151,15 @@ impl Traces {
         }
     }
 
+    /// Removes the traces of the endpoints that `is_erased` selects, including unknown names.
+    pub(super) fn erase(&mut self, is_erased: impl Fn(&EndpointId) -> bool) {
+        let keys = self.queues.keys().filter(|(id, _)| id.as_ref().is_none_or(&is_erased));
+        let is_kept = |trace: &Trace| !trace.endpoint.as_ref().is_some_and(&is_erased);
+        for key in keys.cloned().collect::<Vec<_>>() {
+            self.change(key, |queue| queue.retain(is_kept));
+        }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Trace> {
         self.queues.values().flatten()
     }

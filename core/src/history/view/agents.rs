@@ -1,9 +1,9 @@
 //! The connected agents of the whole cluster.
 
-use super::{Page, api, contains, non_empty};
+use super::{Page, View, api, contains, non_empty};
 use crate::history::entry::{Agent, Kind, TokenTimes};
 use crate::history::summary::OpenEntry;
-use crate::history::{History, Millis, millis};
+use crate::history::{Millis, millis};
 use crate::routing::{AgentState, EndpointId};
 use crate::time::Instant;
 use alloc::collections::BTreeSet;
@@ -126,9 +126,9 @@ impl<'a> Process<'a> {
     }
 }
 
-impl History {
+impl View<'_> {
     /// Returns up to `limit` connected agents, sorted by name.
-    pub fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
+    pub(crate) fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
         let (now_ms, links) = (self.at(now).unix, self.links(filter.endpoint.as_ref()));
         let all = Process::all(&links);
         let count =
@@ -160,7 +160,7 @@ impl History {
 
     /// Returns the open entries of one online endpoint or of all, sorted by agent.
     fn links(&self, only: Option<&EndpointId>) -> Vec<Link<'_>> {
-        let one = only.and_then(|id| self.store.summary(id));
+        let one = only.filter(|id| self.tenant.includes(id)).and_then(|id| self.store.summary(id));
         let one = one.map(|(id, summary)| (id, summary, self.online.contains(id)));
         let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
         let mut links = Vec::new();

@@ -1,12 +1,12 @@
 //! The history of one endpoint.
 
 use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
-use super::timeline;
 use super::{Item, Page, Who, Window, api};
+use super::{View, timeline};
 use crate::history::entry::{Entry, Kind};
 use crate::history::log::Log;
 use crate::history::nodes::Nodes;
-use crate::history::{Cause, History, Millis};
+use crate::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::format;
@@ -14,9 +14,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::Write as _;
 
-impl History {
-    /// Returns the events and the timeline of an endpoint.
-    pub fn endpoint(&self, now: Instant, id: &EndpointId, window: Window) -> api::Endpoint<Cause> {
+impl View<'_> {
+    /// Returns the events and the timeline of an endpoint, which must be part of the view.
+    pub(crate) fn endpoint(
+        &self,
+        now: Instant,
+        id: &EndpointId,
+        window: Window,
+    ) -> api::Endpoint<Cause> {
         let (from, now) = self.period(now, window);
         let log = self.store.get(id).unwrap_or_default();
         let lifetime = Lifetime::of(&log, &self.nodes);

@@ -1,7 +1,7 @@
 //! The endpoints that went offline unintentionally. This view decodes no history.
 
-use super::Window;
-use crate::history::{Cause, History, Millis};
+use super::{View, Window};
+use crate::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ pub(crate) struct Loss<'a> {
     pub(crate) lifetime: Millis,
 }
 
-impl History {
+impl View<'_> {
     /// Returns the offline endpoints that were lost or refused `within` this time, sorted by name.
     pub(crate) fn losses(&self, now: Instant, within: Duration) -> Vec<Loss<'_>> {
         let (from, _) = self.period(now, Window { since: Some(within), ..Window::default() });

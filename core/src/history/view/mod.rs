@@ -20,14 +20,21 @@ use super::nodes::Nodes;
 use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
 use crate::api::history::{self as api, Page, Who};
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, TenantFilter};
 use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::ops::{Bound, Deref};
 use core::str::FromStr;
 use core::time::Duration;
+
+/// The history of one tenant's endpoints, or of all endpoints.
+pub(crate) struct View<'a> {
+    history: &'a History,
+    tenant: TenantFilter<'a>,
+}
 
 /// The part of a list that a query asks for. Lists are sorted from the newest item to the oldest.
 #[derive(Clone, Copy, Debug)]
@@ -128,10 +135,50 @@ impl Who {
 }
 
 impl History {
-    /// Iterates over all endpoints in order, with whether each is online.
+    pub(crate) const fn view<'a>(&'a self, tenant: TenantFilter<'a>) -> View<'a> {
+        View { history: self, tenant }
+    }
+
+    /// Returns up to `limit` connected agents, sorted by name.
+    pub fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
+        self.view(TenantFilter::ALL).agents(now, filter, limit)
+    }
+
+    /// Returns the events and the timeline of an endpoint.
+    pub fn endpoint(&self, now: Instant, id: &EndpointId, window: Window) -> api::Endpoint<Cause> {
+        self.view(TenantFilter::ALL).endpoint(now, id, window)
+    }
+
+    /// Returns the offline endpoints, starting with the one that went offline last.
+    pub fn offline(
+        &self,
+        now: Instant,
+        filter: &OfflineFilter,
+        window: Window,
+    ) -> Page<Option<api::Offline<Cause>>> {
+        self.view(TenantFilter::ALL).offline(now, filter, window)
+    }
+
+    /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
+    pub fn unattributed(&self, now: Instant, window: Window) -> Page<api::Unattributed<Cause>> {
+        self.view(TenantFilter::ALL).unattributed(now, window)
+    }
+}
+
+impl Deref for View<'_> {
+    type Target = History;
+
+    fn deref(&self) -> &History {
+        self.history
+    }
+}
+
+impl View<'_> {
+    /// Iterates over the view's endpoints in order, with whether each is online.
     fn summaries(&self) -> impl Iterator<Item = (&EndpointId, &Summary, bool)> {
-        let mut online = self.online.iter().peekable();
-        self.store.iter().map(move |(id, summary)| {
+        let first = Bound::Included(self.tenant.0.unwrap_or_default());
+        let mut online = self.online.range::<str, _>((first, Bound::Unbounded)).peekable();
+        self.store.iter(self.tenant).map(move |(id, summary)| {
             while online.next_if(|other| *other < id).is_some() {}
             (id, summary, online.next_if_eq(&id).is_some())
         })

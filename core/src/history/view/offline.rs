@@ -3,8 +3,8 @@
 use super::endpoint::refusals;
 use super::lifetime::Lifetime;
 use super::unattributed::Suspects;
-use super::{Page, Who, Window, api, contains};
-use crate::history::{Cause, History, Millis};
+use super::{Page, View, Who, Window, api, contains};
+use crate::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::string::String;
@@ -20,9 +20,9 @@ pub struct OfflineFilter {
 
 type Row = api::Offline<Cause>;
 
-impl History {
+impl View<'_> {
     /// Returns the offline endpoints, starting with the one that went offline last.
-    pub fn offline(
+    pub(crate) fn offline(
         &self,
         now: Instant,
         filter: &OfflineFilter,

@@ -1,11 +1,11 @@
 //! The events that belong to no endpoint, and the endpoints that they may concern.
 
 use super::lifetime::{Lifetime, Period};
-use super::{Item, Page, Who, Window, api, non_empty};
+use super::{Item, Page, View, Who, Window, api, non_empty};
+use crate::history::Cause;
 use crate::history::cause::alert_name;
-use crate::history::strangers::{RETENTION, Stranger};
+use crate::history::strangers::{RETENTION, Series, Stranger};
 use crate::history::summary::Summary;
-use crate::history::{Cause, History};
 use crate::routing::EndpointId;
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
@@ -70,20 +70,23 @@ impl Suspects {
     }
 }
 
-impl History {
+impl View<'_> {
     /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
-    pub fn unattributed(&self, now: Instant, window: Window) -> Page<Row> {
+    pub(crate) fn unattributed(&self, now: Instant, window: Window) -> Page<Row> {
         let (from, now) = self.period(now, window);
         let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
-        let stops = self.nodes.stopped().map(|(instance, cause)| {
-            let who = Who { node: Some(instance.name.clone()), ..Who::default() };
-            Row::new(Item::with_cause(instance.seen, "node_stopped", cause, who), None)
-        });
+        let stops =
+            self.nodes.stopped().filter(|_| self.tenant.is_all()).map(|(instance, cause)| {
+                let who = Who { node: Some(instance.name.clone()), ..Who::default() };
+                Row::new(Item::with_cause(instance.seen, "node_stopped", cause, who), None)
+            });
         let rows = failures.chain(stops).filter(|row| row.item.last_ms >= from).collect();
         let mut page = Page::of(now, rows, window, |row| row.item.last_ms);
         let unnamed = |row: &Row| row.item.who.address.filter(|_| row.endpoints.is_empty());
         let seen = self.endpoints_at(page.items.iter().filter_map(unnamed));
         for row in &mut page.items {
+            // A client at the same address may have asked for another tenant's host name.
+            row.server_name.take_if(|_| !self.tenant.is_all());
             if let Some(endpoints) = unnamed(row).and_then(|address| seen.get(&address)) {
                 let names = endpoints.iter().map(|(_, id)| id.as_str().into());
                 row.endpoints = names.take(ENDPOINTS_SHOWN).collect();
@@ -108,8 +111,15 @@ impl History {
     /// Returns each failure once, with its repetitions on all nodes.
     fn failures(&self) -> BTreeMap<&Stranger, Item> {
         let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
+        let own = self.tenant.0.into_iter().flat_map(|_| self.summaries());
+        let addresses: BTreeSet<_> = own.flat_map(|(_, it, _)| &it.addresses).copied().collect();
+        let is_listed = |series: &&Series| {
+            now < series.last + RETENTION
+                && !self.store.deletions.covers(series)
+                && self.includes(&series.stranger, &addresses)
+        };
         for (node, strangers) in &self.strangers {
-            for series in strangers.0.iter().filter(|series| now < series.last + RETENTION) {
+            for series in strangers.0.iter().filter(is_listed) {
                 let Stranger { address, cause, subject, .. } = &series.stranger;
                 let node = self.nodes.name(*node).map(String::from);
                 let (address, subject) = (Some(*address), non_empty(subject));
@@ -126,6 +136,15 @@ impl History {
             }
         }
         items
+    }
+
+    /// Returns whether a failure is part of the view. Anybody can ask for a tenant's endpoint, so
+    /// the failure must also have the tenant's subject, or one of the `addresses` of its agents.
+    fn includes(&self, stranger: &Stranger, addresses: &BTreeSet<IpAddr>) -> bool {
+        let Stranger { address, endpoint, subject, .. } = stranger;
+        let is_own =
+            |name: &str| subject == name || subject.is_empty() && addresses.contains(address);
+        self.tenant.0.is_none_or(is_own) && endpoint.iter().all(|id| self.tenant.includes(id))
     }
 
     /// Returns the endpoints that had a tunnel from each address, and whether each is online. The

@@ -17,7 +17,7 @@ use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
 use crate::backoff::Backoff;
 use crate::event::Event;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, TenantFilter};
 use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -112,7 +112,7 @@ impl Webhook {
         }
         let in_flight = core::mem::take(&mut self.in_flight);
         *self = Self { is_sender, in_flight, ..Self::new(self.options.clone()) };
-        for (count, (endpoint, _)) in (0..).zip(store.iter()) {
+        for (count, (endpoint, _)) in (0..).zip(store.iter(TenantFilter::ALL)) {
             self.watch(now + TAKEOVER_STEP * (count / 1_000), endpoint);
         }
     }

@@ -6,28 +6,47 @@ use crate::limits::Limits;
 use crate::reason::Reason;
 use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::Job;
+use crate::server::shares::Shares;
 use crate::server::status::details::{Details, Render};
 use crate::server::status::{Page, Query, Write};
 use crate::time::Instant;
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
-    open: BTreeMap<AskId, (ConnId, Instant)>,
+    open: BTreeMap<AskId, Open>,
     opened: u64,
+    /// The slots of the tenants, which are separate from those of operators.
+    tenants: Shares<String, TENANT_REQUESTS_MAX>,
+}
+
+/// A connection and, on the proxy port, the serial number of its request.
+pub(in crate::server) type Asker = (ConnId, Option<u64>);
+
+#[derive(Debug)]
+pub(in crate::server) struct Open {
+    pub(in crate::server) asker: Asker,
+    pub(in crate::server) tenant: Option<String>,
+    due: Instant,
 }
 
 impl OpenRequests {
-    /// Gives a request from `conn` its ID and timeout. Fails if too many requests are open.
+    /// Gives a request from `asker` its ID and timeout. Fails if too many requests are open.
     pub(in crate::server) fn open(
         &mut self,
         now: Instant,
-        (worker, conn): (WorkerId, ConnId),
+        (worker, asker): (WorkerId, Asker),
         request: &mut Request,
         limits: &Limits,
     ) -> Result<(), Reason> {
-        if self.open.len() >= REQUESTS_MAX {
+        let tenant = request.charged_tenant().map(String::from);
+        let has_slot = match &tenant {
+            Some(name) => self.tenants.acquire(name),
+            None => self.open.values().filter(|it| it.tenant.is_none()).count() < REQUESTS_MAX,
+        };
+        if !has_slot {
             return Err(Reason::Overloaded);
         }
         // Changes wait for the disk, which can take as long as another node.
@@ -37,22 +56,26 @@ impl OpenRequests {
         self.opened += 1;
         request.id = (worker, AskId(self.opened));
         request.due = now + limits.status_timeout + wait;
-        self.open.insert(request.id.1, (conn, request.due));
+        self.open.insert(request.id.1, Open { asker, tenant, due: request.due });
         Ok(())
     }
 
-    /// Removes a request and returns its connection, unless the request has timed out.
-    pub(in crate::server) fn close(&mut self, ask: AskId) -> Option<ConnId> {
-        self.open.remove(&ask).map(|(conn, _)| conn)
+    /// Removes and returns a request, unless the request has timed out.
+    pub(in crate::server) fn close(&mut self, ask: AskId) -> Option<Open> {
+        let open = self.open.remove(&ask)?;
+        if let Some(name) = &open.tenant {
+            self.tenants.release(name);
+        }
+        Some(open)
     }
 
     /// Returns a request that has timed out.
     pub(in crate::server) fn overdue(&self, now: Instant) -> Option<AskId> {
-        self.open.iter().find(|(_, (_, due))| *due <= now).map(|(ask, _)| *ask)
+        self.open.iter().find(|(_, open)| open.due <= now).map(|(ask, _)| *ask)
     }
 
     pub(in crate::server) fn deadline(&self) -> Option<Instant> {
-        self.open.values().map(|(_, due)| *due).min()
+        self.open.values().map(|open| open.due).min()
     }
 }
 
@@ -66,7 +89,7 @@ pub enum Renderer {
 }
 
 impl Renderer {
-    pub(super) fn page(self, page: Page<'_>, details: Option<&Details>) -> Reply {
+    pub(in crate::server) fn page(self, page: Page<'_>, details: Option<&Details>) -> Reply {
         match self {
             Self::Detailed(render) => answer::page(&render(page, details)),
             Self::Released(Some(write)) => answer::page(&write(page)),
@@ -87,3 +110,5 @@ impl Renderer {
 
 /// The maximum number of open requests per worker. Operators need few.
 const REQUESTS_MAX: usize = 64;
+/// The same limit for one tenant. All tenants together can have 40.
+const TENANT_REQUESTS_MAX: usize = 16;

@@ -110,11 +110,7 @@ impl Queries {
         let asks_peers = job.is_cluster_wide() && !request.is_from_peer();
         members.retain(|(name, .., state)| asks_peers && is_wanted(name) && *state != State::Left);
         let is_local = is_wanted(&self.settings.node_id);
-        // Each kind of caller has its own limit, so that operators cannot crowd out other nodes.
-        let is_rival = |other: &&Query| {
-            other.job.is_cluster_wide() && other.request.is_from_peer() == request.is_from_peer()
-        };
-        if job.is_cluster_wide() && self.open.values().filter(is_rival).count() >= QUERIES_MAX {
+        if job.is_cluster_wide() && !self.has_slot(&request) {
             return self.refuse(request.id, Reason::Overloaded);
         } else if !is_local && members.is_empty() {
             return self.refuse(request.id, Reason::UnknownNode);
@@ -139,6 +135,17 @@ impl Queries {
         self.open.insert(id, query);
     }
 
+    /// Returns whether another cluster-wide query can start. Each kind of caller has its own limit,
+    /// and a tenant gets a slot only while it holds fewer than remain free.
+    fn has_slot(&self, new: &Request) -> bool {
+        let kind = |it: &Request| (it.is_from_peer(), it.charged_tenant().is_some());
+        let open = self.open.values().filter(|query| query.job.is_cluster_wide());
+        let rivals = open.map(|query| &*query.request).filter(|it| kind(it) == kind(new));
+        let tenants = rivals.clone().filter_map(Request::charged_tenant);
+        let held = tenants.filter(|name| Some(*name) == new.charged_tenant()).count();
+        rivals.count() + held < QUERIES_MAX
+    }
+
     fn refuse(&mut self, id: RequestId, reason: Reason) {
         self.actions.push_back(Action::Respond(id, Refusal::from(reason).response().into()));
     }
@@ -157,7 +164,8 @@ impl Queries {
         if matches!(query.local, Local::Done) && (is_complete || query.due <= now) {
             return false;
         }
-        while self.requests < REQUESTS_MAX
+        let reserved = query.request.charged_tenant().map_or(0, |_| REQUESTS_MAX / 2);
+        while self.requests + reserved < REQUESTS_MAX
             && query.asked.len() < REQUESTS_PER_QUERY
             && let Some((node, boot, addr, state)) = query.queued.pop_front()
         {
@@ -271,10 +279,10 @@ impl Machine for Queries {
     }
 }
 
-/// The maximum number of cluster-wide queries in progress from operators, and also from other
-/// nodes. Each worker limits the other queries.
+/// The maximum number of cluster-wide queries in progress for each kind of caller.
+/// Each worker limits the other queries.
 const QUERIES_MAX: usize = 32;
-/// The maximum number of requests for parts in flight. Further requests wait.
+/// The maximum number of requests for parts in flight, of which tenants can use half.
 const REQUESTS_MAX: usize = 48;
 /// The maximum number of nodes that one query waits for at a time.
 const REQUESTS_PER_QUERY: usize = 16;

@@ -91,6 +91,12 @@ impl Request {
         if let Operation::Query(job, _) = &self.operation { Some(job) } else { None }
     }
 
+    /// Returns the tenant whose share of the concurrency limits the request uses. Another node asks
+    /// for a filtered part mostly on behalf of that tenant.
+    pub(in crate::server) fn charged_tenant(&self) -> Option<&str> {
+        if self.is_from_peer() { self.job()?.tenant() } else { self.caller.tenant() }
+    }
+
     pub(in crate::server) fn is_from_peer(&self) -> bool {
         self.caller == Caller::Peer
     }

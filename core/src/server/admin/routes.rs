@@ -1,5 +1,6 @@
 //! The routes of the admin API (`spec/admin.md`).
 
+use super::scopes::allows_tenants;
 use super::{Caller, Operation, Request};
 use crate::acme::certificate_name;
 use crate::auth::invite::contains_invite;
@@ -32,7 +33,7 @@ use alloc::vec::Vec;
 use http::Method;
 
 /// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and
-/// `{}` matches one segment.
+/// `{}` matches one segment. Tenants can use only the routes that `scopes.rs` lists.
 const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/", |_| Ok(Route::Page(Page::Home))),
     ("GET", "/page.js", |_| Ok(Route::Page(Page::Script))),
@@ -40,6 +41,7 @@ const ROUTES: &[(&str, &str, Parser)] = &[
     ("GET", "/openapi.json", |_| Ok(Route::Page(Page::Description))),
     ("GET", "/health", |_| Ok(Route::Health)),
     ("GET", "/ready", |_| Ok(Route::Ready)),
+    ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
     ("GET", "/metrics", |to| Ok(metrics(to))),
     ("GET", "/status/nodes", |to| list(to, Query::Nodes, is_node)),
     ("GET", "/status/endpoints", |to| list(to, Query::Endpoints, is_endpoint)),
@@ -97,6 +99,8 @@ pub(super) enum Route {
     Health,
     Ready,
     Page(Page<'static>),
+    /// Describe the caller.
+    WhoAmI,
     /// Pass the request to the control plane.
     Run(Operation),
     /// Send this error, but only to an authorized caller.
@@ -114,26 +118,18 @@ struct Target<'a> {
     names: Vec<&'a str>,
     query: &'a str,
     wall: Option<Wall>,
+    /// Whether tenants may use the route. A query then has the parameter `tenant`.
+    for_tenants: bool,
 }
 
 /// Determines the route of a request. Anybody may receive the error.
 pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Reply> {
-    let text = core::str::from_utf8(head.target()).unwrap_or_default();
-    let (path, query) = text.split_once('?').unwrap_or((text, ""));
-    let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
     let mut allowed = Vec::new();
-    for (own, pattern, parse) in ROUTES {
-        let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
-        let found = rest.map(|rest| (rest, Vec::new()));
-        let Some((rest, names)) = found.or_else(|| Some(("", match_segments(pattern, path)?)))
-        else {
-            continue;
-        };
-        if *own == method {
-            let route = parse(&Target { head, text, rest, names, query, wall });
-            return route.map_err(|reason| answer::error_response(reason, ""));
+    for (method, parse, target) in matches(head, wall) {
+        if has_method(head, method) {
+            return parse(&target).map_err(|reason| answer::error_response(reason, ""));
         }
-        allowed.push(if *own == "GET" { "GET, HEAD" } else { own });
+        allowed.push(if method == "GET" { "GET, HEAD" } else { method });
     }
     if allowed.is_empty() {
         return Err(answer::error_response(Reason::NotFound, ""));
@@ -141,6 +137,32 @@ pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Rep
     let mut reply = answer::error_response(Reason::MethodNotAllowed, "");
     reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
     Err(reply)
+}
+
+/// Returns whether tenants may use the route of a request.
+pub(super) fn is_for_tenants(head: &RequestHead) -> bool {
+    let found = matches(head, None).find(|(method, ..)| has_method(head, method));
+    found.is_some_and(|(.., target)| target.for_tenants)
+}
+
+/// Iterates over the routes for the path of a request, with their methods.
+fn matches(
+    head: &RequestHead,
+    wall: Option<Wall>,
+) -> impl Iterator<Item = (&'static str, Parser, Target<'_>)> {
+    let text = core::str::from_utf8(head.target()).unwrap_or_default();
+    let (path, query) = text.split_once('?').unwrap_or((text, ""));
+    ROUTES.iter().filter_map(move |&(method, pattern, parse)| {
+        let rest = pattern.strip_suffix('*').and_then(|prefix| path.strip_prefix(prefix));
+        let found = rest.map(|rest| (rest, Vec::new()));
+        let (rest, names) = found.or_else(|| Some(("", match_segments(pattern, path)?)))?;
+        let for_tenants = allows_tenants(method, pattern);
+        Some((method, parse, Target { head, text, rest, names, query, wall, for_tenants }))
+    })
+}
+
+fn has_method(head: &RequestHead, method: &str) -> bool {
+    head.method.as_str() == method || head.method == Method::HEAD && method == "GET"
 }
 
 /// Returns the segments of `path` in the places of `{}`, if the other segments match.
@@ -171,14 +193,16 @@ pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
             Reason::InvalidQuery
         }
         Route::Refuse(reply) => return Err(reply),
-        Route::Health | Route::Ready | Route::Page(_) | Route::Run(_) => Reason::NotFound,
+        Route::Health | Route::Ready | Route::Page(_) | Route::WhoAmI | Route::Run(_) => {
+            Reason::NotFound
+        }
     };
     Err(answer::error_response(reason, ""))
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
 fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
-    Ok(match ClusterJob::parse::<Q>(target.text, target.rest) {
+    Ok(match ClusterJob::parse::<Q>(target.text, target.rest, target.for_tenants) {
         Ok(operation) => Route::Run(operation),
         Err(refusal) => {
             let (status, json) = refusal.response();
@@ -210,12 +234,15 @@ fn status(
 ) -> Result<Route, Reason> {
     let mut parameters = Parameters::read(target.query)?;
     let (node, query) = (parameters.node()?, parse(&mut parameters));
+    let tenant = parameters.tenant(target.for_tenants)?;
     parameters.finish()?;
     // No valid value needs encoding, and older nodes do not decode these queries.
     if target.query.contains(['%', '+']) {
         return Err(Reason::InvalidQuery);
     }
-    Ok(run(StatusQuery::new(query?), node))
+    let mut query = StatusQuery::new(query?);
+    query.tenant = tenant;
+    Ok(run(query, node))
 }
 
 /// Parses a query for one page of a list.
@@ -346,7 +373,9 @@ mod tests {
             Route::Refuse((_, body)) if String::from_utf8_lossy(&body).contains(TOKEN_AS_NAME) => {
                 Parsed::TokenAsName
             }
-            other @ (Route::Page(_) | Route::Run(_) | Route::Refuse(_)) => panic!("{other:?}"),
+            other @ (Route::Page(_) | Route::WhoAmI | Route::Run(_) | Route::Refuse(_)) => {
+                panic!("{other:?}")
+            }
         })
     }
 

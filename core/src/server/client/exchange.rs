@@ -1,5 +1,6 @@
 //! One client request and its response, independent of the HTTP version.
 
+mod api;
 mod checks;
 mod errors;
 mod tcp;
@@ -134,6 +135,9 @@ impl Exchange {
 
     /// Starts handling a request whose head has arrived.
     pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Reuse {
+        if client.is_api_request(&request.head) {
+            return self.begin_api(client, request);
+        }
         let mut record = client.record(&request.head);
         let rate_limit_key =
             client.admission.rate_limit_key(&request.head.fields, client.peer.ip());
@@ -301,6 +305,9 @@ impl Exchange {
 
     /// Handles request body data or trailers from the client.
     pub(super) fn caller_event(&mut self, client: &mut Client, mut word: Word) {
+        if self.suspended.is_some() && self.feed_intake(client, &word) {
+            return;
+        }
         if let Word::Trailers(fields) = &mut word {
             rules::strip_trailers(fields);
         }

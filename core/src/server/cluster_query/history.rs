@@ -4,8 +4,8 @@
 //! the response names those whose latest entries may be missing.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
-use crate::history::view::{AgentFilter, OfflineFilter, Window};
-use crate::history::{Cause, History};
+use crate::history::Cause;
+use crate::history::view::{AgentFilter, OfflineFilter, View, Window};
 use crate::reason::Reason;
 use crate::routing::{AgentState, EndpointId};
 use crate::server::node::Node;
@@ -41,7 +41,8 @@ impl ClusterQuery for Endpoint {
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        Ok(history(node)?.endpoint(cx.now, &self.0, self.1))
+        cx.require(&self.0)?;
+        Ok(history(node, cx)?.endpoint(cx.now, &self.0, self.1))
     }
 }
 
@@ -56,7 +57,7 @@ impl ClusterQuery for Unattributed {
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        Ok(history(node)?.unattributed(cx.now, self.0))
+        Ok(history(node, cx)?.unattributed(cx.now, self.0))
     }
 }
 
@@ -73,7 +74,7 @@ impl ClusterQuery for Offline {
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        Ok(history(node)?.offline(cx.now, &self.0, self.1))
+        Ok(history(node, cx)?.offline(cx.now, &self.0, self.1))
     }
 }
 
@@ -106,13 +107,14 @@ impl ClusterQuery for Agents {
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        Ok(history(node)?.agents(cx.now, &self.0, self.1))
+        Ok(history(node, cx)?.agents(cx.now, &self.0, self.1))
     }
 }
 
-fn history(node: &Node) -> Result<&History, Refusal> {
+fn history<'a>(node: &'a Node, cx: &Context<'a>) -> Result<View<'a>, Refusal> {
     let message = "this node keeps no history, because history.retention is 0";
-    node.history().ok_or_else(|| Refusal::new(Reason::NotImplemented, message))
+    let view = node.history().map(|history| history.view(cx.tenant()));
+    view.ok_or_else(|| Refusal::new(Reason::NotImplemented, message))
 }
 
 fn window(parameters: &mut Parameters) -> Result<Window, Refusal> {

@@ -30,12 +30,35 @@ pub enum Job {
 pub struct ClusterJob {
     /// The request target that asks another node for its part.
     peer_target: String,
+    /// The tenant to whose endpoints the query is restricted.
+    tenant: Option<String>,
     query: Box<dyn AnyQuery>,
 }
 
 impl Job {
     pub(in crate::server) const fn is_cluster_wide(&self) -> bool {
         matches!(self, Self::Cluster(_))
+    }
+
+    /// Returns the tenant to whose endpoints the query is restricted.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        match self {
+            Self::Status(status) => status.tenant.as_deref(),
+            Self::Cluster(job) => job.tenant.as_deref(),
+        }
+    }
+
+    /// Restricts the query to a tenant. Returns `false` if the query names another tenant.
+    pub(in crate::server) fn restrict(&mut self, name: &str) -> bool {
+        match self {
+            Self::Status(status) => _ = status.tenant.get_or_insert_with(|| name.into()),
+            Self::Cluster(job) if job.tenant.is_none() => {
+                job.peer_target = with_tenant(&job.peer_target, Some(name));
+                job.tenant = Some(name.into());
+            }
+            Self::Cluster(_) => {}
+        }
+        self.tenant() == Some(name)
     }
 
     pub(in crate::server) fn asks_workers(&self) -> bool {
@@ -48,7 +71,7 @@ impl Job {
     /// Returns the request target with which a node sends this query to another node.
     pub(in crate::server) fn peer_target(&self) -> String {
         match self {
-            Self::Status(status) => status::target(&status.query),
+            Self::Status(status) => with_tenant(&status::target(&status.query), self.tenant()),
             Self::Cluster(job) => job.peer_target.clone(),
         }
     }
@@ -56,7 +79,9 @@ impl Job {
     /// Returns the request target for one of the query's [fallbacks](ClusterQuery::FALLBACKS).
     pub(in crate::server) fn fallback_target(&self, index: usize) -> Option<String> {
         let Self::Cluster(job) = self else { return None };
-        job.query.fallback(index).map(|name| format!("{PREFIX}{PART_PREFIX}{name}"))
+        // The nodes that need a fallback cannot filter by tenant.
+        let name = job.query.fallback(index).filter(|_| job.tenant.is_none());
+        name.map(|name| format!("{PREFIX}{PART_PREFIX}{name}"))
     }
 
     pub(in crate::server) fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>) {
@@ -88,6 +113,7 @@ impl ClusterJob {
     pub(in crate::server) fn parse<Q: ClusterQuery>(
         target: &str,
         rest: &str,
+        has_tenant_filter: bool,
     ) -> Result<Operation, Refusal> {
         // The target is sent on to other nodes.
         if !target.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -96,11 +122,11 @@ impl ClusterJob {
         let mut parameters = Parameters::read(target.split_once('?').unwrap_or_default().1)?;
         let rest = percent_decoded(rest).ok_or(Reason::InvalidQuery)?;
         let query = Box::new((Q::parse(&rest, &mut parameters)?, Q::Part::default()));
-        let only = parameters.node()?;
+        let (only, tenant) = (parameters.node()?, parameters.tenant(has_tenant_filter)?);
         parameters.finish()?;
         let name = target.strip_prefix("/status/").unwrap_or_default();
         let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");
-        Ok(Operation::Query(Job::Cluster(Self { peer_target, query }), only))
+        Ok(Operation::Query(Job::Cluster(Self { peer_target, tenant, query }), only))
     }
 
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
@@ -121,8 +147,20 @@ impl ClusterJob {
 
 impl Clone for ClusterJob {
     fn clone(&self) -> Self {
-        Self { peer_target: self.peer_target.clone(), query: self.query.clone_box() }
+        Self {
+            peer_target: self.peer_target.clone(),
+            tenant: self.tenant.clone(),
+            query: self.query.clone_box(),
+        }
     }
+}
+
+/// Adds the parameter `tenant` to a request target. Older nodes refuse it as unknown.
+fn with_tenant(target: &str, tenant: Option<&str>) -> String {
+    let Some(name) = tenant else { return target.into() };
+    let separator = if target.contains('?') { '&' } else { '?' };
+    // The caller must not be able to turn the parameter into a part of a fragment.
+    format!("{}{separator}tenant={name}", target.replace('#', "%23"))
 }
 
 /// Erases the type of a [`ClusterQuery`] and its part.

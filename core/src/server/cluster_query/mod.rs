@@ -21,7 +21,10 @@ pub(super) use response::Refusal;
 use super::admin::Request;
 use super::node::Node;
 use super::worker::Worker;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, TenantFilter};
 use crate::time::Instant;
+use alloc::format;
 use core::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -75,6 +78,21 @@ pub(super) struct Context<'a> {
     /// The name of this node.
     pub(super) node: &'a str,
     pub(super) request: &'a Request,
+}
+
+impl<'a> Context<'a> {
+    /// Returns the endpoints that the query covers. The filter is the same on all nodes.
+    pub(super) fn tenant(&self) -> TenantFilter<'a> {
+        TenantFilter(self.request.job().and_then(Job::tenant))
+    }
+
+    /// Fails unless the query covers this endpoint, whether or not the endpoint exists.
+    pub(super) fn require(&self, key: &EndpointId) -> Result<(), Refusal> {
+        let Some(name) = self.tenant().0.filter(|_| !self.tenant().includes(key)) else {
+            return Ok(());
+        };
+        Err(Refusal::new(Reason::Forbidden, format!("this query covers only {name} and {name}-*")))
+    }
 }
 
 /// The path prefix under which a node serves its parts to other nodes, in place of `/status/`.

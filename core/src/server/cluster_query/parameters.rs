@@ -2,6 +2,7 @@
 
 use super::Refusal;
 use crate::gossip::NodeId;
+use crate::management::tenant_name;
 use crate::reason::Reason;
 use crate::server::status::Paging;
 use crate::varint::{narrow, wide};
@@ -90,6 +91,11 @@ impl Parameters {
     /// Removes the `node` parameter.
     pub(in crate::server) fn node(&mut self) -> Result<Option<String>, Refusal> {
         self.convert("node", |name| NodeId::parse(name.as_bytes()).ok().map(|_| name.into()))
+    }
+
+    /// Removes the `tenant` parameter, if the route has one.
+    pub(in crate::server) fn tenant(&mut self, is_known: bool) -> Result<Option<String>, Refusal> {
+        if is_known { self.convert("tenant", |name| tenant_name(name).ok()) } else { Ok(None) }
     }
 
     /// Refuses the request if a parameter has not been taken.

@@ -16,6 +16,9 @@ use alloc::sync::Arc;
 
 impl Node {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {
+        if self.has_lost_access(&request) {
+            return self.respond(request.id, Response::Error(Reason::Unauthenticated));
+        }
         match &request.operation {
             Operation::Query(job @ Job::Status(_), Some(node))
                 if *node != self.settings.node_id =>

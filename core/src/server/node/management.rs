@@ -85,6 +85,7 @@ impl Node {
         if management.registry().serial != self.snapshot.registry.serial {
             let before = Arc::clone(&self.snapshot.registry);
             let registry = Arc::new(management.registry().clone());
+            self.erase_deleted_tenants(&registry);
             self.publish(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
             let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
             if is_serving && before.is_pending != registry.is_pending {

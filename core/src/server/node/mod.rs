@@ -23,11 +23,13 @@ pub(crate) mod revocations;
 mod seeds;
 mod silent_tunnels;
 mod tenant_quotas;
+mod tenants;
 mod usage;
 
 pub use cluster::Membership;
 
 use super::acme_client::ToAcme;
+use super::admin::TenantRates;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
 use super::management::{LastUse, Management};
@@ -105,6 +107,7 @@ pub struct Node {
     management: Option<Management>,
     queries: Queries,
     last_use: LastUse,
+    api_rates: TenantRates,
     quotas: Quotas,
     lifecycle: Lifecycle,
     /// The agents' moves to other nodes, while a member of a cluster drains.
@@ -160,6 +163,7 @@ impl Node {
             management: assembly.management.then(|| Management::new(assembly, seed)),
             queries: Queries::new(workers, Arc::clone(&settings)),
             last_use: LastUse::default(),
+            api_rates: TenantRates::default(),
             quotas: Quotas::new(Arc::clone(&settings)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
@@ -244,7 +248,7 @@ impl Node {
                     cluster.handle_sync_request(now, (worker, conn), bytes);
                 }
             }
-            ToNode::AdminRequest(request) => self.handle_admin_request(request),
+            ToNode::AdminRequest(request) => self.admit_admin_request(request),
             ToNode::Gathered(id, job) => self.send_to_queries(queries::Input::WorkerPart(id, job)),
             ToNode::CertificateRenewal(port, 0) => _ = self.renew_by.remove(port),
             ToNode::CertificateRenewal(port, at) => _ = self.renew_by.insert(port, at),

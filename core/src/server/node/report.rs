@@ -3,7 +3,7 @@
 use super::{Clocks, Lifecycle, Node};
 use crate::gossip::{NOTE_PROGRAM, State, View};
 use crate::id::Boot;
-use crate::routing::{EndpointId, Peer, PeerHealth, Place, Upstream};
+use crate::routing::{EndpointId, Peer, PeerHealth, Place, TenantFilter, Upstream};
 use crate::server::cluster_query::overview::Health;
 use crate::server::status::details::Details;
 use crate::server::status::{
@@ -24,12 +24,16 @@ impl Node {
     }
 
     /// Returns the control plane's part of a result, and the number of workers that also have one.
-    pub(in crate::server) fn status_part(&self, query: &Query) -> (NodePart, u16) {
+    pub(in crate::server) fn status_part(
+        &self,
+        query: &Query,
+        tenant: TenantFilter<'_>,
+    ) -> (NodePart, u16) {
         let part = match query {
             Query::Metrics => NodePart::Numbers(Box::new(self.numbers())),
             Query::Gossip => NodePart::Gossip(Box::new(self.numbers())),
             Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
-            Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging)),
+            Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging, tenant)),
             Query::Endpoint(endpoint) => NodePart::Endpoint(
                 self.endpoint(endpoint).or_else(|| self.endpoint(&endpoint.tcp_key()?)),
             ),
@@ -164,12 +168,25 @@ impl Node {
         }
     }
 
-    fn endpoints(&self, paging: &Paging) -> Listing<EndpointRow> {
+    /// Returns the number of selected endpoints that have an upstream.
+    pub(in crate::server) fn count_endpoints(&self, tenant: TenantFilter<'_>) -> usize {
+        let selected = self.routes.iter().filter(|(id, _)| tenant.includes(id));
+        if tenant.is_all() { self.routes.len() } else { selected.count() }
+    }
+
+    fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointRow> {
         let after = paging.after.as_deref().and_then(|after| after.parse().ok());
-        let behind = self.routes.after(after.as_ref());
-        let rows = behind.map(|(endpoint, upstreams)| self.row(endpoint, upstreams).0);
-        let total = self.routes.len();
-        listing(total, rows, paging.limit, |row| row.endpoint.to_string())
+        let row = |(endpoint, upstreams)| self.row(endpoint, upstreams).0;
+        let cursor = |row: &EndpointRow| row.endpoint.to_string();
+        if tenant.is_all() {
+            let rows = self.routes.after(after.as_ref()).map(row);
+            return listing(self.routes.len(), rows, paging.limit, cursor);
+        }
+        // Sorting a tenant's endpoints is much cheaper than visiting all endpoints in order.
+        let mut own: Vec<_> = self.routes.iter().filter(|(id, _)| tenant.includes(id)).collect();
+        own.sort_unstable_by_key(|(id, _)| *id);
+        let behind = own.iter().copied().filter(|(id, _)| Some(*id) > after.as_ref());
+        listing(own.len(), behind.map(row), paging.limit, cursor)
     }
 
     fn endpoint(&self, endpoint: &EndpointId) -> Option<EndpointReport> {

@@ -3,15 +3,14 @@
 use super::list::List;
 use crate::api::history::{Agent, Page, Unattributed};
 use crate::api::problems::{Affected, Problem};
-use crate::history::History;
-use crate::history::view::{AgentFilter, Window};
+use crate::history::view::{AgentFilter, View, Window};
 use crate::time::Instant;
 use alloc::collections::BTreeSet;
 use alloc::string::ToString as _;
 use core::time::Duration;
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
-pub(super) fn refused(list: &mut List, history: &History, now: Instant) {
+pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {
     let window = Window { since: Some(REFUSED_FOR), ..Window::default() };
     let mut seen = BTreeSet::new();
     for Unattributed { item, mut endpoints, endpoints_total, .. } in
@@ -29,7 +28,7 @@ pub(super) fn refused(list: &mut List, history: &History, now: Instant) {
 }
 
 /// Adds the agents whose token is expiring, and those that are outdated.
-pub(super) fn connected(list: &mut List, history: &History, now: Instant, limit: usize) {
+pub(super) fn connected(list: &mut List, history: &View<'_>, now: Instant, limit: usize) {
     let mut add = |problem, page: &Page<Agent>| {
         let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
         list.add_all(problem, page.total, names.map(|name| Affected::new("endpoint", name)));

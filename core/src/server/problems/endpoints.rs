@@ -4,9 +4,9 @@ use super::list::List;
 use crate::api::problems::{Affected, Problem};
 use crate::history::view::Loss;
 use crate::routing::EndpointId;
+use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::server::traffic::{Part, name, protocol};
-use crate::time::Instant;
 use crate::traffic::{Diagnosis, State};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -14,17 +14,18 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
-pub(super) fn find(list: &mut List, node: &Node, now: Instant, traffic: &Part) -> usize {
-    let mut losses = node.history().map(|it| it.losses(now, LOST_FOR)).unwrap_or_default();
+pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Part) -> usize {
+    let history = node.history().map(|history| history.view(cx.tenant()));
+    let mut losses = history.as_ref().map(|it| it.losses(cx.now, LOST_FOR)).unwrap_or_default();
     let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
     add_losses(list, &mut losses);
     let mut count = lost.len();
     let mut groups: BTreeMap<_, (Diagnosis, Vec<EndpointId>)> = BTreeMap::new();
-    traffic.diagnose(node.routes(), |key, state, activity, diagnosis| {
+    traffic.diagnose(node.routes(), cx, |key, state, activity, diagnosis| {
         let mut kind = state.name();
         if state == State::Offline {
             let is_stopped =
-                node.history().is_some_and(|it| it.is_stopped(&key.without_protocol()));
+                history.as_ref().is_some_and(|it| it.is_stopped(&key.without_protocol()));
             if lost.contains(name(key)) || is_stopped && !activity.lacks_upstream() {
                 return;
             } else if is_stopped {

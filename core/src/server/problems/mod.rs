@@ -55,12 +55,18 @@ impl ClusterQuery for Problems {
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {
+        if !cx.tenant().is_all() {
+            return Part::default();
+        }
         Part { health: Overview::ALL.gather_worker(worker, cx), ..Part::default() }
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
-        Overview::ALL.gather_node(node, cx, &mut part.health);
         part.traffic = traffic::Part::worst(node, cx);
+        if !cx.tenant().is_all() {
+            return;
+        }
+        Overview::ALL.gather_node(node, cx, &mut part.health);
         part.usage_full.extend(node.is_usage_full().then(|| cx.node.into()));
         part.renewals = node.certificates().filter_map(Renewal::of).take(RENEWALS_MAX).collect();
         part.digests.insert(cx.node.into(), node.digests.clone());
@@ -86,6 +92,9 @@ impl ClusterQuery for Problems {
 
     fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
         let (mut list, unix) = (List::new(self.limit), cx.request.unix);
+        if !cx.tenant().is_all() {
+            return Ok(self.complete(list, node, cx, &part.traffic));
+        }
         nodes::membership(&mut list, node, cx);
         for (name, health) in &part.health {
             nodes::health(&mut list, name, health, unix);
@@ -94,12 +103,25 @@ impl ClusterQuery for Problems {
         nodes::renewals(&mut list, &part.renewals, unix);
         drift::settings(&mut list, &part.digests);
         drift::objects(&mut list, node);
-        let lost_endpoints = endpoints::find(&mut list, node, cx.now, &part.traffic);
-        if let Some(history) = node.history() {
+        Ok(self.complete(list, node, cx, &part.traffic))
+    }
+}
+
+impl Problems {
+    /// Adds the problems of endpoints and agents, which are the only ones that a tenant sees.
+    fn complete(
+        &self,
+        mut list: List,
+        node: &Node,
+        cx: &Context<'_>,
+        traffic: &traffic::Part,
+    ) -> api::Problems {
+        let lost_endpoints = endpoints::find(&mut list, node, cx, traffic);
+        if let Some(history) = &node.history().map(|history| history.view(cx.tenant())) {
             agents::refused(&mut list, history, cx.now);
             agents::connected(&mut list, history, cx.now, self.limit);
         }
-        Ok(api::Problems { lost_endpoints, problems: list.finish() })
+        api::Problems { lost_endpoints, problems: list.finish() }
     }
 }
 

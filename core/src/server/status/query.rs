@@ -8,6 +8,7 @@ use super::{
 use crate::auth::RevokedName;
 use crate::id::WorkerId;
 use crate::reason::Reason;
+use crate::routing::TenantFilter;
 use crate::server::admin::Response;
 use crate::server::node::Node;
 use crate::server::node::revocations::Edit;
@@ -16,6 +17,7 @@ use crate::server::worker::Worker;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 /// A query to one node, and the parts received so far.
@@ -23,6 +25,8 @@ use alloc::vec::Vec;
 pub struct StatusQuery {
     /// The query.
     pub query: Query,
+    /// The tenant to whose endpoints the query is restricted.
+    pub(in crate::server) tenant: Option<String>,
     pub(in crate::server) format: Format,
     /// For a revocation that names no issuer: the issuers of the tunnels that it would close.
     pub(in crate::server) issuers: Option<BTreeSet<RevokedName>>,
@@ -39,19 +43,19 @@ pub(crate) type Tallies = BTreeMap<WorkerId, Tally>;
 impl StatusQuery {
     /// Creates a query without parts.
     pub fn new(query: Query) -> Self {
-        let (workers, details) = Default::default();
-        Self { query, format: Format::Prometheus, issuers: None, workers, node: None, details }
+        let (tenant, issuers, workers, node, details) = Default::default();
+        Self { query, tenant, format: Format::Prometheus, issuers, workers, node, details }
     }
 
     pub(crate) fn gather_worker(&mut self, worker: &Worker) {
-        self.workers.extend([worker.status_part(&self.query)]);
+        self.workers.extend([worker.status_part(&self.query, self.filter())]);
         if let (Some(issuers), Query::Revoke(revocation)) = (&mut self.issuers, &self.query) {
             *issuers = worker.affected_issuers(revocation);
         }
     }
 
     pub(in crate::server) fn gather_node(&mut self, node: &Node) {
-        let (part, workers) = node.status_part(&self.query);
+        let (part, workers) = node.status_part(&self.query, self.filter());
         self.details = node.status_details(&self.query, &part);
         self.node = Some((part, workers));
     }
@@ -78,8 +82,15 @@ impl StatusQuery {
         Some(Edit::Add { revocation: revocation.clone(), tunnels, issuers })
     }
 
+    fn filter(&self) -> TenantFilter<'_> {
+        TenantFilter(self.tenant.as_deref())
+    }
+
     /// Merges the parts into the response.
     pub(crate) fn finish(self, tallies: &mut Tallies, about: About) -> Response {
+        if matches!(&self.query, Query::Endpoint(id) if !self.filter().includes(id)) {
+            return Response::Error(Reason::Forbidden);
+        }
         let silent = self.silent().unwrap_or(0);
         let Some((node, workers)) = self.node else { return Response::Error(Reason::NodeTimeout) };
         let report = match (node, self.query) {

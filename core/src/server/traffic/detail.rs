@@ -41,10 +41,13 @@ impl ClusterQuery for Detail {
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, (first, second): &mut Parts) {
+        if !cx.tenant().includes(&self.key) {
+            return;
+        }
         for (key, part) in [&self.key].into_iter().chain(&self.fallback).zip([first, second]) {
             part.slow = node.slow_request;
             part.include(node, cx, self.window, key);
-            part.series = node.traffic().series(Some(key), cx.now);
+            part.series = node.traffic().series(key, cx.now);
         }
     }
 
@@ -54,6 +57,7 @@ impl ClusterQuery for Detail {
     }
 
     fn finish(&self, node: &Node, cx: &Context<'_>, all: Parts) -> Result<impl Serialize, Refusal> {
+        cx.require(&self.key)?;
         let mut choices = [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1]);
         let online = choices.clone().find(|(key, _)| !node.routes().get(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));

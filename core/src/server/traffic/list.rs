@@ -79,7 +79,8 @@ impl ClusterQuery for List {
         }
         // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
         let all = node.routes().iter().map(|(endpoint, _)| endpoint);
-        let mut all: Vec<_> = all.filter(|id| matches(id, &self.search)).collect();
+        let mut all: Vec<_> =
+            all.filter(|id| cx.tenant().includes(id) && matches(id, &self.search)).collect();
         let (offset, limit) = (self.offset.saturating_sub(MARGIN), self.limit + 2 * MARGIN);
         for endpoint in page(&mut all, offset, limit, |one, other| self.by_name(one, other)) {
             part.include(node, cx, self.window, endpoint);
@@ -101,7 +102,7 @@ impl ClusterQuery for List {
         };
         let is_wanted =
             |one: &Ranked<'_>| self.states.as_ref().is_none_or(|all| all.contains(&one.state));
-        let all = ranking.endpoints(node.routes(), &self.search);
+        let all = ranking.endpoints(node.routes(), cx.tenant(), &self.search);
         let mut all: Vec<_> = all.filter(is_certain).filter(is_wanted).collect();
         let total = all.len();
         let listed = page(&mut all, self.offset, self.limit, |one, other| match self.rank {

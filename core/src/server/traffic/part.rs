@@ -1,7 +1,7 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
 use super::{WINDOW_DEFAULT_SECONDS, by_name, name, page};
-use crate::routing::{EndpointId, Routes, Upstream};
+use crate::routing::{EndpointId, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
@@ -70,10 +70,11 @@ impl Part {
     pub(in crate::server) fn diagnose(
         &self,
         routes: &Routes,
+        cx: &Context<'_>,
         mut report: impl FnMut(&EndpointId, State, &Activity, Diagnosis),
     ) {
         let (ranking, none) = (Ranking::new(self, routes), Activity::default());
-        for one in ranking.endpoints(routes, "").filter(|one| one.state > State::Ok) {
+        for one in ranking.endpoints(routes, cx.tenant(), "").filter(|one| one.state > State::Ok) {
             let activity = self.endpoints.get(one.endpoint.as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
                 report(one.endpoint, one.state, activity, diagnosis);
@@ -84,7 +85,7 @@ impl Part {
     /// Adds a node's traffic for one endpoint, if it has any.
     pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, id: &EndpointId) {
         if !self.endpoints.contains_key(id.as_str()) {
-            let activity = node.traffic().activity(Some(id), cx.now, window);
+            let activity = node.traffic().activity(id, cx.now, window);
             if !activity.is_empty() {
                 self.endpoints.insert(id.as_str().into(), activity);
             }
@@ -99,7 +100,7 @@ impl Part {
         (window, search): (u64, &str),
         rank: Rank,
     ) -> Vec<(u64, &'a EndpointId)> {
-        let active = node.traffic().active(cx.now, window, rank);
+        let active = node.traffic().active(cx.tenant(), cx.now, window, rank);
         let found: Vec<_> = active.filter(|(_, id)| matches(id, search)).collect();
         self.active = wide(found.len());
         self.truncated = found.len() > capacity(node);
@@ -165,15 +166,17 @@ impl Ranking {
     pub(super) fn endpoints<'a>(
         &'a self,
         routes: &'a Routes,
+        tenant: TenantFilter<'a>,
         search: &'a str,
     ) -> impl Iterator<Item = Ranked<'a>> {
-        let quiet = routes.iter().filter(|(id, _)| matches(id, search));
+        let is_wanted = move |id: &EndpointId| tenant.includes(id) && matches(id, search);
+        let quiet = routes.iter().filter(move |(id, _)| is_wanted(id));
         let quiet = quiet.filter(|(id, _)| !self.0.contains_key(*id)).map(|(endpoint, all)| {
             let (upstreams, available) = count_upstreams(routes, endpoint, all);
             let state = Activity::default().state(upstreams, available);
             Ranked { endpoint, state, values: None }
         });
-        let active = self.0.iter().filter(|(id, _)| matches(id, search));
+        let active = self.0.iter().filter(move |(id, _)| is_wanted(id));
         let active =
             active.map(|(endpoint, one)| Ranked { endpoint, state: one.state, values: Some(one) });
         quiet.chain(active)

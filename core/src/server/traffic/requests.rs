@@ -82,8 +82,12 @@ impl Requests {
         limit: usize,
         wanted: impl Fn(&Trace) -> bool,
     ) -> Self {
+        let tenant = cx.tenant();
+        let is_covered = |trace: &&Trace| {
+            trace.endpoint.as_ref().map_or(tenant.is_all(), |id| tenant.includes(id))
+        };
         // Traces from one turn of the event loop have the same time, so their position decides.
-        let found = node.traffic().traces().filter(|trace| wanted(trace));
+        let found = node.traffic().traces().filter(is_covered).filter(|trace| wanted(trace));
         let mut found: Vec<_> = found.enumerate().collect();
         let newest = page(&mut found, 0, limit, |(at, one), (other_at, other)| {
             (other.ended, other_at).cmp(&(one.ended, at))

@@ -31,9 +31,10 @@ impl ClusterQuery for Summary {
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Part) {
         let (store, window) = (node.traffic(), self.window);
         part.slow = node.slow_request;
-        part.total = store.activity(None, cx.now, window);
-        part.series = store.series(None, cx.now);
-        part.unknown_requests = store.unknown_requests(cx.now, window);
+        (part.total, part.series) = store.total(cx.tenant(), cx.now, window);
+        if cx.tenant().is_all() {
+            part.unknown_requests = store.unknown_requests(cx.now, window);
+        }
         let ranks = [Rank::State, Rank::Requests, Rank::Latency, Rank::Errors];
         for rank in ranks {
             let mut candidates = part.candidates(node, cx, (window, ""), rank);
@@ -52,10 +53,10 @@ impl ClusterQuery for Summary {
     fn finish(&self, node: &Node, cx: &Context<'_>, part: Part) -> Result<impl Serialize, Refusal> {
         let writer = Writer::new(node, cx, self.window, &part);
         let ranking = Ranking::new(&part, node.routes());
-        let all = ranking.endpoints(node.routes(), "");
+        let all = ranking.endpoints(node.routes(), cx.tenant(), "");
         let notable: Vec<Ranked<'_>> = all.filter(|one| one.state != State::Idle).collect();
         let count = |state| notable.iter().filter(|one| one.state == state).count();
-        let endpoints = node.routes().len() + count(State::Offline);
+        let endpoints = node.count_endpoints(cx.tenant()) + count(State::Offline);
         let quiet = endpoints.saturating_sub(notable.len());
         // The active endpoints that no node has reported are those with the fewest problems.
         let unreported = narrow(part.active).saturating_sub(part.endpoints.len());

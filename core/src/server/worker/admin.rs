@@ -4,35 +4,49 @@
 use super::Worker;
 use crate::id::{AskId, ConnId, WorkerId};
 use crate::reason::Reason;
-use crate::server::admin::{Request, Response};
+use crate::routing::{EndpointId, TenantFilter};
+use crate::server::admin::{Asker, Request, Response};
 use crate::server::answer::{self, Reply};
+use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;
-use crate::server::status::{Paging, Query, WorkerPart, tunnel_key};
+use crate::server::status::{Paging, Query, ShortcutKind, TunnelRow, WorkerPart, tunnel_key};
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use core::net::Ipv4Addr;
 use core::ops::Bound;
 
 impl Worker {
-    /// Passes a request from the connection `conn` to the control plane.
-    pub(super) fn start_admin_request(&mut self, conn: ConnId, mut request: Request) {
+    /// Passes a request to the control plane.
+    pub(super) fn start_admin_request(&mut self, asker: Asker, mut request: Request) {
         request.unix = self.unix_time();
         let (now, limits) = (self.clock.now(), &self.settings.limits);
-        match self.admin_requests.open(now, (self.id, conn), &mut request, limits) {
+        match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
             Ok(()) => self.send_to_node(ToNode::AdminRequest(Arc::new(request))),
-            Err(reason) => self.reply(conn, answer::error_response(reason, "")),
+            Err(reason) => self.deliver_reply(asker, answer::error_response(reason, "")),
         }
     }
 
     pub(super) fn finish_admin_request(&mut self, ask: AskId, mut response: Response) {
-        let Some(conn) = self.admin_requests.close(ask) else { return };
+        let Some(open) = self.admin_requests.close(ask) else { return };
         if let Response::Report(report) = &mut response {
             report.1.fixed_ports.clone_from(&self.options.fixed_ports);
+            // A port can be bound to an internal address.
+            for (address, _) in report.1.fixed_ports.iter_mut().filter(|_| open.tenant.is_some()) {
+                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            }
         }
-        self.reply(conn, self.renderer.response(&self.settings.node_id, &response));
+        self.deliver_reply(open.asker, self.renderer.response(&self.settings.node_id, &response));
+    }
+
+    pub(super) fn deliver_reply(&mut self, (conn, serial): Asker, reply: Reply) {
+        match serial {
+            Some(serial) => self.decide(conn, &Decision::Reply(serial, Box::new(reply))),
+            None => self.reply(conn, reply),
+        }
     }
 
     pub(super) fn tick_admin_requests(&mut self, now: Instant) {
@@ -58,11 +72,15 @@ impl Worker {
     }
 
     /// Returns this worker's part of the result of `query`.
-    pub(crate) fn status_part(&self, query: &Query) -> (WorkerId, WorkerPart) {
+    pub(crate) fn status_part(
+        &self,
+        query: &Query,
+        tenant: TenantFilter<'_>,
+    ) -> (WorkerId, WorkerPart) {
         let part = match query {
             Query::Metrics => WorkerPart::Tally(Box::new(self.tally())),
             Query::Nodes(_) => WorkerPart::Links(self.link_states()),
-            Query::Tunnels(paging) => self.tunnels(paging),
+            Query::Tunnels(paging) => self.tunnels(paging, tenant),
             Query::Revoke(revocation) => {
                 WorkerPart::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
             }
@@ -75,7 +93,7 @@ impl Worker {
 
     /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
     /// after the page cursor.
-    fn tunnels(&self, paging: &Paging) -> WorkerPart {
+    fn tunnels(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerPart {
         let after = paging.after.as_deref().and_then(tunnel_key);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
             match self.id.cmp(&worker) {
@@ -86,8 +104,16 @@ impl Worker {
         });
         let now = self.clock.now();
         let row = |conn| self.agent(conn)?.row((self.id, conn.number()), now);
-        let behind = self.serving.range((from, Bound::Unbounded)).map(|(_, conn)| *conn);
-        let rows = behind.take(paging.limit.saturating_add(1)).filter_map(row).collect();
-        WorkerPart::Tunnels(rows, self.serving.len())
+        // The peer of a spliced shortcut is another node, whose address a tenant must not see.
+        let is_shown =
+            |row: &TunnelRow| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
+        let rows = |from: Bound<(EndpointId, u64)>| {
+            let behind = self.serving.range((from, Bound::Unbounded));
+            let selected = behind.filter(|((key, _), _)| tenant.includes(key));
+            selected.map(|(_, conn)| *conn).filter_map(row).filter(is_shown)
+        };
+        let total =
+            if tenant.is_all() { self.serving.len() } else { rows(Bound::Unbounded).count() };
+        WorkerPart::Tunnels(rows(from).take(paging.limit.saturating_add(1)).collect(), total)
     }
 }

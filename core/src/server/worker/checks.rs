@@ -32,6 +32,10 @@ impl Worker {
                 let unknown = matches!(&owner, Some(Owner::Endpoint(id)) if !is_routed(id));
                 self.verify(conn, (port, token), Some((port, owner.filter(|_| !unknown))));
             }
+            Check::Api(serial, request) => self.start_admin_request((conn, Some(serial)), *request),
+            Check::Page(serial, page) => {
+                self.deliver_reply((conn, Some(serial)), self.renderer.page(page, None));
+            }
             Check::Password(serial, check) => {
                 match self.passwords.check(self.clock.now(), check, (conn, serial)) {
                     Progress::Decided(result) => {

@@ -7,6 +7,7 @@ use crate::event::Event;
 use crate::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
 use crate::host::{HandshakeFailure, Port};
 use crate::id::ConnId;
+use crate::management::TenantState;
 use crate::note::TlsError;
 use crate::quotas::Owner;
 use crate::reason::Reason;
@@ -184,6 +185,10 @@ impl Worker {
     fn report_refusal(&mut self, refusal: Refusal) {
         let (mut cause, grant) = self.history.explain(&refusal, &self.tokens);
         let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
+        let tenant = self.snapshot.registry.tenants.get(endpoint.tenant_name());
+        if tenant.is_some_and(|tenant| is_former_agent(tenant, grant.as_deref())) {
+            return;
+        }
         let subject = grant.as_ref().map_or("", |grant| &grant.name);
         let is_foreign = self.settings.public_url.is_some()
             && grant.as_ref().is_some_and(|grant| grant.is_foreign_subdomain(&endpoint));
@@ -218,6 +223,13 @@ impl Worker {
     fn observe(&mut self, observation: Observation) {
         self.send_to_node(ToNode::History(Box::new(Input::Observed(observation))));
     }
+}
+
+/// Returns whether a refused agent belongs to a deleted tenant. Such agents may retry for ever.
+fn is_former_agent(tenant: &TenantState, grant: Option<&Grant>) -> bool {
+    // Only the current tenant's credentials verify. A deleted credential has an empty grant.
+    let is_old = |grant: &Grant| grant.issued <= tenant.deleted && !grant.is_credential();
+    tenant.epoch > 0 && grant.map_or(!tenant.exists, is_old)
 }
 
 /// The maximum number of refused tokens that a worker remembers until their connections are served.

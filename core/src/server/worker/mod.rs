@@ -385,7 +385,7 @@ impl Worker {
             connection::Action::Relayed { answered, stalls } => {
                 self.tally.end_relayed(answered, stalls);
             }
-            connection::Action::Admin(request) => self.start_admin_request(conn, *request),
+            connection::Action::Admin(request) => self.start_admin_request((conn, None), *request),
             connection::Action::Consult(bytes) => {
                 self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
             }

@@ -9,6 +9,7 @@ use crate::head::RequestHead;
 use crate::host::Port;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
+use crate::server::admin::Intake;
 use crate::server::admit::{Credentials, Refusal};
 use crate::server::answer::Reply;
 use crate::server::check::{Check, Decision, TENANT_RATE};
@@ -26,6 +27,10 @@ pub(super) enum Suspended {
     Password(Operation, Refusal),
     /// The request waits for the verification of the token that it has presented.
     Token(Operation),
+    /// A request for the tenants' API waits for the verification of its token, or for its body.
+    Intake(Box<Intake>),
+    /// A request for the tenants' API waits for its response.
+    Reply,
 }
 
 /// What to do with a request once it passes the per-address rate limit.
@@ -35,6 +40,8 @@ pub(super) enum PendingRequest {
     Answer(Reply),
     /// Refuse the request for this reason.
     Refuse(Reason),
+    /// Authorize and run this request for the tenants' API.
+    Api(Box<Intake>),
     /// Check these credentials, and proxy the request to the endpoint.
     Call(EndpointId, Result<Credentials, Refusal>, RequestHead, bool),
     /// Verify this token, and register the agent.
@@ -65,6 +72,9 @@ impl Exchange {
             Decision::Quota(serial, _)
             | Decision::Password(serial, _)
             | Decision::TenantRateExceeded(serial) => *serial == self.serial,
+            Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
+                return self.resume_api(client, decision);
+            }
             Decision::Token(at, _) => self.presented.as_ref().is_some_and(|one| one.is(at)),
         };
         if !applies {
@@ -117,6 +127,7 @@ impl Exchange {
     fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
         match next {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
+            PendingRequest::Api(intake) => self.start_intake(client, intake),
             PendingRequest::Refuse(reason @ Reason::NotImplemented) if self.http2 => {
                 self.refuse_with(client, reason, &tcp::NEEDS_HTTP1);
             }

@@ -76,6 +76,16 @@ impl Exchange {
         true
     }
 
+    /// Counts another kind of large response as a page. Returns `false` at the limit.
+    pub(super) const fn reserve_page(&mut self, client: &mut Client) -> bool {
+        let is_free = client.pages < PAGES_MAX;
+        if is_free {
+            self.page = Page::Sending;
+            client.pages += 1;
+        }
+        is_free
+    }
+
     /// Ends the request's use of a page.
     pub(super) fn release_page(&mut self, client: &mut Client) {
         if core::mem::take(&mut self.page) == Page::Sending {

@@ -1,0 +1,50 @@
+//! The deleted tenants, whose history must not return (`spec/history.md`).
+
+use super::strangers::Series;
+use super::{Agent, Millis};
+use crate::routing::EndpointId;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+/// The latest deletion of a tenant with a certain name.
+#[derive(Clone, Copy, Debug)]
+pub struct Deletion {
+    /// How often a tenant with the name has been deleted.
+    pub epoch: u32,
+    /// The time of the deletion, in Unix seconds.
+    pub unix: u64,
+    /// Whether a new tenant has the name.
+    pub is_reused: bool,
+}
+
+/// The deletions by name.
+#[derive(Default, Debug)]
+pub(super) struct Deletions(BTreeMap<String, Deletion>);
+
+impl Deletions {
+    /// Records a deletion. Returns whether it starts a new epoch.
+    pub(super) fn insert(&mut self, name: &str, deletion: Deletion) -> bool {
+        self.0.insert(name.into(), deletion).is_none_or(|old| old.epoch < deletion.epoch)
+    }
+
+    /// Returns the lowest epoch in which a history of this endpoint is valid.
+    pub(super) fn epoch(&self, endpoint: &EndpointId) -> u64 {
+        self.0.get(endpoint.tenant_name()).map_or(0, |deletion| deletion.epoch.into())
+    }
+
+    /// Returns whether a worker admitted this agent just before the deletion of its tenant.
+    pub(super) fn is_straggler(&self, now: Millis, endpoint: &EndpointId, agent: &Agent) -> bool {
+        let deletion = self.0.get(&agent.subject).filter(|deletion| !deletion.is_reused);
+        deletion.is_some_and(|it| it.unix.abs_diff(now / 1_000) <= PROPAGATION_SECONDS)
+            && agent.subject == endpoint.tenant_name()
+    }
+
+    /// Returns whether these failures concern a tenant that has since been deleted.
+    pub(super) fn covers(&self, series: &Series) -> bool {
+        let mut deletions = series.stranger.tenants().filter_map(|name| self.0.get(name));
+        deletions.any(|deletion| series.first / 1_000 <= deletion.unix)
+    }
+}
+
+/// The time within which a deletion takes effect on all nodes.
+const PROPAGATION_SECONDS: u64 = 2;

@@ -1,0 +1,235 @@
+//! Authorizes a request to the admin API and collects its body, on any port and HTTP version.
+
+use super::routes::{Route, is_for_tenants, route};
+use super::{Caller, Request};
+use crate::auth::Token;
+use crate::auth::invite::contains_invite;
+use crate::head::{Fields, ResponseHead};
+use crate::host::Port;
+use crate::http1::{framing, server as http1};
+use crate::management::token::is_credential;
+use crate::reason::Reason;
+use crate::server::admit::Admission;
+use crate::server::answer::{self, Reply};
+use crate::server::check::Decision;
+use crate::server::status::Page;
+use crate::time::Instant;
+use crate::varint::narrow;
+use crate::wall::Wall;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use bytes::BytesMut;
+use http::{Method, StatusCode};
+use serde_json::json;
+
+/// A request that has not been authorized or has not arrived completely.
+#[derive(Debug)]
+pub(in crate::server) struct Intake {
+    port: Port,
+    request: http1::Request,
+    body: BytesMut,
+    body_max: usize,
+    state: State,
+}
+
+#[derive(Debug)]
+enum State {
+    New,
+    Verifying(Token),
+    /// The caller is authorized to send the body.
+    Reading(Token),
+}
+
+/// What the connection must do next. The intake continues only after the first two variants.
+pub(in crate::server) enum Next {
+    /// Verify this token for the admin port.
+    Verify(Token),
+    /// Send this interim response, and allow this many bytes of the body.
+    Read(Option<ResponseHead>, usize),
+    Reply(Reply),
+    /// Respond with the node's readiness.
+    Ready,
+    Page(Page<'static>),
+    /// Pass the request to the control plane.
+    Run(Box<Request>),
+}
+
+impl Intake {
+    /// Takes a request whose target is a path of the admin API. Only the admin port admits operators.
+    pub(in crate::server) fn new(port: Port, request: http1::Request) -> Self {
+        let body_max = if port == Port::Admin { BODY_MAX_BYTES } else { TENANT_BODY_MAX_BYTES };
+        Self { port, request, body: BytesMut::new(), body_max, state: State::New }
+    }
+
+    /// Returns the first step.
+    pub(in crate::server) fn start(&mut self, admission: &Admission, wall: Option<Wall>) -> Next {
+        let (head, is_admin) = (&self.request.head, self.port == Port::Admin);
+        let route = route(head, wall);
+        // Probes are exempt, because some load balancers send a name of their own as `Host`.
+        let is_probe = matches!(route, Ok(Route::Health | Route::Ready));
+        if is_admin && !is_probe && !admission.allows_admin_host(head) {
+            return refuse(Reason::Forbidden, UNKNOWN_HOST);
+        } else if is_probe && !is_admin {
+            return fail(Reason::NotFound);
+        } else if is_probe || matches!(route, Ok(Route::Page(_)) | Err(_)) {
+            return self.dispatch(route, Caller::Operator(None));
+        }
+        // A credential is verified even if the port requires no token.
+        let token = match find_credential(&head.fields) {
+            Some(_) if admission.settings.tokens.is_empty() => {
+                return refuse(Reason::Unauthenticated, NO_VERIFIER);
+            }
+            Some(token) => Ok(Some(token)),
+            None if is_admin => admission.token(Port::Admin, &head.fields, None),
+            None => return refuse(Reason::Unauthenticated, ONLY_CREDENTIALS),
+        };
+        match token {
+            Ok(Some(token)) => self.verify(token),
+            Ok(None) if self.modifies() => refuse(Reason::Unauthenticated, NO_TOKENS),
+            Ok(None) => self.dispatch(route, Caller::Operator(None)),
+            Err(reason) => fail(reason),
+        }
+    }
+
+    /// Handles a decision, if it is the result of [`Next::Verify`].
+    pub(in crate::server) fn on_decision(
+        &mut self,
+        now: Instant,
+        decision: &Decision,
+        wall: Option<Wall>,
+    ) -> Option<Next> {
+        let Decision::Token((Port::Admin, token), access) = decision else { return None };
+        if !matches!(&self.state, State::Verifying(own) if own == token) {
+            return None;
+        }
+        Some(match access.clone().and_then(|access| access.unexpired(now)) {
+            Ok(access) => self.authorize(token, Caller::of(access.shared_grant()), wall),
+            Err(Reason::Unauthenticated) if self.port != Port::Admin => {
+                refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
+            }
+            Err(reason) => fail(reason),
+        })
+    }
+
+    /// Handles a part of the body. The end of an empty body can precede [`Next::Read`].
+    pub(in crate::server) fn on_data(&mut self, bytes: &[u8], end: bool) -> Option<Next> {
+        if self.is_complete() {
+            return None;
+        } else if self.body.len() + bytes.len() > self.body_max {
+            return Some(self.refuse_body());
+        }
+        self.body.extend_from_slice(bytes);
+        self.request.end = end;
+        let State::Reading(token) = &self.state else { return None };
+        // The token may have expired or been revoked while the body arrived.
+        let token = token.clone();
+        self.is_complete().then(|| self.verify(token))
+    }
+
+    fn verify(&mut self, token: Token) -> Next {
+        self.state = State::Verifying(token.clone());
+        Next::Verify(token)
+    }
+
+    fn authorize(&mut self, token: &Token, caller: Caller, wall: Option<Wall>) -> Next {
+        let (head, is_tenant) = (&self.request.head, caller.tenant().is_some());
+        if is_tenant {
+            self.body_max = TENANT_BODY_MAX_BYTES;
+        }
+        if !is_tenant && self.port != Port::Admin {
+            refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
+        } else if is_tenant && !is_for_tenants(head) {
+            refuse(Reason::Forbidden, "only the server's operator can do this")
+        } else if caller.is_read_only() && self.modifies() {
+            refuse(Reason::Forbidden, "this admin token is read-only")
+        } else if self.is_complete() {
+            let route = route(head, wall);
+            self.dispatch(route, caller)
+        } else if self.content_length() > self.body_max {
+            self.refuse_body()
+        } else {
+            self.state = State::Reading(token.clone());
+            let interim = || ResponseHead::new(StatusCode::CONTINUE, b"Continue", Fields::new());
+            let is_expected = head.fields.has_token("expect", "100-continue");
+            Next::Read(is_expected.then(interim), self.body_max + 1)
+        }
+    }
+
+    fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> Next {
+        match route {
+            Ok(Route::Health) => Next::Reply(answer::plain(200, "ok\n")),
+            Ok(Route::Ready) => Next::Ready,
+            Ok(Route::Page(page)) => Next::Page(page),
+            Ok(Route::WhoAmI) => {
+                let json = format!("{:#}\n", json!(caller.identity()));
+                Next::Reply(answer::json(200, json.as_bytes()))
+            }
+            Ok(Route::Refuse(reply)) | Err(reply) => Next::Reply(reply),
+            Ok(Route::Run(mut operation)) => {
+                if let Err(why) = caller.restrict(&mut operation) {
+                    return refuse(Reason::Forbidden, why);
+                }
+                let body = core::mem::take(&mut self.body).freeze();
+                Next::Run(Box::new(Request { body, ..Request::new(caller, operation) }))
+            }
+        }
+    }
+
+    fn refuse_body(&self) -> Next {
+        let why = format!("the request body is larger than {} bytes", self.body_max);
+        let json = format!(r#"{{"error":"{why}","code":"body_too_large","request_id":""}}"#) + "\n";
+        Next::Reply(answer::json(413, json.as_bytes()))
+    }
+
+    fn is_complete(&self) -> bool {
+        // The end of a body that precedes a protocol upgrade is not signaled.
+        let precedes_upgrade = self.request.upgrade && self.body.len() >= self.content_length();
+        self.request.end || precedes_upgrade || !self.modifies()
+    }
+
+    fn modifies(&self) -> bool {
+        ![Method::GET, Method::HEAD].contains(&self.request.head.method)
+    }
+
+    fn content_length(&self) -> usize {
+        framing::content_length(&self.request.head.fields).ok().flatten().map_or(0, narrow)
+    }
+}
+
+/// Returns the bearer token if it has the form of a credential, or of an invite that can hold one.
+fn find_credential(fields: &Fields) -> Option<Token> {
+    let token = Token::find(fields, "authorization")?.ok()?;
+    let text = String::from_utf8_lossy(token);
+    (is_credential(token) || contains_invite(&text)).then(|| Token::new(token))
+}
+
+fn fail(reason: Reason) -> Next {
+    Next::Reply(answer::error_response(reason, ""))
+}
+
+fn refuse(reason: Reason, why: &str) -> Next {
+    Next::Reply(answer::error_with_message(reason, &why, ""))
+}
+
+/// The maximum size of an operator's request body.
+const BODY_MAX_BYTES: usize = 1 << 20;
+/// The maximum size of a tenant's request body.
+const TENANT_BODY_MAX_BYTES: usize = 64 << 10;
+
+/// The error message for every token that the proxy port refuses.
+const ONLY_CREDENTIALS: &str = "a valid credential with the scope manage is required; admin \
+    tokens work only on the admin port";
+
+/// The error message for a credential on a node that runs no verifier.
+const NO_VERIFIER: &str =
+    "this node accepts no credentials, because none of its ports requires tokens";
+
+/// The error message for a request that would change something, on
+/// an admin port without authentication.
+const NO_TOKENS: &str = "cannot make changes because the admin port has no \
+    authentication: set admin.auth.keys-file or admin.auth.rules-file";
+
+/// The error message for a request to a host name that the admin port does not accept.
+const UNKNOWN_HOST: &str = "the admin port does not accept this host name: use an IP address or \
+    localhost, or add the name to admin.allowed-hosts";

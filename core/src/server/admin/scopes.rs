@@ -1,0 +1,81 @@
+//! Who may use which route (`spec/scopes.md`).
+
+use super::{Caller, Operation};
+use crate::api::Identity;
+use crate::auth::Grant;
+use crate::auth::read_only::is_read_only;
+use alloc::sync::Arc;
+
+/// The methods and patterns of the routes that tenants may use. All others are denied.
+///
+/// A query in this list must apply `Context::tenant`, and a handler `Transaction::tenant`.
+const TENANT_ROUTES: &[(&str, &str)] = &[
+    ("GET", "/whoami"),
+    ("GET", "/status/endpoints"),
+    ("GET", "/status/endpoints/*"),
+    ("GET", "/status/tunnels"),
+    ("GET", "/status/problems"),
+    ("GET", "/status/agents"),
+    ("GET", "/status/offline"),
+    ("GET", "/status/history"),
+    ("GET", "/status/history/*"),
+    ("GET", "/status/traffic"),
+    ("GET", "/status/traffic/endpoints"),
+    ("GET", "/status/traffic/endpoints/*"),
+    ("GET", "/status/failures"),
+    ("GET", "/status/requests/*"),
+    ("GET", "/status/audit"),
+    ("GET", "/tenants"),
+    ("GET", "/tenants/{}"),
+    ("GET POST", "/tenants/{}/credentials"),
+    ("GET PATCH DELETE", "/tenants/{}/credentials/{}"),
+    ("GET", "/rules"),
+    ("GET PUT PATCH DELETE", "/rules/{}"),
+    ("GET", "/domains"),
+    ("GET PUT PATCH DELETE", "/domains/{}"),
+    ("GET", "/usage"),
+];
+
+/// Returns whether tenants may use the route with this method and pattern.
+pub(super) fn allows_tenants(method: &str, pattern: &str) -> bool {
+    TENANT_ROUTES.iter().any(|row| row.1 == pattern && row.0.split(' ').any(|it| it == method))
+}
+
+impl Caller {
+    /// Returns the holder of a token that is valid for the admin API.
+    pub(super) fn of(grant: Arc<Grant>) -> Self {
+        if grant.is_credential() { Self::Tenant(grant) } else { Self::Operator(Some(grant)) }
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        match self {
+            Self::Operator(grant) => grant.as_deref().is_none_or(is_read_only),
+            Self::Tenant(_) => false,
+            Self::Peer => true,
+        }
+    }
+
+    /// Restricts a tenant's query to the tenant's endpoints, or returns why it is forbidden.
+    pub(super) fn restrict(&self, operation: &mut Operation) -> Result<(), &'static str> {
+        let (Some(name), Operation::Query(job, node)) = (self.tenant(), operation) else {
+            return Ok(());
+        };
+        // Forwarded queries have no separate limit for tenants.
+        if node.is_some() && !job.is_cluster_wide() {
+            return Err("only the server's operator can query another node");
+        }
+        if job.restrict(name) { Ok(()) } else { Err("a credential covers only its own tenant") }
+    }
+
+    /// Returns the response to `/whoami`.
+    pub(super) fn identity(&self) -> Identity {
+        let (scope, grant) = match self {
+            Self::Tenant(grant) => ("manage", Some(grant)),
+            Self::Operator(grant) if self.is_read_only() => ("read", grant.as_ref()),
+            Self::Operator(grant) => ("full", grant.as_ref()),
+            Self::Peer => ("read", None),
+        };
+        let subject = grant.map(|grant| grant.name.clone()).filter(|name| !name.is_empty());
+        Identity { scope: scope.into(), tenant: self.tenant().map(Into::into), subject }
+    }
+}

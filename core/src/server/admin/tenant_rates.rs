@@ -1,0 +1,38 @@
+//! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
+
+use super::Request;
+use crate::time::Instant;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use core::time::Duration;
+
+/// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
+#[derive(Default, Debug)]
+pub(in crate::server) struct TenantRates {
+    full: BTreeMap<String, Instant>,
+    next_sweep: Instant,
+}
+
+impl TenantRates {
+    /// Counts a request, and returns whether it is allowed. Only tenants have a limit.
+    pub(in crate::server) fn take(&mut self, now: Instant, request: &Request) -> bool {
+        let Some(name) = request.caller.tenant() else { return true };
+        if self.next_sweep <= now {
+            self.next_sweep = now + BURST;
+            self.full.retain(|_, full| *full > now);
+        }
+        let full = self.full.entry(name.into()).or_insert(now);
+        let next = now.max(*full) + if request.job().is_some() { QUERY_COST } else { OTHER_COST };
+        let is_allowed = next <= now + BURST;
+        if is_allowed {
+            *full = next;
+        }
+        is_allowed
+    }
+}
+
+/// The time in which an empty bucket refills.
+const BURST: Duration = Duration::from_secs(10);
+/// The cost of a status query, which can involve all nodes. A dashboard sends about three a second.
+const QUERY_COST: Duration = Duration::from_millis(50);
+const OTHER_COST: Duration = Duration::from_millis(20);

@@ -1,0 +1,151 @@
+//! The tenants' part of the admin API on the proxy port (`spec/scopes.md`).
+
+use super::checks::{PendingRequest, Suspended};
+use super::{Exchange, Reuse};
+use crate::call;
+use crate::head::RequestHead;
+use crate::host::Port;
+use crate::http1::server::Request;
+use crate::quotas::Owner;
+use crate::reason::Reason;
+use crate::routing::HEADER;
+use crate::rpc::Word;
+use crate::server::admin::{Intake, Next};
+use crate::server::answer::{self, Reply};
+use crate::server::check::{Check, Decision};
+use crate::server::client::Client;
+use crate::server::connection::Action;
+use alloc::boxed::Box;
+use http::Method;
+
+impl Client {
+    /// Returns whether a request is for the API.
+    #[inline]
+    pub(super) fn is_api_request(&self, head: &RequestHead) -> bool {
+        self.admission.options.tenant_api
+            && head.target().starts_with(PATH)
+            && self.serves_api(head)
+    }
+
+    /// A service's scripts could read the dashboard's token, so the host must select no endpoint.
+    #[cold]
+    fn serves_api(&self, head: &RequestHead) -> bool {
+        // With this header, a service could put its own dashboard into a cache in front of the node.
+        let mut head = head.clone();
+        head.fields.retain(|name, _| !name.eq_ignore_ascii_case(HEADER.as_bytes()));
+        let endpoint = self.admission.check_request(&mut head, self.peer.ip(), None).endpoint;
+        endpoint == Err(Reason::MissingEndpoint)
+            && matches!(head.target().get(PATH.len()), None | Some(b'/'))
+            && self.redirect.is_none()
+    }
+}
+
+impl Exchange {
+    /// Starts handling a request for the API.
+    #[cold]
+    pub(super) fn begin_api(&mut self, client: &mut Client, mut request: Request) -> Reuse {
+        let (head, record) = (&request.head, client.record(&request.head));
+        let rate_limit_key = client.admission.rate_limit_key(&head.fields, client.peer.ip());
+        self.open(client, request.end, request.upgrade, record);
+        self.describe(None, head.target());
+        if let Some(call) = &mut self.call {
+            call.trail.exclude();
+        }
+        // The token of an earlier request does not apply to this one.
+        self.presented = None;
+        if let Some(reason) = client.admission.full {
+            self.refuse(client, reason);
+            return Reuse::Full;
+        }
+        let next = match head.target().strip_prefix(PATH).unwrap_or_default() {
+            // The dashboard's URLs are relative to the directory.
+            b"" => PendingRequest::Answer(answer::moved(308, b"api/")),
+            rest => {
+                request.head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
+                PendingRequest::Api(Box::new(Intake::new(Port::Proxy, request)))
+            }
+        };
+        self.charge(client, rate_limit_key, next);
+        Reuse::Allowed
+    }
+
+    /// Continues a request that passed the per-address rate limit.
+    pub(super) fn start_intake(&mut self, client: &mut Client, mut intake: Box<Intake>) {
+        let next = intake.start(&client.admission, None);
+        self.suspended = Some(Box::new(Suspended::Intake(intake)));
+        self.perform(client, next);
+    }
+
+    /// Passes a part of the body to the intake. Returns `false` if the request has no intake.
+    pub(super) fn feed_intake(&mut self, client: &mut Client, word: &Word) -> bool {
+        let Some(Suspended::Intake(intake) | Suspended::RateLimit(PendingRequest::Api(intake))) =
+            self.suspended.as_deref_mut()
+        else {
+            return false;
+        };
+        let next = if let Word::Data { bytes, end } = word {
+            intake.on_data(bytes, *end)
+        } else {
+            intake.on_data(&[], true)
+        };
+        if let Some(next) = next {
+            self.perform(client, next);
+        }
+        true
+    }
+
+    /// Continues a request for the API if it waits for `decision`.
+    pub(super) fn resume_api(&mut self, client: &mut Client, decision: &Decision) {
+        match (self.suspended.as_deref_mut(), decision) {
+            (Some(Suspended::Intake(intake)), _) => {
+                if let Some(next) = intake.on_decision(client.clock.now(), decision, None) {
+                    self.perform(client, next);
+                }
+            }
+            (Some(Suspended::Reply), Decision::Reply(serial, reply)) if *serial == self.serial => {
+                self.send_reply(client, reply);
+            }
+            _ => {}
+        }
+    }
+
+    fn perform(&mut self, client: &mut Client, next: Next) {
+        match next {
+            Next::Verify(token) => {
+                let address = self.call.as_ref().and_then(|call| call.record.client);
+                let check = Check::Token(Port::Admin, token, address.map(Owner::at));
+                client.actions.push_back(Action::Check(check));
+            }
+            Next::Read(interim, credit) => {
+                let interim = interim.map(|head| Word::Response { head, end: false });
+                let words = interim.into_iter().chain([Word::Credit(credit)]);
+                client.call_actions.extend(words.map(call::Action::ToCaller));
+            }
+            Next::Reply(reply) => self.answer(client, reply, None),
+            Next::Ready => self.refuse(client, Reason::NotFound),
+            Next::Page(page) => {
+                self.serial += 1;
+                self.suspend(client, Check::Page(self.serial, page), Suspended::Reply);
+            }
+            Next::Run(request) => {
+                self.serial += 1;
+                self.suspend(client, Check::Api(self.serial, request), Suspended::Reply);
+            }
+        }
+    }
+
+    /// Sends a response, unless too many large ones wait for this client. The result of a change is
+    /// always sent.
+    fn send_reply(&mut self, client: &mut Client, reply: &Reply) {
+        let is_get = self.call.as_ref().is_some_and(|it| it.record.method == Some(Method::GET));
+        if is_get && reply.1.len() > SMALL_BYTES && !self.reserve_page(client) {
+            return self.refuse(client, Reason::Overloaded);
+        }
+        self.answer(client, reply.clone(), None);
+    }
+}
+
+/// The path under which the proxy port serves the API.
+const PATH: &[u8] = b"/pico/v1/api";
+/// The size up to which a response does not count toward the connection's limit on pages.
+const SMALL_BYTES: usize = 4 << 10;

@@ -1,0 +1,48 @@
+//! Admits the requests of tenants, and erases the history and traffic of deleted tenants
+//! (`spec/scopes.md`).
+
+use super::Node;
+use crate::history::{Deletion, Input};
+use crate::machine::Machine as _;
+use crate::management::{Registry, TenantState};
+use crate::reason::Reason;
+use crate::server::admin::{Request, Response};
+use crate::server::answer;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+impl Node {
+    /// Handles a request from a worker, unless it exceeds its tenant's rate limit.
+    pub(super) fn admit_admin_request(&mut self, request: Arc<Request>) {
+        if self.api_rates.take(self.clock.now(), &request) {
+            return self.handle_admin_request(request);
+        }
+        let reply = answer::error_with_message(Reason::QuotaExceeded, &TOO_MANY, "");
+        self.respond(request.id, Response::Http(Box::new(reply)));
+    }
+
+    /// Returns whether the caller is a tenant that was deleted or suspended while its request waited.
+    pub(super) fn has_lost_access(&self, request: &Request) -> bool {
+        let state = request.caller.tenant().map(|name| self.snapshot.registry.tenant(name));
+        state.is_some_and(|tenant| tenant.is_none_or(|it| it.suspended))
+    }
+
+    /// Applies the deletions that `registry` has and the current snapshot lacks.
+    pub(super) fn erase_deleted_tenants(&mut self, registry: &Registry) {
+        let (now, before) = (self.clock.now(), &self.snapshot.registry.tenants);
+        for name in registry.tenants.changes_since(before) {
+            if let Some(&TenantState { epoch: epoch @ 1.., deleted, exists, .. }) =
+                registry.tenants.get(name)
+                && before.get(name).is_none_or(|old| (old.epoch, old.exists) != (epoch, exists))
+            {
+                self.traffic.erase(now, name, exists);
+                if let Some(history) = &mut self.history {
+                    let deletion = Deletion { epoch, unix: deleted, is_reused: exists };
+                    history.handle(now, Input::TenantDeleted(name.into(), deletion));
+                }
+            }
+        }
+    }
+}
+
+const TOO_MANY: &str = "this tenant has exceeded the rate limit of the API; retry later";
