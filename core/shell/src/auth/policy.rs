@@ -6,9 +6,11 @@ use super::revocations::{self, identifier, issue_time, token_id};
 use super::rule_index::Rules;
 use super::rules::Rule;
 use super::source::Source;
+use super::token::{self, ADMIN, ADMIN_READ};
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
+use pico_core::internal::admin::{is_read_only, make_read_only};
 use pico_core::internal::management::CredentialError;
 use pico_core::internal::revocations::{CLOCK_SKEW, Index};
 use serde_json::Value;
@@ -191,6 +193,9 @@ impl Policy {
         {
             match found {
                 Ok(grant) => match &mut granted {
+                    // A token has the widest scope that any rule grants.
+                    Some(_) if is_read_only(&grant) => {}
+                    Some(all) if is_read_only(all) => *all = grant,
                     Some(all) => all.endpoints.extend(grant.endpoints),
                     None => granted = Some(grant),
                 },
@@ -288,6 +293,9 @@ impl Rule {
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
+        if self.is_read_only {
+            return Ok(make_read_only(grant));
+        }
         let endpoints = self.endpoints.iter().filter_map(|template| template.fill(claims));
         Ok(Grant { endpoints: endpoints.collect(), ..grant })
     }
@@ -296,6 +304,10 @@ impl Rule {
 /// Checks the claims of a cluster-signed token and returns what they allow.
 pub(super) fn own(claims: &Claims, audience: &str, occasion: Occasion) -> Result<Grant, Refusal> {
     if !has_audience(claims, audience) {
+        if audience == token::audience(ADMIN) && has_audience(claims, &token::audience(ADMIN_READ))
+        {
+            return check_validity(claims, occasion).map(make_read_only);
+        }
         return Err(Refusal::Audience(audience.to_owned()));
     }
     let grant = check_validity(claims, occasion)?;
@@ -357,7 +369,7 @@ fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
 /// Returns a token's expiry time and the time to start warning about it, without verifying the
 /// signature.
 pub(crate) fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
-    let claims = super::token::claims(token)?;
+    let claims = token::claims(token)?;
     let ends = date(&claims, "exp")?;
     Some((ends, ends.saturating_sub(warning_period(&claims, ends, now))))
 }

@@ -30,6 +30,8 @@ pub(super) struct Rule {
     /// Required claims, each with the pattern that its value must match.
     pub(super) claims: Vec<(Claim, String)>,
     pub(super) endpoints: Vec<Template>,
+    /// Whether the rule gives only read access to the admin port.
+    pub(super) is_read_only: bool,
 }
 
 /// What a port's rules must state about endpoints.
@@ -58,6 +60,8 @@ struct RawRule {
     #[serde(default, deserialize_with = "given", rename = "match")]
     claims: Option<Spanned<BTreeMap<String, String>>>,
     endpoints: Option<Spanned<Items>>,
+    #[serde(default, deserialize_with = "given")]
+    scope: Option<Spanned<Option<String>>>,
 }
 
 #[derive(Deserialize)]
@@ -90,6 +94,14 @@ pub(super) fn parse(
             value.endpoints.as_ref().map(|given| (given.referenced.line(), given.value.is_empty()));
         if endpoints == Endpoints::Required && given.is_none_or(|(_, is_empty)| is_empty) {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
+        }
+        if let Some(scope) = &value.scope {
+            let at = scope.referenced.line();
+            if endpoints == Endpoints::Required {
+                flaws.add(at, "scope: applies only to the admin port; remove the key".into());
+            } else if !matches!(scope.value.as_deref(), Some("read" | "full")) {
+                flaws.add(at, "scope: expected read or full".into());
+            }
         }
         let rule = value.read(line, folder, &mut keys, &mut flaws);
         if let Some((at, _)) = given.filter(|_| endpoints == Endpoints::Unsupported)
@@ -179,6 +191,7 @@ impl RawRule {
             algorithms: algorithms.unwrap_or_default(),
             claims: claims.iter().map(|(name, is)| (Claim::new(name), is.clone())).collect(),
             endpoints: endpoints.unwrap_or_default(),
+            is_read_only: self.scope.is_some_and(|it| it.value.as_deref() != Some("full")),
         })
     }
 
@@ -241,6 +254,9 @@ mod tests {
             ("endpoints: shop", false),
             ("endpoints: '{owner}'", false),
             ("endpoints: []", false),
+            ("scope: read", true),
+            ("scope: ", false),
+            ("scope: reed", false),
         ] {
             assert_eq!(parse_rule(more, Endpoints::Unsupported).is_ok(), valid, "{more}");
         }

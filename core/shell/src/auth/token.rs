@@ -15,6 +15,9 @@ use serde_json::Value;
 pub(crate) const PORTS: [&str; 3] = ["upstream", "proxy", ADMIN];
 /// The name of the admin port, whose tokens do not list endpoints.
 pub(crate) const ADMIN: &str = "admin";
+/// What a read-only admin token has in its audience in place of [`ADMIN`]. Nodes that predate
+/// scopes would ignore a new claim, but they refuse another audience.
+pub(crate) const ADMIN_READ: &str = "admin-read";
 
 /// Returns the audience (`aud`) that tokens for `port` must have.
 pub(crate) fn audience(port: &str) -> String {

@@ -67,6 +67,27 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
 }
 
 #[test]
+fn admin_token_has_the_widest_scope_of_its_rules() {
+    let [read, full] = ["scope: read", "match: {sub: ann}"].map(|it| rule("a", &key_set(), it));
+    for text in [format!("{read}{full}"), format!("{full}{read}")] {
+        let rules =
+            rules::parse(Path::new("r"), &text, Endpoints::Optional, false, &mut Vec::new());
+        let policy = Policy { rules: rules.unwrap(), ..Policy::default() };
+        let grant =
+            |sub: &str| policy.verify(&token(&json!({"sub": sub})), AGAIN, &Index::default());
+        assert_eq!(["ann", "bob"].map(|sub| is_read_only(&grant(sub).unwrap())), [false, true]);
+    }
+}
+
+#[test]
+fn read_only_audience_is_valid_only_on_the_admin_port() {
+    let claims = json!({"aud": "pico-admin-read", "exp": NOW + 600});
+    let grant = |audience| own(claims.as_object().unwrap(), audience, AGAIN);
+    assert!(is_read_only(&grant("pico-admin").unwrap()));
+    assert!(grant("pico-proxy").is_err());
+}
+
+#[test]
 fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
     let policy = policy(&(rule("a", &key_set(), "") + &rule("b", &key_set(), "")));
     let verify =

@@ -3,7 +3,7 @@
 mod show;
 
 use super::option;
-use crate::auth::token::{self, ADMIN, PORTS};
+use crate::auth::token::{self, ADMIN, ADMIN_READ, PORTS};
 use crate::config::{Refusal, long_duration};
 use crate::driver::process;
 use crate::log;
@@ -45,6 +45,8 @@ pub(super) fn command() -> Command {
             .value_parser(PossibleValuesParser::new(PORTS).map(|it| it.to_ascii_lowercase()))
             .ignore_case(true)
             .default_value("upstream"),
+        option(SCOPE, "SCOPE", "What an admin token allows [default: full]")
+            .value_parser(["read", "full"]),
         option(LIFETIME, "DURATION", "Time until the token expires")
             .value_parser(lifetime)
             .default_value("90d"),
@@ -86,6 +88,15 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let port = matches.get_one::<String>(PORT).map_or("upstream", String::as_str);
     let endpoints = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
     let endpoints: Vec<&str> = endpoints.map(EndpointPattern::as_str).collect();
+    let audience = match matches.get_one::<String>(SCOPE) {
+        Some(_) if port != ADMIN => {
+            return Err(
+                Refusal("--scope applies only to admin tokens; add --port admin".into()).into()
+            );
+        }
+        Some(scope) if scope == "read" => token::audience(ADMIN_READ),
+        Some(_) | None => token::audience(port),
+    };
     match (port, endpoints.is_empty()) {
         (ADMIN, false) => {
             let why =
@@ -103,7 +114,7 @@ fn create(matches: &ArgMatches) -> Result<(), Failure> {
     let keys = read_key_file("--keys-file", &file).map_err(Refusal)?;
     let Some(key) = keys.first() else { return Ok(()) };
     let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or_default();
-    let mut claims = json!({ "aud": token::audience(port) });
+    let mut claims = json!({ "aud": audience });
     if port != ADMIN {
         claims["endpoints"] = json!(endpoints);
     }
@@ -146,6 +157,7 @@ const KEYS_FILE: &str = "keys-file";
 const LIFETIME: &str = "lifetime";
 const PORT: &str = "port";
 const RULES_FILE: &str = "rules-file";
+const SCOPE: &str = "scope";
 const SUBJECT: &str = "subject";
 
 const HELP: &str = "\

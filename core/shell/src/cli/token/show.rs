@@ -14,6 +14,7 @@ use crate::sys::platform::Platform;
 use crate::sys::reload::read_all;
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
+use pico_core::internal::admin::is_read_only;
 use pico_core::internal::management::is_credential;
 use serde_json::Value;
 use std::fmt::Write as _;
@@ -90,6 +91,7 @@ fn describe_credential(output: &mut String, claims: &Claims) {
 fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
     for (name, found) in found {
         let made = match found {
+            Ok(grant) if is_read_only(grant) => "yes, read-only".into(),
             Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
             Ok(grant) => {
                 let all: Vec<&str> = grant.endpoints.iter().map(EndpointPattern::as_str).collect();
@@ -155,6 +157,9 @@ fn time(claims: &Claims, name: &str) -> Option<String> {
 
 fn format_value(value: &Value) -> String {
     match value {
+        Value::String(text) if *text == token::audience(token::ADMIN_READ) => {
+            "the admin port (read-only)".into()
+        }
         Value::String(text) => {
             let port = token::PORTS.into_iter().find(|port| token::audience(port) == *text);
             port.map_or_else(|| text.clone(), |port| format!("the {port} port"))
