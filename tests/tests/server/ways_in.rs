@@ -51,7 +51,7 @@ fn ways_of(port: Port) -> Vec<&'static str> {
     }));
     tcp.dedup();
     match port {
-        Port::Proxy => [&["http1", "http2", "agents"][..], &tcp].concat(),
+        Port::Proxy => [&["http1", "http2", "agents", "api"][..], &tcp].concat(),
         Port::Redirect => vec!["redirect"],
         Port::Upstream => vec!["upstream"],
         Port::Gossip => vec!["splice", "link", "gossip"],
@@ -83,6 +83,7 @@ impl Guarded {
         let mut settings = Settings { boot: Boot(1), agents_at_proxy: true, ..Settings::default() };
         settings.write = Some(pico_shell::admin::write);
         let (mut options, mut grant) = (Options::default(), None);
+        options.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();
         let (access, methods, paths, networks) = Default::default();
         let mut rule = EndpointRule { endpoint: all.clone(), access, methods, paths, networks };
@@ -157,6 +158,7 @@ fn opening(way: &str, endpoint: &str) -> Vec<u8> {
             return [PREFACE, &frame(4, 0, 0, &[]), &request(1, "GET", &headers, true)].concat();
         }
         "http1" | "redirect" | "admin" => "GET /metrics HTTP/1.1".into(),
+        "api" => return b"HEAD /pico/v1/api/ HTTP/1.1\r\nHost: localhost\r\n\r\n".into(),
         "connect" => "CONNECT a:22 HTTP/1.1".into(),
         "websocket" => upgrade("tcp/a", "tcp"),
         "upstream" | "agents" => register,

@@ -64,6 +64,8 @@ acme:
 proxy:
 {proxy}  public-url: "{public_url}"
   agents: true
+  # Invited users can see and manage their own endpoints on this port.
+  tenant-api: true
 
 # Agents need a token from `pico invite`. This port is only for agents on this machine.
 upstream:

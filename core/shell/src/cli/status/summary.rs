@@ -10,6 +10,8 @@ use crate::log;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
 use clap::ArgMatches;
+use pico_core::internal::api::Identity;
+use std::io;
 
 /// Summarizes the nodes, endpoints and traffic, or describes the profile of a user who has no admin access.
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
@@ -34,7 +36,10 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
             limit: Some(DEFAULT_ROWS),
             json: false,
         };
-        let mut sections = vec![list("nodes").fetch(session, width())?];
+        let mut sections = vec![match tenant(session)? {
+            Some(name) => format!("Tenant {}\n", log::escape(&name)),
+            None => list("nodes").fetch(session, width())?,
+        }];
         let endpoints: Endpoints = view::read(&session.get("/status/endpoints?limit=1")?)?;
         if endpoints.total <= ENDPOINTS_LISTED_MAX {
             sections.push(list("endpoints").fetch(session, width())?);
@@ -42,6 +47,14 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         sections.push(overview.fetch(session, width())?);
         Ok(sections.join("\n"))
     })
+}
+
+/// Returns the caller's name if the caller is a tenant. Older nodes have no tenants.
+fn tenant(session: &mut Session) -> io::Result<Option<String>> {
+    match session.get("/whoami") {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => Ok(view::read::<Identity>(&result?)?.tenant),
+    }
 }
 
 /// The number of endpoints up to which the summary lists them all.

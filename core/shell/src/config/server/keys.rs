@@ -280,6 +280,14 @@ const PROXY_FORWARDING: &[Key<Server>] = &[
         set: |s, text| flag(text).map(|found| s.options.ignore_endpoint_header = !found),
     },
     Key {
+        name: "proxy.tenant-api",
+        value: "true|false",
+        default: "false",
+        help: "Serve the API and the dashboard for tenants under /pico/v1/api/, at the domain of \
+               proxy.public-url and at IP addresses. Admin tokens are not accepted there",
+        set: |s, text| flag(text).map(|found| s.options.tenant_api = found),
+    },
+    Key {
         name: "proxy.via",
         value: "true|false",
         default: "false",
