@@ -1551,6 +1551,38 @@
   replace: follows_data && download
   killed-by: { tests: [server::bandwidth] }
 
+# Scopes
+- name: read-only-token-can-make-changes
+  file: core/src/server/admin/intake.rs
+  find: "caller.is_read_only() && self.modifies()"
+  replace: "caller.is_read_only() && false"
+  killed-by: { tests: [server::scopes] }
+- name: tenant-can-use-every-route
+  file: core/src/server/admin/intake.rs
+  find: "is_tenant && !is_for_tenants(head)"
+  replace: "false && !is_for_tenants(head)"
+  killed-by: { tests: [server::scopes] }
+- name: tenant-filter-includes-every-endpoint
+  file: core/src/routing/tenant_filter.rs
+  find: "name == key.tenant_name()"
+  replace: "name == key.tenant_name() || true"
+  killed-by: { tests: [server::scopes] }
+- name: other-nodes-get-no-tenant-filter
+  file: core/src/server/cluster_query/job.rs
+  find: "&job.peer_target, Some(name)"
+  replace: "&job.peer_target, None"
+  killed-by: { tests: [server::scopes] }
+- name: tenant-api-is-served-at-every-host
+  file: core/src/server/client/exchange/api.rs
+  find: "endpoint == Err(Reason::MissingEndpoint)"
+  replace: "endpoint != Err(Reason::Internal)"
+  killed-by: { tests: [server::scopes] }
+- name: history-of-a-deleted-tenant-returns
+  file: core/src/history/store.rs
+  find: "log.epoch < epoch"
+  replace: "log.epoch < epoch && false"
+  killed-by: { tests: [server::webhook] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

@@ -53,7 +53,10 @@ fn address(peer: u16) -> SocketAddr {
 
 impl Net {
     pub(crate) fn new(peers: u16) -> Self {
-        let rig = Rig::among(2, settings(0)).with_details();
+        Self::around(Rig::among(2, settings(0)).with_details(), peers)
+    }
+
+    pub(crate) fn around(rig: Rig, peers: u16) -> Self {
         let start = |peer: u16| {
             let settings = gossip_settings(&format!("n{peer}"), settings(peer).boot, address(peer));
             let mut machine = gossip::Machine::new(rig.now, settings, &Seed::from_u64(peer.into()));

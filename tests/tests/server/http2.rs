@@ -19,8 +19,13 @@ pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
 }
 
 /// Encodes a HEADERS frame whose fields are HPACK literals.
-fn headers(stream: u32, list: List<'_>, end: bool) -> Vec<u8> {
-    let literal = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
+pub(crate) fn headers(stream: u32, list: List<'_>, end: bool) -> Vec<u8> {
+    let literal = |text: &str| {
+        let length = text.len().checked_sub(127);
+        let length =
+            length.map_or(vec![text.len()], |more| vec![127, 128 + more % 128, more / 128]);
+        length.into_iter().map(|it| u8::try_from(it).unwrap()).chain(text.bytes()).collect()
+    };
     let field = |(name, value): &(&str, &str)| [vec![0], literal(name), literal(value)].concat();
     frame(1, 4 | u8::from(end), stream, &list.iter().flat_map(field).collect::<Vec<u8>>())
 }

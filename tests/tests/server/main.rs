@@ -48,6 +48,7 @@ mod redirect;
 mod register;
 mod released_admin;
 mod revocations;
+mod scopes;
 mod selection;
 mod shed;
 mod shortcuts;

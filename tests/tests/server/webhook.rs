@@ -5,7 +5,9 @@ use crate::history_kit::{Net, START_MS, agent, boot, id};
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;
-use pico_core::internal::history::{Cause, Input, Options, Outcome, PeerState, WebhookOptions};
+use pico_core::internal::history::{
+    Cause, Deletion, Input, Options, Outcome, PeerState, WebhookOptions,
+};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -24,6 +26,37 @@ fn bodies(net: &Net) -> Vec<Value> {
 fn sent(net: &Net) -> Vec<(usize, &str)> {
     let events = net.attempts.iter().filter(|(.., it)| !it.is_probe);
     events.map(|(_, node, it)| (*node, it.id.rsplit('_').next().unwrap())).collect()
+}
+
+#[test]
+fn history_of_a_deleted_tenant_causes_no_event_and_does_not_return_after_a_partition() {
+    let mut net = cluster(3);
+    let tunnels = [(0, "acme"), (1, "acme-api"), (2, "acme-api"), (2, "acme-db")];
+    let tunnels = tunnels.map(|(node, endpoint)| net.open(node, endpoint, agent("old", 1)));
+    net.open(0, "acme2", agent("other", 2));
+    net.pass(5);
+    net.isolated.insert(2);
+    // The clock of the deleting node plays no part.
+    let deletion =
+        Input::TenantDeleted("acme".into(), Deletion { epoch: 1, unix: 0, is_reused: true });
+    (0..2).for_each(|node| net.input(node, deletion.clone()));
+    net.open(0, "acme-api", agent("new", 3));
+    net.pass(5);
+    for tunnel in &tunnels {
+        net.close(tunnel, Cause::TokenRevoked);
+    }
+    net.pass(5);
+    net.isolated.clear();
+    net.pass(1);
+    net.input(2, deletion);
+    net.pass(200);
+    assert_eq!(sent(&net), []);
+    for node in 0..3 {
+        assert_eq!(net.offline(node), json!([]));
+        assert_eq!(["acme-api", "acme2"].map(|it| net.story(node, it)), [["connected"]; 2]);
+        let mut values = net.nodes[node].records.values().filter_map(|it| it.value.as_ref());
+        assert!(!values.any(|value| String::from_utf8_lossy(value).contains("old")));
+    }
 }
 
 #[test]
