@@ -3,12 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{Agent, Rig};
+use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{Message, Options, ToNode, ToWorker};
 use pico_core::note::TlsError;
 use pico_core::server::Settings;
+use pico_core::{Machine as _, Wall};
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
 use serde_json::{Map, Value, json};
@@ -182,7 +184,10 @@ fn close(schema: &mut Value) {
     match schema {
         Value::Object(fields) => {
             if fields.get("type").is_some_and(|kind| kind == "object") {
-                fields.insert("additionalProperties".into(), false.into());
+                // Only a free-form object, such as a tenant's metadata, stays open.
+                if fields.get("additionalProperties") != Some(&Value::Bool(true)) {
+                    fields.insert("additionalProperties".into(), false.into());
+                }
             }
             fields.values_mut().for_each(close);
         }
@@ -229,8 +234,9 @@ fn status_responses_match_the_openapi_schemas() {
         ("/status/revocations", "Revocations"),
     ];
     let (none, described) = (Map::new(), description());
-    let paths = described["paths"].as_object().unwrap_or(&none).values();
-    let read = paths.filter(|path| path.get("get").is_some()).count();
+    let paths = described["paths"].as_object().unwrap_or(&none).iter();
+    let paths = paths.filter(|(name, _)| MANAGEMENT.iter().all(|(_, path, _)| path != name));
+    let read = paths.filter(|(_, path)| path.get("get").is_some()).count();
     assert_eq!(cases.len(), read, "every documented path needs a test case");
     for (path, name) in cases {
         let (head, body) = get(&mut rig, path, "*/*");
@@ -244,6 +250,74 @@ fn status_responses_match_the_openapi_schemas() {
         let mut less = answer;
         less.as_object_mut().unwrap().remove("node");
         assert_ne!(faults(name, &less), [""; 0]);
+    }
+}
+
+/// The method, path and body of a request for each operation of the management API.
+const MANAGEMENT: [(&str, &str, &str); 25] = [
+    ("get", "/whoami", ""),
+    ("put", "/tenants/{tenant}", r#"{"limits": {"bandwidth": 9}, "metadata": {"a": 1}}"#),
+    ("patch", "/tenants/{tenant}", r#"{"limits": {"tunnels": 1, "bandwidth": null}}"#),
+    ("post", "/tenants/{tenant}/credentials", r#"{"endpoints": ["acme"], "lifetime": 60}"#),
+    ("patch", "/tenants/{tenant}/credentials/{id}", r#"{"description": "a"}"#),
+    ("put", "/rules/{endpoint}", r#"{"users": ["a:b"], "paths": ["/"], "methods": ["GET"]}"#),
+    ("patch", "/rules/{endpoint}", r#"{"paths": null, "networks": ["::1"]}"#),
+    ("put", "/domains/{host}", r#"{"endpoint": "acme"}"#),
+    ("patch", "/domains/{host}", r#"{"endpoint": "acme-api"}"#),
+    ("get", "/tenants", ""),
+    ("get", "/tenants/{tenant}", ""),
+    ("get", "/tenants/{tenant}/credentials", ""),
+    ("get", "/tenants/{tenant}/credentials/{id}", ""),
+    ("get", "/rules", ""),
+    ("get", "/rules/{endpoint}", ""),
+    ("get", "/domains", ""),
+    ("get", "/domains/{host}", ""),
+    ("get", "/usage", ""),
+    ("get", "/status/audit", ""),
+    ("post", "/backup", "{}"),
+    ("post", "/restore", ""),
+    ("delete", "/domains/{host}", ""),
+    ("delete", "/rules/{endpoint}", ""),
+    ("delete", "/tenants/{tenant}/credentials/{id}", ""),
+    ("delete", "/tenants/{tenant}", ""),
+];
+
+#[test]
+fn management_requests_and_responses_match_the_openapi_schemas() {
+    let rig = Rig::with(1, Settings { tokens: vec![Port::Admin], ..Settings::default() });
+    let mut rig = rig.with_details().reassembled(|node| node.management = true);
+    rig.grant = Some(Grant { lasts: std::time::Duration::from_hours(1), ..Grant::default() });
+    let wall = Wall::from_unix(1_800_000_000);
+    rig.node.handle(rig.now, host::Input::Wall(wall));
+    rig.input(0, host::Input::Wall(wall));
+    let mut described = description();
+    close(&mut described);
+    let check = |message: &Value, json: &str| {
+        let mut root = message["content"]["application/json"]["schema"].clone();
+        assert!(root.is_object(), "no schema describes {json}");
+        root["components"] = described["components"].clone();
+        let json: Value = serde_json::from_str(json).unwrap();
+        jsonschema::validate(&root, &json).unwrap();
+        json
+    };
+    let (mut id, mut previous) = (String::new(), String::new());
+    for (method, path, body) in MANAGEMENT {
+        let operation = &described["paths"][path][method];
+        let body = if path == "/restore" { &previous } else { body };
+        if !body.is_empty() {
+            check(&operation["requestBody"], body);
+        }
+        let target = path.replace("{tenant}", "acme").replace("{endpoint}", "acme");
+        let target = target.replace("{host}", "a.test").replace("{id}", &id);
+        let (at, method) = (rig.accept(0, Port::Admin), method.to_uppercase());
+        let headers = format!("authorization: Bearer t\r\ncontent-length: {}", body.len());
+        let request = format!("{method} {target} HTTP/1.1\r\nhost: n\r\n{headers}\r\n\r\n{body}");
+        rig.receive(at, request.as_bytes());
+        let text = rig.text(at);
+        let (head, json) = text.split_once("\r\n\r\n").unwrap();
+        let response = check(&operation["responses"][head.split(' ').nth(1).unwrap()], json);
+        id = response["id"].as_str().map_or(id, String::from);
+        previous = json.into();
     }
 }
 
