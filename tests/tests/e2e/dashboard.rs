@@ -4,7 +4,7 @@ use crate::tokens::{Folder, KEY, now, sign};
 use pico_sim::e2e::{Agent, Browser, Client, Runtime, Server, Service, dead_address, until};
 use serde_json::{Value, json};
 
-pico_sim::once!(an_operator_signs_in_and_finds_each_fault);
+pico_sim::once!(an_operator_signs_in_and_finds_each_fault, each_scope_manages_only_what_it_may);
 
 /// Markup that opens a dialog if it is parsed, and a control that reverses the text after it.
 const HOSTILE: &str = "<img src=x onerror=alert(1)>\u{202e}";
@@ -224,4 +224,51 @@ fn show_hostile_text(browser: &mut Browser) {
     browser.eval(&format!("location.hash = {}", json!(format!("#/endpoints/{HOSTILE}%"))));
     browser.wait_for_text("#view h1", SHOWN);
     assert_eq!(browser.problems(), [""; 0]);
+}
+
+fn each_scope_manages_only_what_it_may(on: &Runtime) {
+    let Some(mut browser) = Browser::start() else { return };
+    let (browser, folder) = (&mut browser, Folder::new());
+    let keys = folder.write("keys", KEY);
+    let server = Server::start(on, &["--admin.auth.keys-file", &keys, "--proxy.tenant-api=true"]);
+    let submit = |browser: &mut Browser, field: &str, text: &str| {
+        browser.fill(field, text);
+        browser.press("Enter");
+    };
+    admin(&server, "PUT", "/tenants/acme");
+    browser.open(&format!("http://{}/#/tenants/acme", server.admin));
+    submit(browser, "#token", &token("pico-admin", "operator"));
+    browser.click("[aria-label=Credentials] .primary");
+    browser.eval("document.querySelector('[name=scope]').value = 'manage'");
+    submit(browser, "[name=description]", HOSTILE);
+    browser.wait_until("document.querySelector('[name=token]')");
+    let credential = browser.eval("document.querySelector('[name=token]').value");
+    browser.click("dialog .buttons button");
+    browser.wait_until("!document.querySelector('dialog')");
+    browser.wait_for_text("td", SHOWN);
+    check_view(browser);
+
+    browser.click("#sign-out");
+    submit(browser, "#token", &token("pico-admin-read", "auditor"));
+    browser.wait_for_text("td", SHOWN);
+    assert_eq!(browser.text("#view button"), "");
+
+    browser.open(&format!("http://{}/pico/v1/api/", server.proxy));
+    submit(browser, "#token", credential.as_str().expect("the dialog shows the token"));
+    browser.wait_for_text("#view h1", "Overview");
+    assert!(!browser.text("#navigation").contains("Nodes"));
+    check_view(browser);
+    visit(browser, "#/tenants", "acme");
+    assert_eq!(browser.text(".heading button"), "");
+    visit(browser, "#/rules", "Rules");
+    browser.click("#view .primary");
+    browser.fill("[name=networks]", "192.0.2.0/24");
+    submit(browser, "[name=endpoint]", "other");
+    browser.wait_for_text("dialog .bad", "acme-*");
+    submit(browser, "[name=endpoint]", "acme-api");
+    browser.wait_for_text("td", "192.0.2.0/24");
+    for (link, title) in [("#/domains", "Domains"), ("#/usage", "Usage"), ("#/audit", "Audit")] {
+        visit(browser, link, title);
+        check_view(browser);
+    }
 }

@@ -9,7 +9,7 @@ pub(super) const STYLE: &str =
 
 /// The JavaScript modules, each after the modules that it imports. They are served as one module,
 /// so their top-level names must be unique and imports cannot be renamed.
-const MODULES: [&str; 16] = [
+const MODULES: [&str; 23] = [
     include_str!("page/dom.js"),
     include_str!("page/format.js"),
     include_str!("page/router.js"),
@@ -23,6 +23,13 @@ const MODULES: [&str; 16] = [
     include_str!("page/requests.js"),
     include_str!("page/endpoint.js"),
     include_str!("page/nodes.js"),
+    include_str!("page/dialogs.js"),
+    include_str!("page/manage.js"),
+    include_str!("page/credentials.js"),
+    include_str!("page/tenants.js"),
+    include_str!("page/rules.js"),
+    include_str!("page/domains.js"),
+    include_str!("page/usage.js"),
     include_str!("page/login.js"),
     include_str!("page/theme.js"),
     include_str!("page/main.js"),

@@ -1,4 +1,4 @@
-// Requests to the status API, and the admin token.
+// Requests to the admin API, and the token.
 
 import { queryString } from "./router.js";
 
@@ -26,12 +26,41 @@ export function storeToken(token) {
 /** Returns the time on the node's clock, in Unix milliseconds. The browser's clock may differ. */
 export const now = () => Date.now() + clockOffset;
 
-/** Fetches a path under `status/`. Throws if the node is unreachable or requires another token. */
-export async function request(target, token = storedToken()) {
-  const headers = token ? { authorization: `Bearer ${token}` } : {};
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const response = await fetch(`status/${target}`, { cache: "no-store", headers, signal });
-  if (response.status === 401 || response.status === 403) throw new Unauthorized();
+/** The `scope` of the token, and its `tenant` if it is a tenant's credential. */
+export const identity = {};
+
+/** Returns the path of a managed object. */
+export const objectPath = (...segments) => `/${segments.map(encodeURIComponent).join("/")}`;
+
+/**
+ * Fetches a path under `status/`, or from the root of the API if it starts with `/`. Throws if the
+ * node is unreachable or requires another token.
+ */
+export async function fetchFromNode(target, { token = storedToken(), ...options } = {}) {
+  const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
+  // The URL is relative, because the page can be served under a prefix.
+  const url = target.startsWith("/") ? `.${target}` : `status/${target}`;
+  const response = await fetch(url, { ...options, cache: "no-store", headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  // On other paths, 403 means only that the token's scope is too narrow.
+  if (response.status === 401 || (response.status === 403 && target === "/whoami")) throw new Unauthorized();
+  return response;
+}
+
+/** Sends a change, and returns the response body. Throws the node's message if it refuses. */
+export async function send(method, target, fields, condition = {}) {
+  const headers = { "content-type": "application/json", ...condition };
+  const { ok, body } = await request(target, { method, headers, body: JSON.stringify(fields) });
+  if (!ok) throw new Error(body.error);
+  return body;
+}
+
+/** Replaces `current`, or creates the object if that is null. Fails instead of overwriting another version. */
+export const save = (target, current, fields) =>
+  send("PUT", target, fields, current ? { "if-match": `"${current.etag}"` } : { "if-none-match": "*" });
+
+/** Fetches JSON, as `fetchFromNode` describes. */
+export async function request(target, options) {
+  const response = await fetchFromNode(target, options);
   const body = await response.json();
   const time = body.now_ms ?? body.time * 1000;
   // Ignore the jitter of the round trip, so that relative times do not jump back and forth.
@@ -52,10 +81,10 @@ export class Loader {
    * on the page unless its code is `expected`.
    */
   async get(path, parameters = {}, { maxAge = 0, expected = null } = {}) {
-    const target = path + queryString(parameters);
+    const [target, token] = [path + queryString(parameters), storedToken()];
     for (const [key, entry] of cache) if (entry.until <= performance.now()) cache.delete(key);
     const { ok, body } = cache.get(target) ?? (await request(target));
-    if (ok && maxAge && !cache.has(target)) cache.set(target, { ok, body, until: performance.now() + maxAge });
+    if (ok && maxAge && token === storedToken() && !cache.has(target)) cache.set(target, { ok, body, until: performance.now() + maxAge });
     if (!parameters.node) this.node = body.node ?? this.node;
     for (const { node, reason, code } of body.missing ?? []) {
       if (reason || !this.missing.has(node)) this.missing.set(node, reason ?? code);

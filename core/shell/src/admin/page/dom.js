@@ -53,6 +53,7 @@ function patchElement(old, element) {
     if (old.getAttribute(attribute.name) !== attribute.value) old.setAttribute(attribute.name, attribute.value);
   }
   old.redraw = element.redraw;
+  old.onclick = element.onclick;
   patch(old, element);
   if ((isReset || old instanceof HTMLSelectElement) && old !== document.activeElement) old.value = value;
 }

@@ -3,6 +3,8 @@
 import { Unauthorized, request, storeToken, storedToken } from "./api.js";
 import { byId } from "./dom.js";
 
+const IS_TENANT_API = location.pathname.endsWith("/pico/v1/api/");
+
 export const isSigningIn = () => !byId("login").hidden;
 
 function toggleLogin(isShown) {
@@ -15,7 +17,9 @@ function toggleLogin(isShown) {
 export function showLogin(message = "") {
   storeToken(null);
   for (const id of ["view", "notices", "node"]) byId(id).replaceChildren();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   toggleLogin(true);
+  showAudience(IS_TENANT_API);
   document.title = "Sign in · Pico";
   byId("login-error").textContent = message;
   byId("token").focus();
@@ -25,11 +29,11 @@ export function showLogin(message = "") {
 async function checkToken(token) {
   if (!/^[!-~]+$/.test(token)) return "This is not a token. Paste it without spaces or quotes.";
   try {
-    await request("gossip", token);
+    await request("/whoami", { token });
     return null;
   } catch (error) {
     return error instanceof Unauthorized
-      ? "The node rejected this token. It may have expired, or not be valid for the admin port."
+      ? "The node rejected this token. It may have expired, or not allow access to this page."
       : "Cannot reach the node. Try again.";
   }
 }
@@ -40,7 +44,13 @@ function pastedToken(text) {
   return start < 0 ? text.trim().replace(/^Bearer\s+/i, "") : text.slice(start).replace(/[^a-z\d]/gi, "");
 }
 
+/** Shows the parts of the page that are for tenants, or those that are for operators. */
+export function showAudience(isTenant) {
+  for (const part of document.querySelectorAll("[data-for]")) part.hidden = (part.dataset.for === "tenant") !== isTenant;
+}
+
 export function watchLogin(onSignIn) {
+  showAudience(IS_TENANT_API);
   toggleLogin(false);
   byId("login-insecure").hidden = isSecureContext;
   byId("login-form").addEventListener("submit", async (event) => {

@@ -1,19 +1,24 @@
 // Shows the view that the URL selects, and keeps it up to date.
 
 import { agentsView, refusalsView } from "./agents.js";
-import { Loader, Unauthorized, storedToken } from "./api.js";
+import { Loader, SLOW, Unauthorized, identity, storedToken } from "./api.js";
 import { watchCharts } from "./charts.js";
 import { empty, heading } from "./components.js";
 import { byId, h, patch } from "./dom.js";
+import { domainsView } from "./domains.js";
 import { endpointView } from "./endpoint.js";
 import { endpointsView, offlineView } from "./endpoints.js";
 import { timeOfDay, words } from "./format.js";
-import { isSigningIn, showLogin, watchLogin } from "./login.js";
+import { isSigningIn, showAudience, showLogin, watchLogin } from "./login.js";
+import { auditView } from "./manage.js";
 import { nodeView, nodesView } from "./nodes.js";
 import { overviewView } from "./overview.js";
 import { requestView, requestsView } from "./requests.js";
 import { currentRoute, href, hrefWith } from "./router.js";
+import { rulesView } from "./rules.js";
+import { tenantView, tenantsView } from "./tenants.js";
 import { watchTheme } from "./theme.js";
+import { usageView } from "./usage.js";
 
 const REFRESH_MS = 2000;
 const REFRESH_MAX_MS = 10_000;
@@ -27,7 +32,12 @@ const SECTIONS = new Map([
   ["agents", { list: agentsView }],
   ["refusals", { list: refusalsView, tab: "agents" }],
   ["requests", { list: requestsView, item: requestView }],
-  ["nodes", { list: nodesView, item: nodeView }],
+  ["nodes", { list: nodesView, item: nodeView, isForOperators: true }],
+  ["tenants", { list: tenantsView, item: tenantView }],
+  ["rules", { list: rulesView, tab: "tenants" }],
+  ["domains", { list: domainsView, tab: "tenants" }],
+  ["usage", { list: usageView, tab: "tenants" }],
+  ["audit", { list: auditView, tab: "tenants" }],
 ]);
 
 const ABSENCES = {
@@ -50,14 +60,13 @@ async function refresh() {
   if (isSigningIn()) return;
   const [number, started, route, loader] = [++refreshes, performance.now(), currentRoute(), new Loader()];
   const section = SECTIONS.get(route.section);
-  const view = (route.name ? section?.item : section?.list) ?? unknownView;
   const path = href(route.section, route.name);
   for (const tab of byId("navigation").children) {
     if (tab.hash === href(section?.tab ?? route.section)) tab.setAttribute("aria-current", "page");
     else tab.removeAttribute("aria-current");
   }
   if (shown?.hash !== location.hash) byId("view").setAttribute("aria-busy", "true");
-  const result = await (async () => ({ content: await view(loader, route) }))().catch((error) => ({ error }));
+  const result = await loadView(section, loader, route).catch((error) => ({ error }));
   // A newer refresh has started, or the operator has signed out.
   if (number !== refreshes || isSigningIn()) return;
   byId("view").removeAttribute("aria-busy");
@@ -69,6 +78,16 @@ async function refresh() {
   else showView(result.content, loader, path);
   // Poll a busy cluster less often.
   schedule(Math.min(REFRESH_MAX_MS, Math.max(REFRESH_MS, 4 * (performance.now() - started))));
+}
+
+async function loadView(section, loader, route) {
+  const found = await loader.get("/whoami", {}, SLOW);
+  if (!found) throw new Error([...loader.errors].join());
+  Object.assign(identity, found);
+  showAudience(Boolean(identity.tenant));
+  const isAllowed = !(identity.tenant && section?.isForOperators);
+  const view = (isAllowed && (route.name ? section?.item : section?.list)) || unknownView;
+  return { content: await view(loader, route) };
 }
 
 function schedule(delay) {
@@ -86,7 +105,7 @@ function showView(content, loader, path) {
     title.focus({ preventScroll: true });
   }
   shown = { path, hash: location.hash, time: Date.now() };
-  if (loader.node) byId("node").textContent = loader.node;
+  byId("node").textContent = identity.tenant ?? loader.node ?? byId("node").textContent;
   const missing = [...loader.missing].map(([node, reason]) => `${node} (${ABSENCES[reason] ?? words(reason)})`);
   showNotices([...loader.errors], missing.length > 0 && `Data is missing from ${missing.sort().join(", ")}.`);
 }
@@ -127,14 +146,14 @@ watchTheme();
 watchLogin(refresh);
 watchCharts(byId("view"));
 watchForms(byId("view"));
-addEventListener("hashchange", refresh);
+for (const event of ["hashchange", "refresh"]) addEventListener(event, refresh);
 for (const [target, event] of [[byId("live"), "change"], [document, "visibilitychange"]]) {
   target.addEventListener(event, () => byId("live").checked && !document.hidden && refresh());
 }
 byId("skip").addEventListener("click", () => byId(isSigningIn() ? "token" : "view").focus());
 addEventListener("keydown", (event) => {
   const field = byId("view").querySelector("input[type=search]");
-  if (event.key !== "/" || !field || event.target.matches("input, select")) return;
+  if (event.key !== "/" || !field || event.target.matches("input, select, dialog *")) return;
   event.preventDefault();
   field.focus();
 });

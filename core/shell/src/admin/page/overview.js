@@ -1,6 +1,6 @@
 // The start page: the cluster's health, its traffic, and what needs attention.
 
-import { SLOW } from "./api.js";
+import { SLOW, identity } from "./api.js";
 import { problemColor, problemList } from "./attention.js";
 import { trafficCharts } from "./charts.js";
 import { badge, card, empty, endpointLink, heading, soft, tile } from "./components.js";
@@ -11,11 +11,12 @@ import { href } from "./router.js";
 const RANKED = 5;
 
 export async function overviewView(loader) {
-  const [cluster, traffic, found, fleet] = await Promise.all([
-    loader.get("cluster", { limit: 1000 }),
+  const [cluster, traffic, found, fleet, own] = await Promise.all([
+    identity.tenant ? null : loader.get("cluster", { limit: 1000 }),
     loader.get("traffic", { limit: RANKED }),
     loader.get("problems", {}, { maxAge: 5000 }),
     loader.get("agents", { limit: 1 }, SLOW),
+    identity.tenant ? loader.get("endpoints", { limit: 1 }, SLOW) : null,
   ]);
   const problems = found?.problems ?? [];
   // Without complete data, the absence of problems proves nothing.
@@ -26,7 +27,7 @@ export async function overviewView(loader) {
   const starts = cluster?.nodes.flatMap((node) => node.health?.started ?? []);
   return [
     heading("Overview", verdict, cluster?.cluster && soft(`Cluster ${cluster.cluster}`)),
-    h("div", { class: "tiles" }, clusterTiles(cluster, traffic, fleet, found).map(tile)),
+    h("div", { class: "tiles" }, clusterTiles(cluster, traffic, fleet, found, own).map(tile)),
     traffic && trafficCharts(traffic.series, traffic.traffic, cluster ? Math.min(...starts) : 0),
     h("div", { class: "columns" },
       card("Needs attention", null, problems.length > 0
@@ -39,20 +40,21 @@ export async function overviewView(loader) {
   ];
 }
 
-function clusterTiles(cluster, traffic, fleet, found) {
+function clusterTiles(cluster, traffic, fleet, found, own) {
   const members = cluster?.nodes.filter((node) => node.state !== "left") ?? [];
   const down = members.filter((node) => node.state !== "alive");
   const states = [...new Set(down.map((node) => node.state))];
   const tunnels = members.reduce((sum, node) => sum + (node.health?.tunnels ?? 0), 0);
   const totals = traffic?.traffic;
   return [
+    identity.tenant ? { label: "Tenant", link: href("tenants"), value: identity.tenant, note: "Credentials and limits" } :
     { label: "Nodes alive", link: href("nodes"),
       value: cluster ? `${members.length - down.length} of ${members.length}` : NONE,
       note: states.map((state) => `${down.filter((node) => node.state === state).length} ${state}`).join(", ") ||
         (cluster && `Version ${[...new Set(members.map((node) => node.version ?? "unknown"))].join(", ")}`) },
-    { label: "Endpoints online", link: href("endpoints"), value: count(cluster?.endpoints),
+    { label: "Endpoints online", link: href("endpoints"), value: count(cluster?.endpoints ?? own?.total),
       note: found && `${count(found.lost_endpoints)} lost in the last day` },
-    { label: "Agents", link: href("agents"), value: count(fleet?.total), note: plural(tunnels, "tunnel") },
+    { label: "Agents", link: href("agents"), value: count(fleet?.total), note: cluster && plural(tunnels, "tunnel") },
     { label: "Data in 5 min", link: href("endpoints", "", { sort: "bytes" }),
       value: bytes(totals && totals.bytes_in + totals.bytes_out), note: totals && plural(totals.requests, "request") },
   ];

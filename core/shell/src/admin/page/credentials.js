@@ -1,0 +1,65 @@
+// The credentials of one tenant.
+
+import { now, objectPath, send } from "./api.js";
+import { card, commaList, cursorPager, detail, relativeTime, table } from "./components.js";
+import {
+  button, choiceField, confirmAction, createButton, inputField, openForm, splitItems, textField, withActions,
+} from "./dialogs.js";
+import { h } from "./dom.js";
+
+const timeOrNever = (seconds) => (seconds ? relativeTime(seconds * 1000) : "Never");
+
+const CREDENTIAL_COLUMNS = [
+  { label: "Credential", cell: (one) => [h("code", {}, one.id), detail(one.description)] },
+  { label: "Scope", cell: (one) => one.scope },
+  { label: "Endpoints", cell: (one) => commaList(one.endpoints) },
+  { label: "Created", cell: (one) => timeOrNever(one.created) },
+  { label: "Expires", cell: ({ expires }) => h("span", { class: expires && expires * 1000 < now() && "bad" }, timeOrNever(expires)) },
+  { label: "Last used", cell: (one) => timeOrNever(one.last_used) },
+];
+
+const credentialPath = ({ tenant, id }) => objectPath("tenants", tenant, "credentials", id);
+
+const descriptionField = (value) => inputField("Description", { name: "description", value, maxlength: 255 });
+
+export function credentialsCard(tenant, list) {
+  const columns = withActions(CREDENTIAL_COLUMNS, (one) => one.id, { Edit: editCredential, Delete: deleteCredential });
+  return card("Credentials", createButton("Create credential", () => createCredential(tenant)),
+    table(columns, list?.credentials, "No credentials. An agent needs one to connect."), cursorPager(list));
+}
+
+const createCredential = (tenant) => openForm({
+  title: "Create credential",
+  verb: "Create",
+  fields: [
+    descriptionField(""),
+    choiceField("Scope", "scope", { connect: "Connect: register and call endpoints", manage: "Manage: also use this dashboard and the API" }),
+    inputField("Endpoints", { name: "endpoints", placeholder: `${tenant}, ${tenant}-*` }, "Only for the scope connect. Leave empty for all."),
+    inputField("Lifetime in days", { name: "days", type: "number", min: 1, placeholder: "Unlimited" }),
+  ],
+  submit: ({ description, scope, endpoints, days }) => send("POST", objectPath("tenants", tenant, "credentials"),
+    { description, scope, endpoints: splitItems(endpoints), lifetime: days ? days * 86_400 : undefined }),
+  result: ({ token, invite }) => [
+    h("p", {}, "Copy the token or the invite now. They cannot be shown again."),
+    secretField("Token", "token", token),
+    invite && secretField("Invite, for pico login", "invite", invite),
+  ],
+});
+
+function secretField(label, name, value) {
+  const field = textField(label, { name, value, readonly: true, rows: 3 });
+  return [field, button(`Copy ${name}`, ({ target }) => {
+    field.control.select();
+    // Unlike the Clipboard API, this also works without HTTPS.
+    if (document.execCommand("copy")) target.textContent = "Copied";
+  })];
+}
+
+const editCredential = (one) => openForm({
+  title: `Edit credential ${one.id}`,
+  fields: descriptionField(one.description),
+  submit: (values) => send("PATCH", credentialPath(one), values),
+});
+
+const deleteCredential = (one) => confirmAction("Delete", `credential ${one.id}`,
+  "Its token stops working, and its tunnels close. This cannot be undone.", () => send("DELETE", credentialPath(one)));

@@ -1,0 +1,46 @@
+// The custom domains, with the DNS records that they still need.
+
+import { identity, objectPath, send } from "./api.js";
+import { badge, card, cursorPager, endpointLink, table } from "./components.js";
+import { confirmAction, createButton, inputField, openForm, withActions } from "./dialogs.js";
+import { h } from "./dom.js";
+import { sentence } from "./format.js";
+import { listParameters, manageHeading, tenantFilters } from "./manage.js";
+
+const domainDetails = (domain) => [
+  h("p", {}, sentence(domain.message)),
+  domain.missing_records.map(({ name, type, value }) => h("pre", { class: "record" }, `${name} ${type} ${value}`)),
+];
+
+const DOMAIN_COLUMNS = [
+  { label: "Domain", cell: (domain) => h("span", { class: "name" }, domain.name) },
+  { label: "Endpoint", cell: (domain) => endpointLink(domain.endpoint) },
+  { label: "Status", cell: (domain) => [badge(domain.status), " ", !domain.verified && badge("unverified")] },
+  { label: "Details and missing DNS records", kind: "prose", cell: domainDetails },
+];
+
+export async function domainsView(loader, { query }) {
+  const list = await loader.get("/domains", listParameters(query));
+  const columns = withActions(DOMAIN_COLUMNS, (domain) => domain.name, { Edit: editDomain, Remove: removeDomain });
+  return [
+    manageHeading("Domains"),
+    card("Custom domains", tenantFilters(createButton("Add domain", () => editDomain(null))),
+      table(columns, list?.domains, "No domains."), cursorPager(list)),
+  ];
+}
+
+const editDomain = (domain) => openForm({
+  title: domain ? `Edit domain ${domain.name}` : "Add domain",
+  fields: [
+    !domain && inputField("Domain", { name: "name", required: true, placeholder: "api.example.org" }),
+    inputField("Endpoint", { name: "endpoint", required: true, value: domain?.endpoint },
+      identity.tenant ? "Saving checks the DNS records immediately." : "Saving assigns the domain without proof of ownership."),
+  ],
+  submit: ({ name = domain.name, endpoint }) =>
+    send("PUT", objectPath("domains", name.trim()), { endpoint: endpoint.trim() }, domain ? {} : { "if-none-match": "*" }),
+  result: (saved) => saved.missing_records.length > 0 && domainDetails(saved),
+});
+
+const removeDomain = ({ name }) => confirmAction("Remove", `domain ${name}`,
+  identity.tenant ? "The domain no longer leads to your endpoint." : "This removes the domain from its endpoint, and all tenants' claims to it.",
+  () => send("DELETE", objectPath("domains", name)));

@@ -1,0 +1,39 @@
+// What the views of the managed objects share, and the audit log.
+
+import { identity } from "./api.js";
+import { card, cursorPager, detail, filters, heading, searchField, table } from "./components.js";
+import { h } from "./dom.js";
+import { dateAndTime } from "./format.js";
+import { currentRoute, href } from "./router.js";
+
+export function manageHeading(title, ...rest) {
+  const { section: active, name, query } = currentRoute();
+  const tabs = { tenants: identity.tenant ? "Account" : "Tenants", rules: "Rules", domains: "Domains", usage: "Usage", audit: "Audit log" };
+  const tab = ([section, label]) => h("a", {
+    href: href(section, "", { tenant: section !== "tenants" && (name || query.tenant) }), "aria-current": section === active && "page",
+  }, label);
+  return [heading(title, ...rest), h("nav", { class: "tabs", "aria-label": "Management" }, Object.entries(tabs).map(tab))];
+}
+
+export const tenantFilters = (...more) => filters(!identity.tenant && searchField("tenant", "Exact name of a tenant"), more);
+
+/** The parameters for one page of a list. */
+export const listParameters = ({ tenant, after }) => ({ tenant: tenant?.trim().toLowerCase(), after, limit: 50 });
+
+export const tenantLink = (name) => h("a", { class: "name", href: href("tenants", name) }, name);
+
+const AUDIT_COLUMNS = [
+  { label: "Time", cell: (change) => h("time", {}, dateAndTime(change.time * 1000)) },
+  { label: "Action", cell: (change) => change.action },
+  { label: "Object", cell: (change) => [change.object, detail(change.fields.join(", "))] },
+  { label: "By", kind: "prose", cell: (change) => [`${change.role} ${change.actor}`, detail(change.token_id)] },
+  { label: "Node", cell: (change) => change.node },
+];
+
+export async function auditView(loader, { query }) {
+  const list = await loader.get("audit", listParameters(query));
+  return [
+    manageHeading("Audit log"),
+    card("Recent changes", tenantFilters(), table(AUDIT_COLUMNS, list?.changes, "No changes."), cursorPager(list)),
+  ];
+}

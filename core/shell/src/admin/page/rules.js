@@ -1,0 +1,61 @@
+// The access rules that are managed at run time.
+
+import { objectPath, save, send } from "./api.js";
+import { card, commaList, cursorPager, detail, table } from "./components.js";
+import {
+  choiceField, confirmAction, createButton, inputField, openForm, splitItems, textField, withActions,
+} from "./dialogs.js";
+import { h } from "./dom.js";
+import { sentence } from "./format.js";
+import { listParameters, manageHeading, tenantFilters } from "./manage.js";
+
+const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", token: "Token" };
+
+const allowlist = (items) => (items ? commaList(items) : "All");
+
+const RULE_COLUMNS = [
+  { label: "Endpoint", cell: (rule) =>
+    [h("span", { class: "name" }, rule.endpoint), rule.warnings?.map((text) => h("p", { class: "warn" }, sentence(text)))] },
+  { label: "Access", cell: (rule) =>
+    [ACCESS_MODES[rule.access ?? ""], detail(rule.users?.join(", ")), detail(rule.passthrough && "TLS passthrough")] },
+  { label: "Networks", cell: (rule) => allowlist(rule.networks) },
+  { label: "Methods", cell: (rule) => allowlist(rule.methods) },
+  { label: "Paths", cell: (rule) => allowlist(rule.paths) },
+];
+
+export async function rulesView(loader, { query }) {
+  const list = await loader.get("/rules", listParameters(query));
+  const columns = withActions(RULE_COLUMNS, (rule) => rule.endpoint, { Edit: editRule, Delete: deleteRule });
+  return [
+    manageHeading("Rules"),
+    card("Access rules", tenantFilters(createButton("Create rule", () => editRule(null))),
+      table(columns, list?.rules, "No rules. Rules in the server's endpoints file are not listed here."), cursorPager(list)),
+  ];
+}
+
+function editRule(rule) {
+  const listField = (label, name, hint, placeholder = "All") => textField(label, { name, value: rule?.[name]?.join("\n"), placeholder }, hint);
+  openForm({
+    title: rule ? `Edit rule for ${rule.endpoint}` : "Create rule",
+    fields: [
+      !rule && inputField("Endpoint", { name: "endpoint", required: true }, "An endpoint or NAME-*. An endpoint's own rule replaces the rule for NAME-*."),
+      h("div", { class: "pairs" },
+        choiceField("Access", "access", ACCESS_MODES, rule?.access),
+        choiceField("TLS passthrough", "passthrough", { "": "Off", on: "On" }, rule?.passthrough && "on")),
+      listField("Users", "users", "One NAME:PASSWORD per line. A name alone keeps its password.", "None"),
+      listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
+      h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")),
+    ],
+    submit: (values) => save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
+      access: values.access || undefined,
+      passthrough: values.passthrough === "on",
+      users: splitItems(values.users, /\r?\n/),
+      networks: splitItems(values.networks),
+      methods: splitItems(values.methods),
+      paths: splitItems(values.paths, /,?\s+/),
+    }),
+  });
+}
+
+const deleteRule = ({ endpoint }) => confirmAction("Delete", `rule for ${endpoint}`,
+  "Its restrictions no longer apply, which can make the endpoint public.", () => send("DELETE", objectPath("rules", endpoint)));
