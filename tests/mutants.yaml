@@ -1583,6 +1583,18 @@
   replace: "log.epoch < epoch && false"
   killed-by: { tests: [server::webhook] }
 
+# Management commands
+- name: restore-ignores-a-missing-page
+  file: core/shell/src/cli/manage/backup_file.rs
+  find: "? != expected ||"
+  replace: "?.is_null() != expected.is_null() ||"
+  killed-by: { tests: [command::setup] }
+- name: rule-set-drops-the-other-lists
+  file: core/shell/src/cli/manage/rule.rs
+  find: "|| unset.contains(&key)"
+  replace: "|| !list.is_empty()"
+  killed-by: { tests: [command::setup] }
+
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs

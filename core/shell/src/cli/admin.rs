@@ -1,6 +1,6 @@
 //! The HTTP client that commands use to call a node's admin API.
 
-use super::admin_target::{self, AdminTarget, Credentials, Source, no_admin_access};
+use super::admin_target::{self, AdminTarget, Credentials, Source, TENANT_API, no_admin_access};
 use super::{option, tls};
 use crate::config::Refusal;
 use crate::http_client::{Client, Error, Request, Url};
@@ -35,9 +35,24 @@ pub(super) struct Session {
     client: Client,
     secure: bool,
     host: String,
+    /// The path of the tenant API, or empty for an admin port.
+    prefix: String,
     credentials: Credentials,
     /// What to do if the port is unreachable.
     hint: String,
+}
+
+/// An error response of a node.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+struct Rejection {
+    code: String,
+    message: String,
+}
+
+/// Returns the `code` of an error that a node has sent.
+pub(super) fn error_code(error: &io::Error) -> Option<&str> {
+    Some(&error.get_ref()?.downcast_ref::<Rejection>()?.code)
 }
 
 impl Session {
@@ -58,7 +73,7 @@ impl Session {
         matches: &ArgMatches,
         mut target: AdminTarget,
     ) -> Result<Self, Failure> {
-        let (host, _, secure) = parse_url(&target.url)?;
+        let ((host, _), _, secure) = parse_url(&target.url)?;
         if let Some(profile) = tls::profile(matches, &host, secure, "--url")? {
             let given = profile.config.tls.clone();
             target.tls = ClientTls {
@@ -73,13 +88,15 @@ impl Session {
         }
         if let Source::Found(source) = &target.source {
             log::write_stderr(&format!("using {source}"));
+        } else if let Source::Tenant(name, _) = &target.source {
+            log::write_stderr(&format!("using profile {name}"));
         }
         Self::connect::<P>(target)
     }
 
     /// Creates a client for `target`.
     pub(super) fn connect<P: Platform>(target: AdminTarget) -> Result<Self, Failure> {
-        let (host, port, secure) = parse_url(&target.url)?;
+        let ((host, port), prefix, secure) = parse_url(&target.url)?;
         let mut client = Client::new::<P>();
         client.tls = target.tls;
         (client.timeout, client.body_max) = (TIMEOUT, RESPONSE_MAX);
@@ -88,35 +105,48 @@ impl Session {
             Source::Plain => "check --url and that the node is running".into(),
             Source::Found(_) => "check that the node is running".into(),
             Source::UserProfile(name, _) => no_admin_access(name),
+            Source::Tenant(..) => "run pico doctor to find the cause".into(),
         };
         let host = format_host_port(&host, port);
-        Ok(Self { client, secure, host, credentials: target.credentials, hint })
+        Ok(Self { client, secure, host, prefix, credentials: target.credentials, hint })
     }
 
-    /// Sends a GET request and returns the response body. Any status other than 200 is an error.
+    /// Sends a GET request and returns the response body.
     pub(super) fn get(&mut self, target: &str) -> io::Result<String> {
-        self.request(Method::GET, target)
+        self.send(Method::GET, target, None, None)
     }
 
-    /// Sends a POST request and returns the response body. Any status other than 200 is an error.
+    /// Sends a POST request and returns the response body.
     pub(super) fn post(&mut self, target: &str) -> io::Result<String> {
-        self.request(Method::POST, target)
+        self.send(Method::POST, target, None, None)
     }
 
-    /// Sends a DELETE request and returns the response body. Any status other than 200 is an error.
+    /// Sends a DELETE request and returns the response body.
     pub(super) fn delete(&mut self, target: &str) -> io::Result<String> {
-        self.request(Method::DELETE, target)
+        self.send(Method::DELETE, target, None, None)
     }
 
-    fn request(&mut self, method: Method, target: &str) -> io::Result<String> {
-        let request = self.build(method, target).map_err(|why| self.failure(&why))?;
+    /// Sends a request with an optional header and JSON body, and returns the response body. Any
+    /// status other than 200 and 201 is an error.
+    pub(super) fn send(
+        &mut self,
+        method: Method,
+        target: &str,
+        header: Option<(&str, &str)>,
+        body: Option<String>,
+    ) -> io::Result<String> {
+        let content_type = body.as_ref().map(|_| ("Content-Type", "application/json"));
+        let mut request = self.build(method, target);
+        for (name, value) in header.into_iter().chain(content_type) {
+            request = request.and_then(|it| it.header(name, value));
+        }
+        let request = request.map_err(|why| self.failure(&why))?.body(body.unwrap_or_default());
         match self.client.send(request) {
             Ok(response) => self.parse_response(response.head.status.as_u16(), response.body),
             Err(Error::Connect(fault) | Error::Transport(fault)) => {
                 let hint = last_outbound_rejection();
                 let hint = hint.as_deref().unwrap_or(&self.hint);
-                let host = &self.host;
-                let why = format!("cannot connect to the admin port at {host}: {fault}; {hint}");
+                let why = format!("cannot connect to {}: {fault}; {hint}", self.describe());
                 Err(io::Error::other(why))
             }
             Err(Error::TooLarge(_)) => {
@@ -129,7 +159,7 @@ impl Session {
 
     fn build(&self, method: Method, target: &str) -> Result<Request, String> {
         let scheme = if self.secure { "https" } else { "http" };
-        let url = Url::parse(&format!("{scheme}://{}{target}", self.host))?;
+        let url = Url::parse(&format!("{scheme}://{}{}{target}", self.host, self.prefix))?;
         let request = Request::new(method, url).header("Accept", "application/json")?;
         match self.credentials.token().map_err(|why| why.to_string())? {
             Some(token) => request.header("Authorization", &format!("Bearer {token}")),
@@ -138,11 +168,16 @@ impl Session {
     }
 
     fn parse_response(&self, status: u16, body: Vec<u8>) -> io::Result<String> {
-        if status == 200 {
+        if let 200 | 201 = status {
             return String::from_utf8(body)
                 .map_err(|_| self.failure("the response is not valid UTF-8"));
         }
         Err(match serde_json::from_slice::<api::Error>(&body) {
+            Ok(api::Error { code, .. })
+                if !self.prefix.is_empty() && code == Reason::MissingEndpoint.told().code =>
+            {
+                io::Error::new(io::ErrorKind::Unsupported, NO_TENANT_API)
+            }
             Ok(api::Error { error, code, .. }) => {
                 let unknown = code == Reason::NotFound.told().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
@@ -152,7 +187,8 @@ impl Session {
                 let lacks =
                     code == Reason::Unauthenticated.told().code && !error.contains("admin.auth.");
                 let hint = if lacks { self.credentials.hint() } else { String::new() };
-                io::Error::new(kind, format!("{} ({}){hint}", escape(&error), escape(&code)))
+                let message = format!("{} ({}){hint}", escape(&error), escape(&code));
+                io::Error::new(kind, Rejection { code: (*code).to_owned(), message })
             }
             Err(_) => self.failure(&format!(
                 "unexpected response with status {status}; check that --url points to an admin port"
@@ -161,20 +197,27 @@ impl Session {
     }
 
     fn failure(&self, why: &str) -> io::Error {
-        io::Error::other(format!("request to the admin port at {} failed: {why}", self.host))
+        io::Error::other(format!("request to {} failed: {why}", self.describe()))
+    }
+
+    fn describe(&self) -> String {
+        let what = if self.prefix.is_empty() { "admin port" } else { "tenant API" };
+        format!("the {what} at {}", self.host)
     }
 }
 
-/// Splits the URL of an admin port into its host, its port and whether it uses TLS.
-fn parse_url(url: &str) -> Result<(String, u16, bool), Refusal> {
+/// Splits the URL of an admin port or a tenant API into its address, its path and whether it uses TLS.
+fn parse_url(url: &str) -> Result<((String, u16), String, bool), Refusal> {
     let refuse = |why| Refusal(format!("--url: {why}"));
     let ((host, port), path, secure) = split_tls(url, &["http"]).map_err(refuse)?;
-    if !path.is_empty() {
-        return Err(refuse("expected a URL without a path".into()));
+    if !path.is_empty() && !path.ends_with(TENANT_API) {
+        return Err(refuse(format!("expected a URL without a path, or with {TENANT_API}")));
     }
-    Ok((host, port, secure))
+    Ok(((host, port), path.into(), secure))
 }
 
+const NO_TENANT_API: &str = "the server does not offer the API to tenants; ask its operator to \
+    enable proxy.tenant-api on all nodes";
 const URL: &str = "admin.url";
 const TOKEN_FILE: &str = "token-file";
 /// Maximum time to wait for a response. Longer than a node's own timeout for querying another node.

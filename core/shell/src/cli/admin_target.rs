@@ -2,13 +2,17 @@
 
 use super::local_node::{self, LocalNode};
 use super::token::issue_token;
+use crate::auth::has_audience;
 use crate::auth::token::{self, ADMIN};
 use crate::config::{Profile, Refusal, Selection};
+use crate::parse::address::split_tls;
 use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
+use pico_core::internal::management::is_credential;
 use serde_json::json;
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// An admin port, and the defaults for connecting to it.
@@ -28,6 +32,8 @@ pub(super) enum Source {
     Found(String),
     /// The default, because the selected profile, which is attached, has no admin URL.
     UserProfile(String, Box<Profile>),
+    /// The tenant API of the selected profile, which is attached.
+    Tenant(String, Box<Profile>),
 }
 
 /// How a command authenticates to the admin port.
@@ -39,6 +45,8 @@ pub(super) enum Credentials {
         name: String,
         token: String,
     },
+    /// A tenant's credential, from a profile.
+    Tenant(String),
     /// The node's signing key. Each request gets a new short-lived token.
     Key(Key),
 }
@@ -90,6 +98,10 @@ impl AdminTarget {
         {
             return Self::of_node(&node, false);
         }
+        let tenant = profile.as_ref().and_then(|(name, it)| Self::of_tenant(name, it));
+        if let Some(target) = tenant.filter(|_| !has_token) {
+            return Ok(target);
+        }
         let user = |(name, profile)| Source::UserProfile(name, Box::new(profile));
         Ok(Self { source: profile.map_or(Source::Plain, user), ..Self::default() })
     }
@@ -121,6 +133,26 @@ impl AdminTarget {
             url,
         })
     }
+
+    /// Returns the tenant API of a profile whose token is a credential with the scope `manage`.
+    fn of_tenant(name: &str, profile: &Profile) -> Option<Self> {
+        let token = profile.token.clone().filter(|it| is_credential(it.as_bytes()))?;
+        token::claims(&token).filter(|it| has_audience(it, &token::audience(ADMIN)))?;
+        // A name other than the bare domain can select an endpoint, which would get the token.
+        let ((host, _), ..) = split_tls(profile.proxy_url(), &["http"]).ok()?;
+        let url = if host.contains('.') && host.parse::<IpAddr>().is_err() {
+            profile.public_url.as_ref()?.replacen("*.", "", 1)
+        } else {
+            profile.proxy_url().into()
+        };
+        let is_downgrade = profile.url.starts_with("https:") && !url.starts_with("https:");
+        (!is_downgrade).then(|| Self {
+            url: url + TENANT_API,
+            credentials: Credentials::Tenant(token),
+            tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
+            source: Source::Tenant(name.into(), Box::new(profile.clone())),
+        })
+    }
 }
 
 impl Default for AdminTarget {
@@ -139,6 +171,9 @@ impl Credentials {
                 "; the admin token of profile {name} has expired or is no longer accepted; ask for \
                  a new invite from pico invite --admin, and run pico login"
             ),
+            Self::Tenant(_) => "; the profile's credential is no longer valid, or its tenant is \
+                suspended; ask the operator, and run pico login with a new invite"
+                .into(),
             Self::Token(_) | Self::Key(_) => String::new(),
         }
     }
@@ -147,7 +182,9 @@ impl Credentials {
     pub(super) fn token(&self) -> io::Result<Option<String>> {
         match self {
             Self::None => Ok(None),
-            Self::Token(token) | Self::Profile { token, .. } => Ok(Some(token.clone())),
+            Self::Token(token) | Self::Tenant(token) | Self::Profile { token, .. } => {
+                Ok(Some(token.clone()))
+            }
             Self::Key(key) => {
                 issue_token(key, json!({ "aud": token::audience(ADMIN) }), LIFETIME).map(Some)
             }
@@ -163,5 +200,7 @@ pub(super) fn no_admin_access(name: &str) -> String {
     )
 }
 
+/// The path under which the proxy port serves the API to tenants.
+pub(super) const TENANT_API: &str = "/pico/v1/api";
 /// The lifetime of a token that is signed for one request.
 const LIFETIME: Duration = Duration::from_mins(1);

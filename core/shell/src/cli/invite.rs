@@ -1,30 +1,36 @@
 //! `pico invite`: prints the line with which a user logs in to this server.
 
+use super::admin::Session;
+use super::admin_target::AdminTarget;
 use super::invite_format::{Invite, check_url, read_certificates};
 use super::local_node::{self, CA_FILE_NAME, LocalNode};
 use super::login::{describe_token, warn_if_unencrypted};
+use super::manage::requests::{call, ensure_tenant, parse, warn, warnings};
 use super::token::{issue_token, lifetime, pattern};
 use super::{flag, option};
 use crate::auth::token::{ADMIN, audience};
 use crate::config::Refusal;
 use crate::log;
 use crate::run::Failure;
+use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use http::Method;
 use pico_core::auth::EndpointPattern;
+use pico_core::internal::management::{owner, tenant_name};
 use serde_json::json;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 pub(super) fn command() -> Command {
-    let name = Arg::new(NAME).value_name("NAME").required(true).value_parser(user_name);
+    let name = Arg::new(NAME).value_name("NAME").required(true).value_parser(tenant_name);
     Command::new("invite")
         .about("Print the line with which a user logs in to this server")
         .after_help(HELP)
         .args([
             name.help("Name of the user, who may register the endpoints NAME and NAME-*"),
-            option(LIFETIME, "DURATION", "Time until the user's token expires")
-                .value_parser(lifetime)
-                .default_value("1y"),
+            option(LIFETIME, "DURATION", "Time until expiry [default: never, or 1y if signed]")
+                .value_parser(lifetime),
             option(ENDPOINT, "PATTERN", "Also allow this endpoint; * matches any characters")
                 .value_parser(pattern)
                 .action(ArgAction::Append),
@@ -41,7 +47,7 @@ pub(super) fn command() -> Command {
         ])
 }
 
-pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let text = |name| matches.get_one::<String>(name).map(String::as_str);
     let node = LocalNode::named(matches)?.map_or_else(LocalNode::discover, |it| Ok(Some(it)))?;
     let node = node.ok_or_else(|| Refusal(NO_CONFIGURATION.into()))?;
@@ -56,7 +62,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let profile = node.profile(text(URL));
     let mut profile = profile.ok_or_else(|| unset("proxy.public-url", "set it, or pass --url"))?;
     let name = text(NAME).unwrap_or_default();
-    let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or_default();
+    let lifetime = matches.get_one::<Duration>(LIFETIME).copied().unwrap_or(SIGNED_LIFETIME);
     let more = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
     let mut endpoints = vec![format!("{name}-*"), name.to_owned()];
     endpoints.extend(more.map(|pattern| pattern.as_str().to_owned()));
@@ -72,12 +78,22 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let ca_file = issuer_ca.clone().or_else(|| directory_ca(&node));
     let is_guessed = ca_file != issuer_ca;
     let root_cas = ca_file.as_deref().map(read_certificates).transpose().map_err(Refusal)?;
-    let invite = Invite { profile, root_cas: root_cas.unwrap_or_default() };
+    let mut invite = Invite { profile, root_cas: root_cas.unwrap_or_default() };
+    // Detect an invalid invite before anything is created.
+    invite.encode().map_err(Refusal)?;
+    let origin = match create_credential::<P>(&node, name, matches) {
+        Ok((id, token)) => {
+            invite.profile.token = Some(token);
+            format!("created the credential {id} of the tenant {name}")
+        }
+        Err(why) => format!("signed a token instead of creating a credential: {why}"),
+    };
     log::write_stdout(&invite.encode().map_err(Refusal)?)?;
     let profile = &invite.profile;
     let mut notes = vec![
         format!("send this line privately to {name}, who runs: pico login LINE"),
         format!("server {}; {}", profile.url, describe_token(profile)),
+        origin,
     ];
     notes.extend(profile.admin_url.as_ref().map(|url| format!("includes admin access at {url}")));
     notes.extend(ca_file.map(|file| format!("includes the CA in {}", file.display())));
@@ -93,6 +109,47 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     }
     warn_if_unencrypted(profile);
     Ok(())
+}
+
+/// Has the running node create a credential, and its tenant if necessary. Returns the ID and the
+/// token, or why the invite needs a signed token.
+fn create_credential<P: Platform>(
+    node: &LocalNode,
+    name: &str,
+    matches: &ArgMatches,
+) -> io::Result<(String, String)> {
+    if let Some(why) = credential_obstacle(node, name, matches) {
+        return Err(io::Error::other(why));
+    }
+    let target = AdminTarget::of_node(node, false).map_err(io::Error::other)?;
+    let session = &mut Session::connect::<P>(target).map_err(io::Error::other)?;
+    let (tenant, _) = ensure_tenant(session, name, &json!({}))?;
+    if tenant["suspended"] == true {
+        warn(&format!("{name} is suspended until you run: pico tenant resume {name}"));
+    }
+    let lifetime = matches.get_one::<Duration>(LIFETIME).map(Duration::as_secs);
+    let body = json!({ "scope": "manage", "description": "pico invite", "lifetime": lifetime });
+    let created = call(session, Method::POST, &format!("/tenants/{name}/credentials"), &body)?;
+    warnings(&created).for_each(warn);
+    Ok((parse(&created["id"])?, parse(&created["token"])?))
+}
+
+/// Returns why the flags or the configuration rule out a credential.
+fn credential_obstacle(node: &LocalNode, name: &str, matches: &ArgMatches) -> Option<String> {
+    let more = matches.get_many::<EndpointPattern>(ENDPOINT).unwrap_or_default();
+    // `NAME-*` does not cover names with dots.
+    let is_outside = |pattern: &&str| owner(pattern) != name || pattern.contains('.');
+    if let Some(pattern) = more.map(EndpointPattern::as_str).find(is_outside) {
+        return Some(format!("the tenant's names {name} and {name}-* do not cover {pattern}"));
+    }
+    let required = ["state-dir", "admin.auth.keys-file"];
+    if let Some(key) = required.into_iter().find(|key| node.get(key).is_none()) {
+        return Some(format!("{} does not set {key}", node.path.display()));
+    }
+    // A file that was only found must not direct an admin token to another machine.
+    let is_local = local_node::reachable(node.server.admin).ip().is_loopback();
+    (!is_local && !matches.contains_id("config"))
+        .then(|| "the admin port is not on loopback; pass --config to use it".into())
 }
 
 /// Returns the likely URL of the admin port. If the port listens on loopback, the user reaches the
@@ -112,32 +169,14 @@ fn directory_ca(node: &LocalNode) -> Option<PathBuf> {
     node.get("acme.root-cas").map(PathBuf::from).filter(is_one_root)
 }
 
-/// Parses a user's name. Without `-`, no user's pattern `NAME-*` matches a name of another user.
-fn user_name(text: &str) -> Result<String, String> {
-    let name: String = text.chars().filter(char::is_ascii_alphanumeric).collect();
-    let name = name.to_ascii_lowercase();
-    match name.len() {
-        1..=NAME_MAX if name == text => Ok(name),
-        1..=NAME_MAX if name.len() == text.len() => Err(format!(
-            "expected lowercase, as in {name}, because endpoint names are lowercase and pico \
-             revoke needs the exact name"
-        )),
-        1..=NAME_MAX => Err(format!(
-            "expected only letters and digits, such as {name}, because '-' separates the user's \
-             name from the rest of an endpoint name"
-        )),
-        _ => Err(format!("expected 1 to {NAME_MAX} letters and digits")),
-    }
-}
-
 const NAME: &str = "name";
 const LIFETIME: &str = "lifetime";
 const ENDPOINT: &str = "endpoint";
 const URL: &str = "url";
 const ADMIN_URL: &str = "admin-url";
 const ROOT_CAS: &str = "root-cas";
-/// Maximum length of a user's name, which leaves half of a DNS label for the rest.
-const NAME_MAX: usize = 32;
+/// The default lifetime of a signed token.
+const SIGNED_LIFETIME: Duration = Duration::from_hours(365 * 24);
 
 const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico; run this command on the \
     server, in the directory that pico init wrote, or pass --config";
@@ -145,6 +184,9 @@ const NO_CONFIGURATION: &str = "found no pico.yaml here or in /etc/pico; run thi
 const HELP: &str = "\
 Run this command on a server. The invite contains the server's URL and a token, so keep it secret.
 It can be used on several machines until it expires or is revoked.
+
+If the node is running and has a state-dir, the user becomes a tenant, and the token is a credential
+with the scope manage. Otherwise, the command signs a token with the node's key.
 
 Examples:
   pico invite alice

@@ -20,6 +20,7 @@ mod invite_format;
 mod local_node;
 mod login;
 mod man;
+mod manage;
 mod pause;
 mod public_address;
 mod revoke;
@@ -97,7 +98,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("agent", matches)) => expose::run_agent::<P>(matches),
         Some((name @ ("http" | "tcp"), matches)) => expose::run::<P>(name, Form::Short, matches),
         Some(("init", matches)) => init::run(matches),
-        Some(("invite", matches)) => invite::run(matches),
+        Some(("invite", matches)) => invite::run::<P>(matches),
         Some(("login", matches)) => login::login(matches),
         Some(("logout", matches)) => login::logout(matches),
         Some(("profile", matches)) => login::profile(matches),
@@ -112,6 +113,9 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("token", matches)) => token::run::<P>(matches),
         Some(("revoke", matches)) => revoke::run::<P>(matches),
         Some(("disconnect", matches)) => revoke::disconnect::<P>(matches),
+        Some((name, matches)) if manage::commands().any(|it| it.get_name() == name) => {
+            manage::run::<P>(name, matches)
+        }
         Some(("completions", matches)) => Ok(completions::run(matches, &command(P::NAME))?),
         Some(("man", matches)) => Ok(man::run(matches, command(P::NAME))?),
         Some(("status", matches)) => status::run::<P>(matches),
@@ -145,7 +149,7 @@ fn command(runtime: &'static str) -> Command {
         .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
         .about("A clustered reverse tunnel for HTTP and TCP services behind NAT or a firewall")
         .propagate_version(true)
-        .after_help("Use --help for examples.")
+        .help_template("{about}\n{usage-heading} {usage}\n\n{all-args}{after-help}")
         .after_long_help(EXAMPLES)
         .styles(Styles::plain())
         .subcommand_required(true)
@@ -163,6 +167,7 @@ fn command(runtime: &'static str) -> Command {
         .subcommand(forward::command())
         .subcommand(status::command())
         .subcommand(status::explain::command())
+        .subcommands(manage::commands())
         .subcommand(bench::command().mut_subcommand("http", notes_in_long_help))
         .subcommand(config::command())
         .subcommand(cert::command())

@@ -2,6 +2,7 @@
 
 use super::{file_name, invite, text};
 use pico_core::gossip::Key;
+use pico_core::internal::management::is_credential;
 use std::path::Path;
 
 /// Reads a secret file. `name` is the configuration key to use in error messages.
@@ -39,7 +40,7 @@ pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
     read_token(name, file, invite::TOKEN)
 }
 
-/// Reads a file with an admin token, or with an invite that has one.
+/// Reads a file with an admin token, or with an invite that has one or a tenant's credential.
 pub(crate) fn admin_token(name: &str, file: &Path) -> Result<String, String> {
     read_token(name, file, invite::ADMIN_TOKEN)
 }
@@ -54,8 +55,10 @@ pub(crate) fn set_token(token: &mut Option<String>, text: &str) -> Result<(), St
 /// Rejects a signing key given by mistake, so that the key is never sent to a server.
 fn read_token(name: &str, file: &Path, tag: u8) -> Result<String, String> {
     let text = line_or_invite(name, file)?;
-    let invited =
-        invite::token(&text, tag).map_err(|why| format!("{name}: {}: {why}", file.display()))?;
+    let credential =
+        || invite::token(&text, invite::TOKEN).ok()?.filter(|it| is_credential(it.as_bytes()));
+    let invited = invite::token(&text, tag).or_else(|why| credential().map(Some).ok_or(why));
+    let invited = invited.map_err(|why| format!("{name}: {}: {why}", file.display()))?;
     let token = invited.unwrap_or(text);
     if Key::parse(&token).is_ok() {
         let (file, make) = (file.display(), "create a token from it with pico token create");

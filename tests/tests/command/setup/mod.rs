@@ -5,6 +5,7 @@
 mod doctor;
 mod init;
 mod invite;
+mod management;
 mod profiles;
 
 use pico_sim::e2e::{Process, Runtime, Server, dead_address, listening, reserved_address};

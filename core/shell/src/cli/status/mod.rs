@@ -11,6 +11,7 @@ mod units;
 mod view;
 
 use super::admin::{self, Session};
+use super::manage::audit;
 use super::{flag, option};
 use crate::cli::table::width;
 use crate::config::Refusal;
@@ -75,6 +76,7 @@ pub(super) fn command() -> Command {
         .subcommand(sub("tunnels", "List the agent tunnels on the node").arg(&limit))
         .subcommand(sub("certificates", "List the TLS certificates and their renewals").arg(&limit))
         .subcommand(sub("revocations", "List token revocations").arg(&limit))
+        .subcommand(audit::command())
         .subcommand(sub("gossip", "Show the node's gossip state and counters"))
 }
 
@@ -83,6 +85,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         return summary::run::<P>(matches);
     };
     let open = || Session::open::<P>(matches);
+    if name == "audit" {
+        return show(open()?, matches, |session| audit::fetch(matches, session));
+    }
     if let "top" | "failures" = name {
         let query = traffic::Query::new(Some(name), matches)?;
         return show(open()?, matches, |session| Ok(query.fetch(session, width())?));

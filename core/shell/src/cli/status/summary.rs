@@ -6,6 +6,7 @@ use crate::cli::admin::Session;
 use crate::cli::admin_target::Source;
 use crate::cli::login::describe_token;
 use crate::cli::table::width;
+use crate::config::Profile;
 use crate::log;
 use crate::run::Failure;
 use crate::sys::platform::Platform;
@@ -16,17 +17,22 @@ use std::io;
 /// Summarizes the nodes, endpoints and traffic, or describes the profile of a user who has no admin access.
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let target = Session::target(matches)?;
-    if let Source::UserProfile(name, profile) = &target.source {
-        log::write_stdout(&format!(
-            "Logged in to {} with profile {name}; {}.\n\
-             The profile has no admin access. To test the connection, run: pico doctor",
-            profile.url,
-            describe_token(profile),
-        ))?;
-        return Ok(());
-    }
+    let login = match &target.source {
+        Source::UserProfile(name, profile) => return describe_login(name, profile, NO_ACCESS),
+        Source::Tenant(name, profile) => Some((name.clone(), profile.clone())),
+        Source::Plain | Source::Found(_) => None,
+    };
     let overview = traffic::Query::new(None, matches)?;
-    super::show(Session::open_target::<P>(matches, target)?, matches, |session| {
+    let mut session = Session::open_target::<P>(matches, target)?;
+    if let Some((name, profile)) = login {
+        match session.get("/whoami") {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                return describe_login(&name, &profile, NO_TENANT_API);
+            }
+            result => drop(result?),
+        }
+    }
+    super::show(session, matches, |session| {
         if matches.get_flag("json") {
             return Ok(overview.fetch(session, width())?);
         }
@@ -57,5 +63,17 @@ fn tenant(session: &mut Session) -> io::Result<Option<String>> {
     }
 }
 
+fn describe_login(name: &str, profile: &Profile, limitation: &str) -> Result<(), Failure> {
+    log::write_stdout(&format!(
+        "Logged in to {} with profile {name}; {}.\n\
+         {limitation}. To test the connection, run: pico doctor",
+        profile.url,
+        describe_token(profile),
+    ))?;
+    Ok(())
+}
+
+const NO_ACCESS: &str = "The profile has no admin access";
+const NO_TENANT_API: &str = "The server shows no status to tenants (proxy.tenant-api)";
 /// The number of endpoints up to which the summary lists them all.
 const ENDPOINTS_LISTED_MAX: usize = 20;

@@ -1,0 +1,44 @@
+//! `pico status audit`.
+
+use super::output::{self, Row, time};
+use super::requests::pages;
+use super::{action, row_limit, tenant_filter};
+use crate::cli::admin::Session;
+use crate::cli::flag;
+use crate::run::Failure;
+use clap::{ArgMatches, Command};
+use pico_core::internal::api::management::Change;
+
+pub(in crate::cli) fn command() -> Command {
+    let limit = row_limit().help("Maximum number of rows").default_value("100");
+    let watch = flag("watch", "Refresh every two seconds until Ctrl-C");
+    action("audit", "List recent changes and who made them", [tenant_filter(), limit, watch])
+        .after_help("Example:\n  pico status audit --tenant acme")
+}
+
+/// Returns the text to print.
+pub(in crate::cli) fn fetch(
+    matches: &ArgMatches,
+    session: &mut Session,
+) -> Result<String, Failure> {
+    let page = pages(session, ("/status/audit", Change::KEY), &["tenant"], matches)?;
+    Ok(if matches.get_flag("json") { format!("{page:#}") } else { output::table::<Change>(&page)? })
+}
+
+impl Row for Change {
+    const KEY: &str = "changes";
+    const COLUMNS: &[&str] = &["TIME", "BY", "ACTION", "OBJECT", "FIELDS", "TOKEN", "NODE"];
+    const OPTIONAL: &[&str] = &["NODE", "TOKEN", "FIELDS"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            time(self.time),
+            format!("{} {}", self.role, self.actor).trim_end().into(),
+            self.action.clone(),
+            self.object.clone(),
+            self.fields.join(", "),
+            self.token_id.clone(),
+            self.node.clone(),
+        ]
+    }
+}

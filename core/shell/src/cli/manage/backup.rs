@@ -1,0 +1,131 @@
+//! `pico backup` and `pico restore`.
+
+use super::backup_file::{self, Writer};
+use super::requests::{call, collect_warnings, parse, warn, warnings};
+use super::{action, operand, output};
+use crate::cli::admin::Session;
+use crate::cli::{flag, path_parser};
+use crate::config::{Refusal, create_private};
+use crate::driver::process::random;
+use crate::run::Failure;
+use clap::{ArgMatches, Command, ValueHint};
+use data_encoding::HEXLOWER;
+use http::Method;
+use pico_core::internal::api::management::{BackupPage, Restored};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::io::{self, BufReader, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+
+pub(super) fn commands() -> [Command; 2] {
+    let file =
+        |help| operand("file", help).value_parser(path_parser()).value_hint(ValueHint::FilePath);
+    let save = [file("File to write, or - for standard output")];
+    let check = flag("check", "Only verify the file, without contacting a node");
+    let restore = [file("File from pico backup, or - for standard input"), check];
+    [
+        action("backup", "Save a running cluster's state to a file", save).after_help(HELP),
+        action("restore", "Merge a backup into a running cluster", restore).after_help(HELP),
+    ]
+}
+
+pub(super) fn save(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let Some(path) = file(matches) else {
+        if io::stdout().is_terminal() {
+            let why = "a backup contains private keys; name a file, or redirect the output";
+            return Err(Refusal(why.into()).into());
+        }
+        warnings(&export(session, &mut io::stdout())?).for_each(warn);
+        return Ok(());
+    };
+    let name = path.display();
+    let summary = replace_file(path, |file| export(session, file))
+        .map_err(|why| io::Error::other(format!("cannot save {name}: {why}")))?;
+    let text = format!("Saved {} records to {name}. Keep the file secret.", summary["records"]);
+    output::print(matches, &summary, &text)
+}
+
+pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let pages = match file(matches) {
+        Some(path) => File::open(path).and_then(|it| backup_file::read(&mut BufReader::new(it))),
+        None => backup_file::read(&mut io::stdin().lock()),
+    };
+    let name = file(matches).unwrap_or(Path::new("standard input")).display();
+    let pages = pages.map_err(|why| Refusal(format!("{name}: {why}; nothing was restored")))?;
+    if matches.get_flag("check") {
+        let records: u64 = pages.iter().filter_map(|page| page["count"].as_u64()).sum();
+        let text = format!("The backup is intact, and has {records} records.");
+        return output::print(matches, &json!({ "records": records }), &text);
+    }
+    let mut total = Restored::default();
+    for (done, page) in pages.iter().enumerate() {
+        let response = call(session, Method::POST, "/restore", page).map_err(|why| {
+            let progress = format!("{done} of {} pages were restored", pages.len());
+            io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
+        })?;
+        let part: Restored = parse(&response)?;
+        total.restored += part.restored;
+        total.unchanged += part.unchanged;
+        total.superseded += part.superseded;
+        collect_warnings(&mut total.warnings, &response);
+    }
+    let Restored { restored, unchanged, superseded, .. } = total;
+    let text = format!(
+        "Restored {restored} records; {unchanged} were already present, and {superseded} were \
+         changed or deleted after the backup."
+    );
+    output::print(matches, &json!(total), &text)
+}
+
+/// Returns `None` for standard input or output.
+fn file(matches: &ArgMatches) -> Option<&Path> {
+    matches.get_one::<PathBuf>("file").map(PathBuf::as_path).filter(|it| it.as_os_str() != "-")
+}
+
+/// Writes all pages, and returns the output of `--json`.
+fn export(session: &mut Session, out: &mut dyn Write) -> io::Result<Value> {
+    let mut writer = Writer::start(out)?;
+    let (mut after, mut records, mut notes) = (None, 0, Vec::new());
+    loop {
+        let response = call(session, Method::POST, "/backup", &json!({ "after": after }))?;
+        let page: BackupPage = parse(&response)?;
+        writer.append(&response)?;
+        collect_warnings(&mut notes, &response);
+        (records, after) = (records + page.count, page.next);
+        if after.is_none() {
+            return writer.finish().map(|()| json!({ "records": records, "warnings": notes }));
+        }
+    }
+}
+
+/// Replaces a file atomically with one that only its owner can read. A failure keeps the old file.
+fn replace_file<T>(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<T>) -> io::Result<T> {
+    // The rename must replace neither a symbolic link nor a device.
+    let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+    if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+        return Err(io::Error::other("expected a regular file, or - for standard output"));
+    }
+    let random: [u8; 32] = random()?;
+    let temporary = path.with_file_name(format!(".pico-backup-{}", HEXLOWER.encode(&random[..8])));
+    let mut file = create_private(&temporary)?;
+    let written = fill(&mut file).and_then(|result| {
+        file.sync_all()?;
+        fs::rename(&temporary, &path).map(|()| result)
+    });
+    if written.is_err() {
+        let _ = fs::remove_file(&temporary);
+    } else if let Some(directory) = path.parent() {
+        // Not every system can sync a directory.
+        let _ = File::open(directory).and_then(|it| it.sync_all());
+    }
+    written
+}
+
+const HELP: &str = "\
+A backup contains tenants, credentials, rules, domains, usage, the audit log, revocations, and
+certificates with their private keys. It is not encrypted. Save the configuration and key files
+separately. Restoring adds what the cluster lacks, and never undoes a later change or deletion.
+
+Examples:
+  pico backup pico.backup
+  pico restore pico.backup";

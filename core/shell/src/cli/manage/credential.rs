@@ -1,0 +1,128 @@
+//! `pico credential`.
+
+use super::output::{self, Row, details, time};
+use super::requests::{call, get, parse, warn};
+use super::{action, group, operand, row_limit, text};
+use crate::cli::admin::Session;
+use crate::cli::token::{lifetime, pattern};
+use crate::cli::{flag, option};
+use crate::log::{self, escape};
+use crate::run::Failure;
+use clap::{ArgAction, ArgMatches, Command};
+use http::Method;
+use pico_core::auth::EndpointPattern;
+use pico_core::internal::api::management::Credential;
+use pico_core::internal::management::{Scope, tenant_name};
+use serde_json::{Value, json};
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+pub(super) fn command() -> Command {
+    let tenant = || operand("tenant", "Name of the tenant").value_parser(tenant_name);
+    let id = || operand("id", "ID of the credential").value_parser(credential_id);
+    let description = || option("description", "TEXT", "What the credential is used for");
+    let create = [
+        tenant(),
+        description(),
+        option("scope", "SCOPE", "manage also allows the tenant's status, rules and domains")
+            .value_parser(["connect", "manage"])
+            .default_value("connect"),
+        option("endpoint", "PATTERN", "Allow only these endpoints; * matches any characters")
+            .alias("endpoints")
+            .value_parser(pattern)
+            .value_delimiter(',')
+            .action(ArgAction::Append),
+        option("lifetime", "DURATION", "Time until the token expires [default: never]")
+            .value_parser(lifetime),
+        flag("invite", "Print only the invite, for pico login").conflicts_with("json"),
+    ];
+    let actions = [
+        action("create", "Create a credential, and print its token once", create),
+        action("list", "List a tenant's credentials and their last use", [tenant(), row_limit()]),
+        action("show", "Show a credential, without its token", [tenant(), id()]),
+        action("set", "Change the description", [tenant(), id(), description().required(true)]),
+        action("delete", "Delete a credential, and close its tunnels", [tenant(), id()])
+            .alias("revoke"),
+    ];
+    group(("credential", "Create and delete the tokens of a tenant"), HELP, actions)
+}
+
+pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let [tenant, id] = ["tenant", "id"].map(|name| text(matches, name).unwrap_or_default());
+    let all = format!("/tenants/{tenant}/credentials");
+    let target = format!("{all}/{id}");
+    match verb {
+        "create" => create(&all, matches, session),
+        "list" => output::list::<Credential>(session, &all, &[], matches),
+        "delete" => output::delete(session, &target, &format!("the credential {id}"), matches),
+        "set" => {
+            let patch = json!({ "description": text(matches, "description") });
+            output::show::<Credential>(matches, &call(session, Method::PATCH, &target, &patch)?)
+        }
+        _ => output::show::<Credential>(matches, &get(session, &target)?),
+    }
+}
+
+fn create(target: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let endpoints = matches.get_many::<EndpointPattern>("endpoint");
+    let body = json!({
+        "description": text(matches, "description"),
+        "scope": text(matches, "scope"),
+        "endpoints": endpoints.map(|all| all.map(EndpointPattern::as_str).collect::<Value>()),
+        "lifetime": matches.get_one::<Duration>("lifetime").map(Duration::as_secs),
+    });
+    let response = call(session, Method::POST, target, &body)?;
+    let credential: Credential = parse(&response)?;
+    let token = escape(parse(&response["token"])?);
+    let invite = credential.invite.as_deref().map(escape);
+    let text = if matches.get_flag("invite") {
+        if invite.is_none() {
+            warn("printing the token, because the node needs proxy.public-url to create an invite");
+        }
+        invite.unwrap_or(token)
+    } else if io::stdout().is_terminal() {
+        let invite = invite.map(|it| format!("\nInvite, for pico login:\n{it}"));
+        format!("{}\nToken:\n{token}\n{}", details(&credential), invite.unwrap_or_default()).into()
+    } else {
+        token
+    };
+    output::print(matches, &response, &text)?;
+    let id = escape(&credential.id);
+    log::write_stderr(&format!("created the credential {id}; its token cannot be shown again"));
+    Ok(())
+}
+
+/// Checks an ID, so that a token in its place never becomes part of a URL.
+fn credential_id(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let expected = "expected 16 hex digits, as in pico credential list or pico token show";
+    is_valid.then(|| text.to_ascii_lowercase()).ok_or(expected)
+}
+
+impl Row for Credential {
+    const KEY: &str = "credentials";
+    const COLUMNS: &[&str] =
+        &["ID", "SCOPE", "ENDPOINTS", "CREATED", "EXPIRES", "LAST USED", "DESCRIPTION"];
+    const OPTIONAL: &[&str] = &["CREATED", "ENDPOINTS", "EXPIRES"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.id.clone(),
+            if self.scope == Scope::Manage { "manage" } else { "connect" }.into(),
+            self.endpoints.join(", "),
+            time(self.common.created),
+            time(self.expires),
+            time(self.last_used),
+            self.description.clone(),
+        ]
+    }
+}
+
+const HELP: &str = "\
+The cluster stores only a hash of each token. If the output is not a terminal, create prints only
+the token. To rotate a credential, create a new one, give it to the agent, and delete the old one.
+
+Examples:
+  (umask 077; pico credential create acme --endpoint acme-api > acme.token)
+  pico credential create acme --scope manage --invite
+  pico credential delete acme 7f3a9c2e51d04b68";

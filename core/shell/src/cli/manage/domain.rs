@@ -1,0 +1,69 @@
+//! `pico domain`.
+
+use super::output::{self, Row, details};
+use super::requests::{call, get, parse};
+use super::{action, group, operand, row_limit, tenant_filter, text};
+use crate::cli::admin::Session;
+use crate::cli::table::Table;
+use crate::folder::target::encode;
+use crate::run::Failure;
+use clap::{ArgMatches, Command};
+use http::Method;
+use pico_core::internal::api::management::Domain;
+use serde_json::json;
+
+pub(super) fn command() -> Command {
+    let host = || operand("host", "The domain, such as api.example.org");
+    let endpoint = operand("endpoint", "Full name of the endpoint, such as acme-api");
+    let actions = [
+        action("add", "Add a domain, or move it to another endpoint", [host(), endpoint])
+            .aliases(["set", "update"]),
+        action("list", "List the domains and their status", [tenant_filter(), row_limit()]),
+        action("show", "Show a domain's status and missing DNS records", [host()]).alias("status"),
+        action("remove", "Remove a domain", [host()]),
+    ];
+    group(("domain", "Serve an endpoint on a custom domain"), HELP, actions)
+}
+
+pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let host = text(matches, "host").unwrap_or_default();
+    let target = format!("/domains/{}", encode(host));
+    let response = match verb {
+        "list" => return output::list::<Domain>(session, "/domains", &["tenant"], matches),
+        "remove" => {
+            return output::delete(session, &target, &format!("the domain {host}"), matches);
+        }
+        "add" => {
+            call(session, Method::PUT, &target, &json!({ "endpoint": text(matches, "endpoint") }))?
+        }
+        _ => get(session, &target)?,
+    };
+    let domain: Domain = parse(&response)?;
+    let (mut text, mut records) = (details(&domain), Table::new(&["NAME", "TYPE", "VALUE"]));
+    for record in domain.missing_records {
+        records.row([record.name, record.kind, record.value]);
+    }
+    if records.len() > 0 {
+        // People copy these values, so they must not be truncated.
+        text = text + "\nMissing DNS records:\n" + &records.text(None);
+    }
+    output::print(matches, &response, &text)
+}
+
+impl Row for Domain {
+    const KEY: &str = "domains";
+    const COLUMNS: &[&str] = &["DOMAIN", "ENDPOINT", "STATUS", "DETAILS"];
+    const OPTIONAL: &[&str] = &["DETAILS"];
+
+    fn cells(&self) -> Vec<String> {
+        [&self.name, &self.endpoint, &self.status, &self.message].map(String::clone).into()
+    }
+}
+
+const HELP: &str = "\
+With automatic HTTPS, a domain gets its certificate once its DNS record leads to the cluster. It is
+ready when its status is active. Repeat add to check the DNS records immediately.
+
+Examples:
+  pico domain add api.example.org acme-api
+  pico domain show api.example.org";

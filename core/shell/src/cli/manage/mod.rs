@@ -1,0 +1,101 @@
+//! The commands that call the management API (`spec/commands.md`).
+
+pub(super) mod audit;
+mod backup;
+mod backup_file;
+mod credential;
+mod domain;
+mod output;
+pub(super) mod requests;
+mod rule;
+mod tenant;
+mod usage;
+
+use super::admin::{self, Session};
+use super::{flag, option};
+use crate::config::count;
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Arg, ArgMatches, Command};
+use pico_core::internal::management::tenant_name;
+
+pub(super) fn commands() -> impl Iterator<Item = Command> {
+    let objects = [tenant::command(), credential::command(), rule::command(), domain::command()];
+    objects.into_iter().chain([usage::command()]).chain(backup::commands())
+}
+
+/// Runs one of the [`commands`].
+pub(super) fn run<P: Platform>(name: &str, matches: &ArgMatches) -> Result<(), Failure> {
+    let (action, matches) = matches.subcommand().unwrap_or(("", matches));
+    let session = &mut Session::open::<P>(matches)?;
+    match name {
+        "tenant" => tenant::run(action, matches, session),
+        "credential" => credential::run(action, matches, session),
+        "rule" => rule::run(action, matches, session),
+        "domain" => domain::run(action, matches, session),
+        "usage" => usage::run(matches, session),
+        "backup" => backup::save(matches, session),
+        _ => backup::restore(matches, session),
+    }
+}
+
+/// Defines the command for a type of object, whose subcommands share the notes in `help`.
+fn group(
+    (name, about): (&'static str, &'static str),
+    help: &'static str,
+    actions: impl IntoIterator<Item = Command>,
+) -> Command {
+    let actions = actions.into_iter().map(|it| super::notes_in_long_help(it.after_help(help)));
+    let group = Command::new(name).alias(format!("{name}s")).about(about).after_help(help);
+    group.subcommand_required(true).subcommands(actions)
+}
+
+/// Defines a command that calls a node.
+fn action(
+    name: &'static str,
+    about: &'static str,
+    arguments: impl IntoIterator<Item = Arg>,
+) -> Command {
+    let synonyms = SYNONYMS.into_iter().find(|all| all.contains(&name)).unwrap_or_default();
+    Command::new(name)
+        .about(about)
+        .aliases(synonyms.iter().filter(|it| **it != name))
+        .args(arguments)
+        .arg(flag("json", "Print the result as JSON"))
+        .next_help_heading("Connection")
+        .args(admin::arguments().map(|it| it.hide_short_help(true)))
+}
+
+/// Defines a required positional argument.
+fn operand(id: &'static str, help: &'static str) -> Arg {
+    let argument = Arg::new(id).value_name(id.to_uppercase()).required(true).help(help);
+    argument.value_parser(NonEmptyStringValueParser::new())
+}
+
+fn tenant_filter() -> Arg {
+    option("tenant", "NAME", "Show only this tenant").value_parser(tenant_name)
+}
+
+fn row_limit() -> Arg {
+    option("limit", "NUMBER", "Maximum number of rows [default: all]")
+        .value_parser(|text: &str| count(text, 1_000_000_000))
+}
+
+/// Returns the value of an argument, which the subcommand need not define.
+fn text<'a>(matches: &'a ArgMatches, id: &str) -> Option<&'a str> {
+    matches.try_get_one::<String>(id).ok().flatten().map(String::as_str)
+}
+
+/// Returns the values of a repeatable flag.
+fn texts<'a>(matches: &'a ArgMatches, id: &str) -> Vec<&'a str> {
+    matches.get_many::<String>(id).unwrap_or_default().map(String::as_str).collect()
+}
+
+const SYNONYMS: [&[&str]; 5] = [
+    &["create", "add"],
+    &["list", "ls"],
+    &["show", "get"],
+    &["set", "update"],
+    &["delete", "remove", "rm"],
+];

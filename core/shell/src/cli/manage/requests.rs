@@ -1,0 +1,138 @@
+//! Requests to the management API (`spec/management.md`).
+
+use super::text;
+use crate::cli::admin::{Session, error_code};
+use crate::folder::target::encode;
+use crate::log;
+use clap::ArgMatches;
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::io;
+
+/// Sends a request without a condition. A null `body` is omitted.
+pub(in crate::cli) fn call(
+    session: &mut Session,
+    method: Method,
+    target: &str,
+    body: &Value,
+) -> io::Result<Value> {
+    send(session, method, target, None, body)
+}
+
+pub(super) fn get(session: &mut Session, target: &str) -> io::Result<Value> {
+    call(session, Method::GET, target, &Value::Null)
+}
+
+/// Returns an object, or `None` if it does not exist.
+pub(super) fn find(session: &mut Session, target: &str) -> io::Result<Option<Value>> {
+    match get(session, target) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Replaces the version `etag` of an object. Without a tag, the object must not exist.
+pub(super) fn replace(
+    session: &mut Session,
+    target: &str,
+    etag: Option<&str>,
+    body: &Value,
+) -> io::Result<Value> {
+    let etag = etag.map(|tag| format!("\"{tag}\""));
+    let condition = etag.as_deref().map_or(("If-None-Match", "*"), |tag| ("If-Match", tag));
+    send(session, Method::PUT, target, Some(condition), body)
+}
+
+/// Creates a tenant, or changes only the given fields of an existing one. Returns the tenant, and
+/// whether it is new.
+pub(in crate::cli) fn ensure_tenant(
+    session: &mut Session,
+    name: &str,
+    fields: &Value,
+) -> io::Result<(Value, bool)> {
+    let target = format!("/tenants/{name}");
+    match replace(session, &target, None, fields) {
+        Err(error) if error_code(&error) == Some("precondition_failed") => {
+            Ok((call(session, Method::PATCH, &target, fields)?, false))
+        }
+        result => Ok((result?, true)),
+    }
+}
+
+/// Fetches up to `--limit` items of a list, and returns them as one page. The items are under
+/// `key`, and the flags in `filters` become query parameters.
+pub(super) fn pages(
+    session: &mut Session,
+    (path, key): (&str, &str),
+    filters: &[&str],
+    matches: &ArgMatches,
+) -> io::Result<Value> {
+    let parameter = |name: &str, value: &str| format!("&{name}={}", encode(value));
+    let query: String =
+        filters.iter().filter_map(|name| Some(parameter(name, text(matches, name)?))).collect();
+    let limit = matches.get_one::<usize>("limit").copied().unwrap_or(usize::MAX);
+    let (mut items, mut after, mut notes) = (Vec::new(), String::new(), Vec::new());
+    loop {
+        let size = PAGE_ITEMS.min(limit - items.len());
+        let page = get(session, &format!("{path}?limit={size}{query}{after}"))?;
+        items.extend(parse::<Vec<Value>>(&page[key])?);
+        collect_warnings(&mut notes, &page);
+        let Some(next) = page["next"].as_str().filter(|_| items.len() < limit) else {
+            let mut all = json!({ "next": page["next"] });
+            all[key] = items.into();
+            if !notes.is_empty() {
+                all["warnings"] = notes.into();
+            }
+            return Ok(all);
+        };
+        after = parameter("after", next);
+    }
+}
+
+pub(in crate::cli) fn parse<'a, T: Deserialize<'a>>(json: &'a Value) -> io::Result<T> {
+    T::deserialize(json).map_err(|_| io::Error::other(UNEXPECTED))
+}
+
+/// Adds the warnings of a response that `all` does not contain yet.
+pub(super) fn collect_warnings(all: &mut Vec<String>, response: &Value) {
+    for warning in warnings(response) {
+        if !all.iter().any(|known| known == warning) {
+            all.push(warning.into());
+        }
+    }
+}
+
+pub(in crate::cli) fn warnings(response: &Value) -> impl Iterator<Item = &str> {
+    response["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str)
+}
+
+pub(in crate::cli) fn warn(warning: &str) {
+    log::write_stderr(&format!("warning: {}", log::escape(warning)));
+}
+
+fn send(
+    session: &mut Session,
+    method: Method,
+    target: &str,
+    condition: Option<(&str, &str)>,
+    body: &Value,
+) -> io::Result<Value> {
+    let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+    let body = (!body.is_null()).then(|| body.to_string());
+    let result = session.send(method, target, condition, body);
+    // An unknown route and an unknown object have the same error code.
+    if result.as_ref().is_err_and(is_missing)
+        && session.get("/tenants?limit=1").as_ref().is_err_and(is_missing)
+    {
+        return Err(io::Error::other(UNSUPPORTED));
+    }
+    let json = serde_json::from_str(&result?).ok().filter(Value::is_object);
+    json.ok_or_else(|| io::Error::other(UNEXPECTED))
+}
+
+/// The number of items per request. Even the largest objects then fit into a response.
+const PAGE_ITEMS: usize = 100;
+
+const UNSUPPORTED: &str = "the node has no management API; upgrade it to Pico 0.1.3 or later";
+const UNEXPECTED: &str = "unexpected response; check that --url points to an admin port";

@@ -1,0 +1,176 @@
+//! `pico tenant`.
+
+use super::output::{self, Row, time};
+use super::requests::{call, ensure_tenant, get};
+use super::{action, group, operand, row_limit, text, texts};
+use crate::cli::admin::Session;
+use crate::cli::{flag, option};
+use crate::config::{Refusal, count, size};
+use crate::log::{self, units};
+use crate::run::Failure;
+use clap::{Arg, ArgAction, ArgMatches, Command};
+use http::Method;
+use pico_core::internal::api::management::Tenant;
+use pico_core::internal::management::tenant_name;
+use serde_json::{Map, Value, json};
+use std::io::{self, IsTerminal as _};
+
+pub(super) fn command() -> Command {
+    let name = || operand("name", "The tenant, who owns NAME and NAME-*").value_parser(tenant_name);
+    let editing = |verb, about| action(verb, about, [name()].into_iter().chain(settings()));
+    let unset = option(UNSET, "KEY", "Remove this key from the metadata").action(ArgAction::Append);
+    let yes = flag("yes", "Do not ask for confirmation on a terminal").short('y');
+    let actions = [
+        editing("create", "Create a tenant; an existing one keeps its other settings"),
+        action("list", "List the tenants", [row_limit()]),
+        action("show", "Show a tenant's limits and metadata", [name()]),
+        editing("set", "Change some of a tenant's limits or metadata")
+            .arg(unset.help_heading(None)),
+        action("suspend", "Close a tenant's tunnels, and refuse its agents and clients", [name()]),
+        action("resume", "End a suspension", [name()]).alias("unsuspend"),
+        action("delete", "Delete a tenant and everything that it owns", [name(), yes]),
+    ];
+    group(("tenant", "Create, limit, suspend and delete customers"), HELP, actions)
+}
+
+fn settings() -> [Arg; 5] {
+    let number = |name, help| {
+        option(name, "NUMBER", help).value_parser(|it: &str| limit(it, |it| count(it, COUNT_MAX)))
+    };
+    [
+        number("endpoints", "Maximum number of online endpoints, or off"),
+        number("tunnels", "Maximum number of tunnels, or off"),
+        number("requests", "Maximum requests per second, or off"),
+        option("bandwidth", "RATE", "Maximum data per second, such as 10MiB or 50Mbit, or off")
+            .value_parser(|it: &str| limit(it, bandwidth)),
+        option(
+            "metadata",
+            "KEY=VALUE",
+            "Set a key of the metadata, or merge a JSON object into it",
+        )
+        .value_parser(metadata)
+        .action(ArgAction::Append),
+    ]
+}
+
+pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let name = text(matches, "name").unwrap_or_default();
+    let target = format!("/tenants/{name}");
+    let tenant = match verb {
+        "list" => return output::list::<Tenant>(session, "/tenants", &[], matches),
+        "delete" => {
+            confirm_deletion(name, matches)?;
+            return output::delete(session, &target, &format!("the tenant {name}"), matches);
+        }
+        "create" => {
+            let (tenant, is_new) = ensure_tenant(session, name, &changes(matches, &[]))?;
+            if !is_new {
+                log::write_stderr(&format!("{name} already exists, and keeps its other settings"));
+            }
+            tenant
+        }
+        "set" => {
+            let changes = changes(matches, &texts(matches, UNSET));
+            if changes == json!({}) {
+                return Err(Refusal("nothing to change; see pico tenant set --help".into()).into());
+            }
+            call(session, Method::PATCH, &target, &changes)?
+        }
+        "suspend" | "resume" => {
+            call(session, Method::PATCH, &target, &json!({ "suspended": verb == "suspend" }))?
+        }
+        _ => get(session, &target)?,
+    };
+    output::show::<Tenant>(matches, &tenant)
+}
+
+/// Returns the flags as a JSON merge patch, which also removes the metadata keys in `unset`.
+fn changes(matches: &ArgMatches, unset: &[&str]) -> Value {
+    let mut patch = json!({});
+    for name in ["endpoints", "tunnels", "requests", "bandwidth"] {
+        if let Some(limit) = matches.get_one::<Option<usize>>(name) {
+            patch["limits"][name] = json!(limit);
+        }
+    }
+    for key in unset {
+        patch["metadata"][key] = Value::Null;
+    }
+    let given = matches.get_many::<Map<String, Value>>("metadata").unwrap_or_default();
+    for (key, value) in given.flatten() {
+        patch["metadata"][key] = value.clone();
+    }
+    patch
+}
+
+fn confirm_deletion(name: &str, matches: &ArgMatches) -> io::Result<()> {
+    if matches.get_flag("yes") || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    let question =
+        format!("Delete {name} with its credentials, rules, domains, history and usage? [y/N] ");
+    let is_confirmed = matches!(&*log::ask(&question)?.to_lowercase(), "y" | "yes");
+    is_confirmed.then_some(()).ok_or_else(|| io::Error::other("nothing was deleted"))
+}
+
+fn limit(text: &str, parse: fn(&str) -> Result<usize, String>) -> Result<Option<usize>, String> {
+    if ["off", "none", "unlimited"].contains(&text) {
+        return Ok(None);
+    }
+    parse(text).map(Some).map_err(|why| why + "; off removes the limit")
+}
+
+/// Parses a rate in bytes or bits per second, and returns bytes per second.
+fn bandwidth(text: &str) -> Result<usize, String> {
+    let amount = text.strip_suffix("/s").unwrap_or(text);
+    let bytes = match ["bit", "bps"].iter().find_map(|unit| amount.strip_suffix(unit)) {
+        Some(bits) => size(&format!("{bits}B")).ok().map(|bits| bits / 8),
+        // `10Mb` can mean bits or bytes.
+        None => size(amount).ok().filter(|_| !amount.ends_with('b') || amount.ends_with("ib")),
+    };
+    let expected = "expected bytes or bits per second, such as 500kB, 10MiB or 50Mbit";
+    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| expected.into())
+}
+
+fn metadata(text: &str) -> Result<Map<String, Value>, String> {
+    if text.trim_start().starts_with('{') {
+        return serde_json::from_str(text).map_err(|why| format!("invalid JSON: {why}"));
+    }
+    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
+    let (key, value) = pair.ok_or("expected KEY=VALUE or a JSON object")?;
+    Ok(Map::from_iter([(key.into(), value.into())]))
+}
+
+impl Row for Tenant {
+    const KEY: &str = "tenants";
+    const COLUMNS: &[&str] = &["TENANT", "STATE", "LIMITS", "CREATED", "METADATA"];
+    const OPTIONAL: &[&str] = &["CREATED", "METADATA"];
+
+    fn cells(&self) -> Vec<String> {
+        let limits = [
+            self.limits.endpoints.map(|it| format!("{it} endpoints")),
+            self.limits.tunnels.map(|it| format!("{it} tunnels")),
+            self.limits.requests.map(|it| format!("{it} requests/s")),
+            self.limits.bandwidth.map(|it| units::size(it) + "/s"),
+        ];
+        let limits = limits.into_iter().flatten().reduce(|all, one| all + ", " + &one);
+        vec![
+            self.name.clone(),
+            if self.suspended { "suspended" } else { "active" }.into(),
+            limits.unwrap_or_else(|| "none".into()),
+            time(self.common.created),
+            if self.metadata.is_empty() { String::new() } else { json!(self.metadata).to_string() },
+        ]
+    }
+}
+
+const UNSET: &str = "unset-metadata";
+const COUNT_MAX: usize = 1_000_000_000;
+
+const HELP: &str = "\
+A tenant owns the endpoints NAME and NAME-*. The limits on tunnels, requests and bandwidth apply to
+each node. Deleting a tenant also deletes its usage, so run pico usage first.
+
+Examples:
+  pico tenant create acme --endpoints 10 --bandwidth 50Mbit --metadata plan=pro
+  pico tenant set acme --requests 100 --bandwidth off
+  pico tenant suspend acme";

@@ -1,0 +1,65 @@
+//! `pico usage`.
+
+use super::output::{self, Row};
+use super::requests::{pages, parse};
+use super::{action, row_limit, tenant_filter};
+use crate::cli::admin::Session;
+use crate::cli::{flag, option};
+use crate::log::{escape, units};
+use crate::run::Failure;
+use clap::{ArgMatches, Command};
+use pico_core::internal::api::management::Usage;
+
+pub(super) fn command() -> Command {
+    let arguments = [
+        tenant_filter(),
+        option("period", "PERIOD", "The time that one row covers")
+            .alias("by")
+            .value_parser(["day", "month"])
+            .default_value("day"),
+        option("from", "DATE", "First day or month, as YYYY-MM-DD or YYYY-MM"),
+        option("to", "DATE", "Last day or month, inclusive"),
+        row_limit(),
+        flag("csv", "Print CSV with exact numbers").conflicts_with("json"),
+    ];
+    action("usage", "Show each tenant's requests, connections and bytes", arguments)
+        .after_help(HELP)
+}
+
+pub(super) fn run(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
+    let filters = ["tenant", "period", "from", "to"];
+    if !matches.get_flag("csv") {
+        return output::list::<Usage>(session, "/usage", &filters, matches);
+    }
+    let page = pages(session, ("/usage", Usage::KEY), &filters, matches)?;
+    let mut csv = Usage::CSV_HEADER.to_owned();
+    for row in parse::<Vec<Usage>>(&page[Usage::KEY])? {
+        csv.extend(["\n", &escape(&row.csv())]);
+    }
+    output::print(matches, &page, &csv)
+}
+
+impl Row for Usage {
+    const KEY: &str = "usage";
+    const COLUMNS: &[&str] = &["TENANT", "PERIOD", "REQUESTS>", "CONNECTIONS>", "IN>", "OUT>"];
+    const OPTIONAL: &[&str] = &[];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.tenant.clone(),
+            self.period.clone(),
+            self.requests.to_string(),
+            self.connections.to_string(),
+            units::size(self.bytes_in),
+            units::size(self.bytes_out),
+        ]
+    }
+}
+
+const HELP: &str = "\
+The numbers cover the whole cluster, and are kept for 13 months. Days and months are in UTC. IN is
+the data from clients, and OUT is the data to clients.
+
+Examples:
+  pico usage --tenant acme
+  pico usage --period month --from 2027-01 --to 2027-03 --csv > usage.csv";

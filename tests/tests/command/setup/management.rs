@@ -1,0 +1,159 @@
+//! The commands that call the management API (`spec/commands.md`).
+
+use super::{Machine, Run};
+use pico_sim::e2e::{Client, Runtime, Server};
+use serde_json::{Value, json};
+use std::fs;
+
+pico_sim::once!(
+    tenant_commands_change_only_the_named_settings,
+    rule_set_keeps_the_restrictions_that_it_does_not_name,
+    invite_has_a_credential_only_if_the_node_can_store_one,
+    an_invited_user_manages_only_their_own_objects,
+    lists_and_backups_span_several_pages,
+    truncated_or_newer_backup_restores_nothing,
+);
+
+impl Machine {
+    #[track_caller]
+    fn json(&self, arguments: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{arguments} --json")).ok()).unwrap()
+    }
+}
+
+fn serve(on: &'static Runtime, name: &str, more: &str) -> (Machine, Server) {
+    let host = Machine::new(on, name);
+    let mut server = host.serve("localhost", more);
+    server.process.wait_for("readiness", |line| line.contains(r#""ready""#).then_some(()));
+    (host, server)
+}
+
+fn tenant_commands_change_only_the_named_settings(on: &'static Runtime) {
+    let (host, _server) = serve(on, "tenant-host", "");
+    let run = host.run("tenant create acme --tunnels 4 --bandwidth 8Mbit --metadata plan=pro");
+    assert!(run.code == Some(0) && run.err.contains("state-dir"), "{run:?}");
+    host.run("tenant suspend acme").ok();
+    let tenant = host.json("tenant create acme --requests 9");
+    assert_eq!(tenant["limits"], json!({"tunnels": 4, "bandwidth": 1_000_000, "requests": 9}));
+    assert!(tenant["suspended"] == true && tenant["metadata"]["plan"] == "pro", "{tenant}");
+    let tenant =
+        host.json("tenant set acme --tunnels off --bandwidth 1KiB/s --unset-metadata plan");
+    assert_eq!(tenant["limits"], json!({"bandwidth": 1024, "requests": 9}));
+    assert_eq!(tenant["metadata"], json!({}));
+    host.run("tenant set acme --bandwidth 10Mb").refused("Mbit");
+
+    let token = host.run("credential create acme --description \u{1b}[2J").ok();
+    assert!(host.run("credentials ls acme").ok().contains("\\u001b[2J"));
+    let error = host.run(&format!("credential delete acme {token}")).refused("hex");
+    assert!(!error.contains(token.trim()));
+    host.run("tenant rm acme").ok();
+    assert!(host.run("tenant show acme").err.contains("not_found"));
+    assert_eq!(host.json("status audit --limit 1")["changes"][0]["action"], "delete");
+}
+
+fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
+    let (host, server) = serve(on, "rule-host", "");
+    host.run("rule set acme-* --methods GET").ok();
+    let run = Run::of(&mut host.command("rule set acme-api --user ann --paths /a,/b"), "se same\n");
+    assert!(run.code == Some(0) && run.err.contains("acme-*"), "{run:?}");
+    let rule = host.json("rule set acme-api --user bob:x --networks 127.0.0.0/8");
+    assert_eq!([&rule["users"], &rule["paths"]], [&json!(["ann", "bob"]), &json!(["/a", "/b"])]);
+
+    fs::write(host.path("empty"), "").unwrap();
+    for (flags, word) in [
+        ("", "--networks"),
+        ("--networks=", "--networks"),
+        ("--access public", "--unset users"),
+        ("--users-file empty", "NAME:PASSWORD"),
+        ("--remove-user ann --remove-user bob", "--unset users"),
+    ] {
+        host.run(&format!("rule set acme-api {flags}")).refused(word);
+    }
+    for (password, code) in [("ann:se same", "no_upstream"), ("ann:x", "unauthenticated")] {
+        let encoded = data_encoding::BASE64.encode(password.as_bytes());
+        let mut client = server.client();
+        client.head("GET", "/a", "acme-api", &format!("authorization: Basic {encoded}\r\n"));
+        assert_eq!(client.response("GET").code(), code);
+    }
+    let rule = host.json("rule set acme-api --unset users,paths");
+    assert!(rule["access"].is_null() && rule["paths"].is_null() && rule["networks"].is_array());
+}
+
+fn invite_has_a_credential_only_if_the_node_can_store_one(on: &'static Runtime) {
+    let (volatile, _server) = serve(on, "volatile-host", "");
+    assert!(volatile.run("invite alice").err.contains("state-dir"));
+    assert_eq!(volatile.json("tenant list")["tenants"], json!([]));
+
+    let (host, mut server) = serve(on, "durable-host", "state-dir: state");
+    host.run("tenant create alice --tunnels 4").ok();
+    let laptop = Machine::new(on, "durable-laptop");
+    for flags in ["--endpoint alice*", "--endpoint alice-a.eu", "--lifetime 1d", ""] {
+        laptop.log_in(&host, &format!("alice {flags}"));
+    }
+    let all = host.json("credential list alice");
+    let all = all["credentials"].as_array().unwrap();
+    assert!(all.len() == 2 && all.iter().all(|it| it["scope"] == "manage"), "{all:?}");
+    assert_ne!(all[0]["expires"].is_null(), all[1]["expires"].is_null());
+    assert_eq!(host.json("tenant show alice")["limits"]["tunnels"], 4);
+    assert!(laptop.run("status").ok().contains("alice-*"));
+    assert!(laptop.run("rule list").err.contains("proxy.tenant-api"));
+    server.process.kill();
+    laptop.log_in(&host, "bob");
+}
+
+fn an_invited_user_manages_only_their_own_objects(on: &'static Runtime) {
+    let (host, _server) = serve(on, "self-host", "state-dir: state\nproxy.tenant-api: true");
+    let laptop = Machine::new(on, "self-laptop");
+    laptop.log_in(&host, "alice");
+    host.run("rule set bob --methods GET").ok();
+    laptop.run("rule set alice-shop --methods GET").ok();
+    let rules = laptop.run("rule list").ok();
+    assert!(rules.contains("alice-shop") && !rules.contains("bob"), "{rules}");
+    assert!(laptop.run("tenant set alice --tunnels 9").err.contains("forbidden"));
+    laptop.run("status").ok();
+    host.run("revoke subject alice").ok();
+    let run = laptop.run("status");
+    assert!(run.code == Some(1) && run.err.contains("pico login"), "{run:?}");
+}
+
+fn lists_and_backups_span_several_pages(on: &'static Runtime) {
+    let (host, server) = serve(on, "pages-host", "");
+    let token = host.run("token create --port admin --keys-file tokens.keys").ok();
+    let body = json!({"metadata": {"notes": "x".repeat(3_000)}}).to_string();
+    let headers =
+        format!("authorization: Bearer {}\r\ncontent-length: {}", token.trim(), body.len());
+    let mut client = Client::connect(server.admin);
+    for number in 0..101 {
+        let line = format!("PUT /tenants/t{number} HTTP/1.1");
+        client.send(format!("{line}\r\nhost: n\r\n{headers}\r\n\r\n{body}")).unwrap();
+        assert_eq!(client.response("PUT").status, 201);
+    }
+    fs::write(host.path("saved"), "older").unwrap();
+    host.run("backup saved").ok();
+    assert_eq!(host.mode("saved"), 0o600);
+    let saved = fs::read_to_string(host.path("saved")).unwrap();
+    let unauthorized = host.run(&format!("backup saved --url http://{}", server.admin));
+    assert_eq!(unauthorized.code, Some(1));
+    assert!(fs::read_to_string(host.path("saved")).unwrap() == saved);
+
+    let (other, _server) = serve(on, "pages-other", "");
+    let mut lines: Vec<_> = saved.split_inclusive('\n').collect();
+    assert_eq!(lines.len(), 4);
+    lines.remove(1);
+    Run::of(&mut other.command("restore -"), &lines.concat()).refused("damaged");
+    Run::of(&mut other.command("restore -"), &saved).ok();
+    assert_eq!(other.json("tenant list")["tenants"].as_array().unwrap().len(), 101);
+}
+
+fn truncated_or_newer_backup_restores_nothing(on: &'static Runtime) {
+    let stored = concat!(env!("CARGO_MANIFEST_DIR"), "/../stored/backup-1/backup");
+    let backup = fs::read_to_string(stored).unwrap();
+    let (host, _server) = serve(on, "format-host", "");
+    let restore = |text: &str| Run::of(&mut host.command("restore -"), text);
+    for end in [0, backup.len() / 2, backup.rfind('{').unwrap(), backup.len() - 1] {
+        restore(&backup[..end]).refused("nothing was restored");
+    }
+    restore(&backup.replacen(":1,", ":2,", 1)).refused("newer version");
+    Run::of(&mut host.command("restore --check -"), &backup).ok();
+    assert_eq!(host.json("tenant list")["tenants"], json!([]));
+}
