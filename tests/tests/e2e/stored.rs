@@ -23,6 +23,7 @@ use std::time::Duration;
 pico_sim::once!(
     node_restores_revocations_history_and_certificates_that_a_release_stored,
     profile_and_invite_of_a_release_select_the_same_server_token_and_ca,
+    backup_of_format_1_restores_every_type_of_object,
 );
 
 /// The directories in `tests/stored`.
@@ -61,6 +62,36 @@ fn profile_and_invite_of_a_release_select_the_same_server_token_and_ca(on: &'sta
         fs::remove_dir_all(files.path("config")).unwrap();
         files.run(&["login", files.read("invite").trim()]);
         assert_eq!(settings(), stored);
+    }
+}
+
+/// `stored/backup-1/write` has added managed objects to the state of 0.1.2, and saved the result.
+fn backup_of_format_1_restores_every_type_of_object(on: &'static Runtime) {
+    let Some(files) = Files::copy(on, "0.1.2") else { return };
+    fs::remove_dir_all(files.path("state")).unwrap();
+    let server = files.start_node();
+    let stored = |name| format!("{}/../stored/backup-1/{name}", env!("CARGO_MANIFEST_DIR"));
+    let url = format!("--url=http://{}", server.admin);
+    let run = |words: &[&str]| {
+        json(&files.run(&[words, &["--json", "--config=pico.yaml", &url]].concat()))
+    };
+    run(&["restore", &stored("backup")]);
+    assert_certificates_are_served(&files, &server);
+    assert_only_revoked_tokens_are_rejected(&files, &server);
+    for (command, pointer, expected) in [
+        ("tenant show acme", "/limits/bandwidth", "1048576"),
+        ("tenant show acme", "/metadata/plan", r#""pro""#),
+        ("tenant show idle", "/suspended", "true"),
+        ("rule show acme-api", "/networks", r#"["127.0.0.0/8"]"#),
+        ("usage", "/usage/0/requests", "3"),
+        ("status audit --tenant gone", "/changes/0/action", r#""delete""#),
+    ] {
+        let found = run(&command.split(' ').collect::<Vec<_>>());
+        assert_eq!(found.pointer(pointer), Some(&json(expected)), "{command}: {found}");
+    }
+    assert_eq!(run(&["domain", "show", "api.acme.test"])["endpoint"], "acme-api");
+    for (token, status) in [("acme.token", "101"), ("gone.token", "401")] {
+        assert_eq!(register(&server, "acme", &files.read(&stored(token))), status, "{token}");
     }
 }
 
@@ -107,19 +138,22 @@ fn assert_status_is_as_recorded(files: &Files, server: &Server) {
 }
 
 fn assert_only_revoked_tokens_are_rejected(files: &Files, server: &Server) {
-    let register = |endpoint: &str, token: &str| {
-        let request = handshake(&format!("/pico/v1/listener/{endpoint}"), "pico.rpc.v1");
-        let header = format!("\r\nAuthorization: Bearer {}\r\n", token.trim());
-        let mut agent = Client::connect(server.upstream);
-        agent.send(request.replacen("\r\n", &header, 1)).unwrap();
-        agent.next_head().word(1).to_owned()
-    };
+    let register = |endpoint: &str, token: &str| register(server, endpoint, token);
     assert_eq!(register("alice", &files.profile_token()), "101");
     for (name, status) in [("restored", "101"), ("by-id", "401"), ("by-endpoint", "403")] {
         assert_eq!(register(name, &files.read(&format!("{name}.token"))), status, "{name}");
     }
     // Another endpoint's name keeps this attempt out of the history that is compared.
     assert_eq!(register("other", &files.read("by-subject.token")), "401");
+}
+
+/// Returns the status of an agent's handshake.
+fn register(server: &Server, endpoint: &str, token: &str) -> String {
+    let request = handshake(&format!("/pico/v1/listener/{endpoint}"), "pico.rpc.v1");
+    let header = format!("\r\nAuthorization: Bearer {}\r\n", token.trim());
+    let mut agent = Client::connect(server.upstream);
+    agent.send(request.replacen("\r\n", &header, 1)).unwrap();
+    agent.next_head().word(1).to_owned()
 }
 
 /// A scratch copy of one release's files.
