@@ -11,6 +11,7 @@ use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
 use serde_json::json;
+use std::env;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -186,7 +187,12 @@ impl Credentials {
                 Ok(Some(token.clone()))
             }
             Self::Key(key) => {
-                issue_token(key, json!({ "aud": token::audience(ADMIN) }), LIFETIME).map(Some)
+                // The subject appears in the audit log. With a colon, it is no invited user's name.
+                let user =
+                    ["SUDO_USER", "USER", "USERNAME"].iter().find_map(|it| env::var(it).ok());
+                let subject = format!("local:{}", user.as_deref().unwrap_or("unknown"));
+                let claims = json!({ "aud": token::audience(ADMIN), "sub": subject });
+                issue_token(key, claims, LIFETIME).map(Some)
             }
         }
     }
