@@ -61,7 +61,7 @@ impl Worker {
         let (reason, cause) = match grant {
             Some(Err(reason)) => (reason, Cause::CredentialDeleted),
             Some(Ok(grant)) if !grant.covers(endpoint) => (Reason::Forbidden, Cause::TenantDeleted),
-            _ if registry.suspends(endpoint) => (Reason::Forbidden, Cause::TenantSuspended),
+            _ if registry.suspends(endpoint) => (Reason::Closed, Cause::TenantSuspended),
             Some(Ok(_)) | None => return,
         };
         self.with_agent(conn, |agent, now| agent.withdraw(now, reason, cause));
@@ -71,7 +71,8 @@ impl Worker {
         for conn in self.revocations.holders.of_tenant(name) {
             match self.agent(conn).map(AgentConnection::token_endpoints) {
                 Some(own) if own.iter().any(|it| owner(it.as_str()) == name) => {
-                    self.with_agent(conn, |it, now| it.withdraw(now, Reason::Forbidden, cause));
+                    // With `Forbidden`, the agent would blame its token, which may be valid.
+                    self.with_agent(conn, |it, now| it.withdraw(now, Reason::Closed, cause));
                 }
                 None if cause == Cause::TenantDeleted => self.verify_connection_again(conn),
                 Some(_) | None => {}
