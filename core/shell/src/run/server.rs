@@ -311,10 +311,10 @@ impl Plan {
         self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }
 
-    /// Starts the token verifier thread, if any port or the tenants' API requires tokens.
+    /// Starts the token verifier thread, if any port requires tokens.
     fn verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
         let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
-        if !ports.is_empty() || self.server.options.tenant_api {
+        if !ports.is_empty() {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
