@@ -8,7 +8,7 @@ import { sentence } from "./format.js";
 import { listParameters, manageHeading, tenantFilters } from "./manage.js";
 
 const domainDetails = (domain) => [
-  h("p", {}, sentence(domain.message)),
+  h("p", {}, domain.message.startsWith(domain.name) ? domain.message : sentence(domain.message)),
   domain.missing_records.map(({ name, type, value }) => h("pre", { class: "record" }, `${name} ${type} ${value}`)),
 ];
 
