@@ -93,11 +93,17 @@ impl Resumable {
         }
     }
 
-    /// Sends a ping, or skips the rest of the backoff.
-    pub(super) fn probe(&mut self, now: Instant) {
-        self.machine.probe(now);
-        if let Stage::Waiting(at) = &mut self.stage {
-            *at = now;
+    /// Handles a network change: sends a ping, skips the rest of the backoff, or repeats a dial that
+    /// may use the previous network. A handshake continues, because the agent may have accepted it.
+    pub(super) fn probe(&mut self, io: &mut Io) {
+        self.machine.probe(io.now());
+        match &mut self.stage {
+            Stage::Waiting(at) => *at = io.now(),
+            Stage::Dialing(dialer) if self.suspension.is_some() && dialer.handshake().is_none() => {
+                dialer.cancel(io, Fault::Other);
+                self.stage = Stage::Waiting(io.now());
+            }
+            Stage::Running | Stage::Dialing(_) | Stage::Closing(_) => {}
         }
     }
 

@@ -72,7 +72,7 @@ impl Session {
     /// Checks at once whether the path of a resumable connection still works.
     pub(super) fn probe(&mut self, io: &mut Io) {
         if let Server::Resumable(server) = &mut self.server {
-            server.probe(io.now());
+            server.probe(io);
         }
     }
 

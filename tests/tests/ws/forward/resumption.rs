@@ -56,6 +56,22 @@ fn a_network_change_is_followed_by_a_ping() {
 }
 
 #[test]
+fn a_network_change_restarts_a_dial_but_not_a_handshake() {
+    let (mut rig, client, conn) = Rig::resumable();
+    rig.input(Input::Lost { conn, fault: Fault::Reset });
+    rig.wait(SECOND);
+    let Some(Action::Resolve { ask, .. }) = rig.actions.pop() else { panic!() };
+    rig.input(Input::Resolved { ask, result: Ok(vec![address(1)]) });
+    let Some(Action::Dial { conn: stale, .. }) = rig.actions.pop() else { panic!() };
+    rig.input(Input::Letter(Message::NetworkChanged));
+    assert!(rig.ends(stale).1);
+    let new = rig.redial();
+    rig.input(Input::Letter(Message::NetworkChanged));
+    assert!(rig.grant(new).starts_with("GET /base/pico/v1/tcp/db/resume "));
+    assert!(!rig.ends(new).1 && !rig.ends(client).1);
+}
+
+#[test]
 fn attempts_continue_until_a_final_refusal_or_the_timeout() {
     for last in [Some((401, "unauthenticated")), Some((404, "not_found")), None] {
         let (mut rig, client, conn) = Rig::resumable();
