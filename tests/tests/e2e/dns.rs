@@ -234,11 +234,11 @@ fn name_server(ip: &str) -> Option<Places> {
 }
 
 /// A private hosts file, which is mounted over `/etc/hosts` for the processes under test.
-struct Hosts(PathBuf);
+pub(crate) struct Hosts(PathBuf);
 
 impl Hosts {
     /// Creates an empty hosts file. Returns `None` if mount namespaces are not available.
-    fn new(name: &str) -> Option<Self> {
+    pub(crate) fn new(name: &str) -> Option<Self> {
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.hosts"));
         fs::write(&file, "").expect("a file can be written");
         let able = Command::new("unshare").args(["-rm", "true"]).status();
@@ -250,7 +250,7 @@ impl Hosts {
     }
 
     /// Replaces the contents of the hosts file.
-    fn say(&self, text: &str) {
+    pub(crate) fn say(&self, text: &str) {
         fs::write(&self.0, text).expect("a file can be written");
     }
 
@@ -261,6 +261,11 @@ impl Hosts {
 
     /// Runs `pico` with this hosts file and the DNS server at the IP address `server`.
     fn run_asking(&self, server: &str, on: &Runtime, args: &[&str]) -> Process {
+        Process::start(&args.join(" "), self.command(server, on).args(args))
+    }
+
+    /// Returns the command for [`Self::run_asking`], without arguments.
+    pub(crate) fn command(&self, server: &str, on: &Runtime) -> Command {
         let servers = self.0.with_extension("conf");
         // Use a search domain and `ndots:5`, as a Kubernetes pod does.
         let text = format!("nameserver {server}\nsearch local.test\noptions ndots:5\n");
@@ -269,8 +274,8 @@ impl Hosts {
                       shift 2 && exec \"$@\"";
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", script, "sh"]).arg(&self.0).arg(servers).arg(on.path());
-        command.args(args).env("NO_COLOR", "1").env_remove("RUST_LOG");
-        Process::start(&args.join(" "), &mut command)
+        command.env("NO_COLOR", "1").env_remove("RUST_LOG");
+        command
     }
 }
 

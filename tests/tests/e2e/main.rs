@@ -73,4 +73,5 @@ mod traffic;
 mod untrusted;
 mod unusual_traffic;
 mod upgrade;
+mod vendor;
 mod wire;
