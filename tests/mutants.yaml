@@ -1419,6 +1419,16 @@
   find: "token::hash(token).as_bytes()"
   replace: "credential.hash.as_bytes()"
   killed-by: { tests: [server::credentials] }
+- name: credential-outlives-its-creator
+  file: core/src/server/management/credentials.rs
+  find: "chain(parent.expires).min()"
+  replace: "chain(parent.expires).max()"
+  killed-by: { tests: [server::credentials] }
+- name: new-credential-escapes-a-revocation
+  file: core/src/server/management/credentials.rs
+  find: "Some(parent.issued)"
+  replace: "None"
+  killed-by: { tests: [server::credentials] }
 - name: connect-credential-can-manage
   file: core/src/management/grants.rs
   find: "credential.scope != Scope::Manage"

@@ -73,6 +73,7 @@ impl CredentialCheck<'_> {
         if !bool::from(token::hash(token).as_bytes().ct_eq(credential.hash.as_bytes())) {
             return Err(CredentialError::Unknown);
         }
+        let issued = issued.min(credential.issued);
         if self.revokes(Revoked::Token, &id, issued)
             || self.revokes(Revoked::Subject, &tenant, issued)
         {
@@ -102,7 +103,7 @@ impl CredentialCheck<'_> {
         Grant {
             endpoints: credential.endpoints.clone(),
             id: Some(RevokedName::new(id)),
-            issued: credential.created,
+            issued: credential.issued,
             subject: Some(with_issuer(&tenant)),
             lasts: left_at(self.now),
             notice: (left_at(credential.created) / 10).min(NOTICE_MAX),

@@ -51,6 +51,9 @@ pub struct Credential {
     pub endpoints: Vec<String>,
     /// When the token expires, in Unix seconds.
     pub expires: Option<u64>,
+    /// If a tenant created this credential, the issue time of the credential that it used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub issued: Option<u64>,
     /// Free text.
     pub description: String,
 }

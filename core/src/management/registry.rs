@@ -59,8 +59,10 @@ pub struct ActiveCredential {
     pub scope: Scope,
     /// The endpoints that the token covers.
     pub endpoints: Vec<EndpointPattern>,
-    /// When the token was issued, in Unix seconds.
+    /// When the credential was created, in Unix seconds.
     pub created: u64,
+    /// The issue time with which revocations are compared, in Unix seconds.
+    pub issued: u64,
     /// When the token expires, in Unix seconds.
     pub expires: Option<u64>,
 }

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::settings;
+use crate::cluster_queries::{response, settings};
 use crate::history_kit::story;
 use crate::kit::{Agent, At, Rig};
 use crate::management_kit::{UNIX, backup, exchange, managed, ok, restore, send, set_clock};
@@ -33,6 +33,15 @@ fn create(rig: &mut Rig, body: &str) -> (String, String) {
     let new = ok(rig, "POST /tenants/acme/credentials", body);
     let path = format!("/tenants/acme/credentials/{}", new["id"].as_str().unwrap());
     (new["token"].as_str().unwrap().into(), path)
+}
+
+/// Requests a new credential as the holder of `token`.
+fn create_as(rig: &mut Rig, token: &str, body: &str) -> At {
+    let at = rig.accept(0, Port::Admin);
+    let headers = format!("authorization: Bearer {token}\r\ncontent-length: {}", body.len());
+    let head = format!("POST /tenants/acme/credentials HTTP/1.1\r\nhost: n\r\n{headers}");
+    rig.receive(at, format!("{head}\r\n\r\n{body}").as_bytes());
+    at
 }
 
 /// Sets the claims of the signed tokens that are verified from now on.
@@ -137,6 +146,35 @@ fn revocations_apply_to_credentials() {
         ok(rig, &format!("POST /revocations?{query}"), "");
         assert!(!is_open(rig, &mut agent));
         assert_eq!(register(rig, "acme", &token), expected);
+    }
+}
+
+#[test]
+fn credential_does_not_outlive_the_credential_that_created_it() {
+    let rig = &mut node(0, &ALL);
+    let (token, _) = create(rig, r#"{"scope": "manage", "lifetime": 60}"#);
+    for (body, lifetime) in [("{}", 60), (r#"{"lifetime": 61}"#, 60), (r#"{"lifetime": 9}"#, 9)] {
+        let at = create_as(rig, &token, body);
+        assert_eq!(response(rig, at).1["expires"], UNIX + lifetime, "{body}");
+    }
+}
+
+#[test]
+fn revocation_covers_credentials_that_a_tenant_creates_during_a_partition() {
+    for (query, expected) in [("subject=acme", 401), ("endpoint=acme", 403)] {
+        let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
+        let (mut token, _) = create(first, r#"{"scope": "manage"}"#);
+        ok(second, &format!("POST /revocations?{query}"), "");
+        set_clock(first, UNIX + 100);
+        set_clock(second, UNIX + 100);
+        for _ in 0..2 {
+            let at = create_as(first, &token, r#"{"scope": "manage"}"#);
+            token = response(first, at).1["token"].as_str().unwrap().into();
+        }
+        let (invited, _) = create(first, "");
+        restore(second, &backup(first));
+        assert_eq!(register(second, "acme", &token), expected);
+        assert_eq!(register(second, "acme", &invited), 101);
     }
 }
 

@@ -5,9 +5,11 @@ use super::{Body, Error, Output, Transaction, last_use, tenants};
 use crate::api::management as api;
 use crate::auth::EndpointPattern;
 use crate::host::Port;
+use crate::management::grants::credential_key;
 use crate::management::{Credential, Entry, Object as _, Scope, credential_prefix, owner, token};
 use crate::records::{Kind, NEVER};
 use crate::seed::{fnv1a, splitmix64};
+use crate::server::admin::Caller;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -32,6 +34,9 @@ pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let name = tenant(tx)?;
     let mut credential = parse(tx, &name)?;
+    let requested = credential.expires;
+    inherit(tx, &mut credential)?;
+    let is_shortened = credential.expires != requested;
     let generation = tx.epoch(&name);
     let id = match tx.command.head.fields.get("idempotency-key").filter(|key| !key.is_empty()) {
         Some(key) => splitmix64(fnv1a(&[format!("{name}/{generation}/").as_bytes(), key].concat())),
@@ -59,6 +64,9 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
         Output::new(&api::Credential { token: Some(token), invite, ..view(tx, &key, entry)? });
     if !tx.node.settings.tokens.contains(&Port::Upstream) {
         output.warn(OPEN_PORT);
+    }
+    if is_shortened {
+        output.warn(SHORTENED);
     }
     Ok(output.created(true))
 }
@@ -126,7 +134,17 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     body.finish(&[])?;
     let endpoints = endpoints(name, scope, &given);
     let endpoints = endpoints.map_err(|why| Error::invalid("endpoints", why))?;
-    Ok(Credential { hash: String::new(), scope, endpoints, expires, description })
+    Ok(Credential { hash: String::new(), scope, endpoints, expires, issued: None, description })
+}
+
+/// Keeps a tenant from escaping an expiry or a revocation by creating another credential.
+fn inherit(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Error> {
+    let Caller::Tenant(grant) = &tx.request.caller else { return Ok(()) };
+    let key = credential_key(grant).unwrap_or_default();
+    let parent = tx.registry().credentials.get(&key).ok_or_else(|| missing(&key))?;
+    credential.expires = credential.expires.into_iter().chain(parent.expires).min();
+    credential.issued = Some(parent.issued);
+    Ok(())
 }
 
 fn endpoints(name: &str, scope: Scope, given: &[String]) -> Result<Vec<String>, String> {
@@ -177,6 +195,7 @@ fn view(
 
 const OPEN_PORT: &str = "the upstream port requires no tokens, so anybody can register this \
     tenant's endpoints, and deleting the credential closes no tunnel; set upstream.auth.keys-file";
+const SHORTENED: &str = "this credential expires together with the credential that created it";
 const ID_BYTES: usize = 16;
 /// The maximum number of patterns, with which a token still fits into an invite.
 const ENDPOINTS_MAX: usize = 16;
