@@ -122,7 +122,7 @@ impl Revocation {
             }
             Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
         };
-        is_named && self.name.issuer().is_none_or(|issuer| issuer == grant.issuer())
+        is_named && self.name.issuer().is_none_or(|it| it == grant.issuer() || it == grant.realm())
     }
 
     fn is_newer(&self, grant: &Grant) -> bool {

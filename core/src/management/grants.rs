@@ -90,7 +90,8 @@ impl CredentialCheck<'_> {
     }
 
     fn revokes(&self, of: Revoked, name: &str, issued: u64) -> bool {
-        let names = [with_issuer(name), RevokedName::new(name)];
+        let plain = RevokedName::new(name);
+        let names = [with_issuer(name), plain.with_issuer(&RevokedName::no_issuer()), plain];
         names.iter().any(|name| self.revocations.revokes(of, name, issued, self.now))
     }
 

@@ -135,7 +135,12 @@ fn credential_expires_only_if_it_has_a_lifetime() {
 
 #[test]
 fn revocations_apply_to_credentials() {
-    for (query, expected) in [("token=ID", 401), ("subject=acme", 401), ("endpoint=acme", 403)] {
+    for (query, expected) in [
+        ("token=ID", 401),
+        ("subject=acme", 401),
+        ("subject=acme&issuer=-", 401),
+        ("endpoint=acme", 403),
+    ] {
         let rig = &mut node(0, &ALL);
         let (token, path) = create(rig, "");
         let mut agent = online(rig, "acme", &token);
