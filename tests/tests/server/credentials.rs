@@ -184,6 +184,21 @@ fn revocation_covers_credentials_that_a_tenant_creates_during_a_partition() {
 }
 
 #[test]
+fn queued_request_does_not_run_after_its_tenant_is_suspended() {
+    let rig = &mut node(0, &ALL);
+    let (token, _) = create(rig, r#"{"scope": "manage"}"#);
+    rig.deaf.insert(rig.workers.len());
+    let at = create_as(rig, &token, "{}");
+    rig.deaf.clear();
+    let queued = std::mem::take(&mut rig.unheard);
+    ok(rig, "PATCH /tenants/acme", r#"{"suspended": true}"#);
+    for message in queued {
+        rig.write_to(Address::Node, message);
+    }
+    assert_eq!(status(rig, at), 401);
+}
+
+#[test]
 fn credential_that_has_not_arrived_is_retried_for_a_while() {
     let (first, second) = (&mut node(0, &ALL), &mut node(1, &ALL));
     let ((token, _), (deleted, path)) = (create(first, ""), create(first, ""));

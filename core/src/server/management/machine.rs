@@ -139,7 +139,7 @@ impl Management {
         let result = if node.is_joining || tx.registry().is_pending {
             Err(Error::new(503, "not_ready", NOT_READY).transient())
         } else {
-            (command.handler)(&mut tx)
+            tx.require_access().and_then(|()| (command.handler)(&mut tx))
         };
         let Transaction { mut written, change, .. } = tx;
         let response = match result {

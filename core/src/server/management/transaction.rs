@@ -3,17 +3,19 @@
 use super::peers::Peers;
 use super::{Body, Command, Error, Output, Surroundings};
 use crate::api::management::{Change, Common};
-use crate::management::{Entry, Index, Object, Registry, epoch, owner};
+use crate::host::Port;
+use crate::management::{Entry, Index, Object, Registry, epoch, grants, owner};
 use crate::reason::Reason;
 use crate::records::{self, Kind, NEVER, Record};
 use crate::seed::{Dice, fnv1a};
-use crate::server::admin::Request;
+use crate::server::admin::{Caller, Request};
 use crate::server::cluster_query::Parameters;
 use crate::server::domains::Checker;
 use crate::wall::Wall;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use http::Method;
 use serde::Serialize;
@@ -68,6 +70,15 @@ impl<'a> Transaction<'a> {
 
     pub(super) fn is_patch(&self) -> bool {
         self.command.head.method == Method::PATCH
+    }
+
+    /// Fails if the caller's credential was deleted, or its tenant was suspended, while the request
+    /// was queued or deferred.
+    pub(super) fn require_access(&self) -> Result<(), Error> {
+        let Caller::Tenant(grant) = &self.request.caller else { return Ok(()) };
+        grants::restrict(self.registry(), Port::Admin, Arc::clone(grant), self.request.unix)
+            .map(drop)
+            .map_err(|reason| Error::of(reason, "the credential is no longer valid"))
     }
 
     /// Fails if the caller is a tenant who does not own `endpoint`. The error depends only on the
