@@ -293,6 +293,15 @@ fn credential_is_not_an_operator_on_an_admin_port_without_authentication() {
 }
 
 #[test]
+fn admin_port_without_authentication_ignores_an_invite() {
+    for tokens in [vec![], vec![Port::Upstream]] {
+        let rig = &mut Rig::with(1, Settings { tokens, ..settings(0) }).with_details();
+        let at = send(rig, Port::Admin, "pico1aeaaaaaa", ("GET", "/whoami", ""));
+        assert_eq!(response(rig, at).1["scope"], "read");
+    }
+}
+
+#[test]
 fn api_is_served_only_if_enabled_and_at_hosts_without_an_endpoint() {
     let is_served = |rig: &mut Rig, host: &str| {
         let at = rig.ask(0, &format!("HEAD {API}/ HTTP/1.1\r\nhost: {host}\r\n\r\n"));

@@ -76,7 +76,7 @@ impl Intake {
             return self.dispatch(route, Caller::Operator(None));
         }
         // A credential is verified even if the port requires no token.
-        let token = match find_credential(&head.fields) {
+        let token = match find_credential(&head.fields, self.port) {
             Some(_) if admission.settings.tokens.is_empty() => {
                 return refuse(Reason::Unauthenticated, NO_VERIFIER);
             }
@@ -198,10 +198,12 @@ impl Intake {
 }
 
 /// Returns the bearer token if it has the form of a credential, or of an invite that can hold one.
-fn find_credential(fields: &Fields) -> Option<Token> {
+/// The admin port treats an invite like any other token, because it can hold an admin token.
+fn find_credential(fields: &Fields, port: Port) -> Option<Token> {
     let token = Token::find(fields, "authorization")?.ok()?;
     let text = String::from_utf8_lossy(token);
-    (is_credential(token) || contains_invite(&text)).then(|| Token::new(token))
+    (is_credential(token) || port != Port::Admin && contains_invite(&text))
+        .then(|| Token::new(token))
 }
 
 fn fail(reason: Reason) -> Next {
