@@ -236,6 +236,25 @@ fn responses_to_a_tenant_do_not_depend_on_another_tenant() {
 }
 
 #[test]
+fn audit_cursors_do_not_count_the_changes_of_another_tenant() {
+    let [alone, shared] = [false, true].map(|has_rival| {
+        let rig = &mut node();
+        if has_rival {
+            credential(rig, RIVAL, "manage");
+        }
+        let token = credential(rig, "acme", "manage");
+        let first = get(rig, &token, "/status/audit?limit=1").1;
+        let next = first["next"].as_str().unwrap();
+        ok(rig, "PUT /rules/acme-api", "{}");
+        let second = get(rig, &token, &format!("/status/audit?limit=1&after={next}")).1;
+        assert_eq!(second["changes"][0]["object"], "tenant acme");
+        assert_eq!(second["next"], Value::Null);
+        next.to_owned()
+    });
+    assert_eq!(alone, shared);
+}
+
+#[test]
 fn new_tenant_sees_nothing_of_a_deleted_tenant_with_its_name() {
     for pause in [0, 5].map(Duration::from_secs) {
         let [unused, used] = [false, true].map(|is_used| {

@@ -5,20 +5,39 @@ use crate::api::management::Change;
 use crate::records::{self, Kind, Record};
 use crate::wall::Wall;
 use alloc::format;
+use alloc::vec::Vec;
 
 /// Lists the recent changes, newest first.
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let listing = tx.listing()?;
-    let is_wanted = |record: &&Record| {
-        let key = record.key_text();
-        (listing.after.is_empty() || key < listing.after.as_str())
-            && listing.tenant.as_deref().is_none_or(|name| key.rsplit('/').next() == Some(name))
-    };
-    let all = tx.records.iter(Kind::AUDIT).rev().filter(is_wanted).filter_map(|record| {
-        let change = serde_json::from_slice(record.value.as_ref()?).ok()?;
-        Some((record.key_text(), visible(tx, change)?))
+    let all = tx.records.iter(Kind::AUDIT).filter(|record| {
+        let owner = record.key_text().rsplit('/').next();
+        listing.tenant.as_deref().is_none_or(|name| owner == Some(name))
     });
-    Ok(listing.page("changes", all))
+    let read = |record: &Record| visible(tx, serde_json::from_slice(record.value.as_ref()?).ok()?);
+    if tx.tenant().is_none() {
+        let after = listing.after.as_str();
+        let older = all.rev().filter(|it| after.is_empty() || it.key_text() < after);
+        return Ok(listing.page("changes", older.filter_map(|it| Some((it.key_text(), read(it)?)))));
+    }
+    let after = u64::from_str_radix(&listing.after, 16).unwrap_or(u64::MAX);
+    let older = renumber(all).into_iter().rev().filter(|(at, _)| *at < after);
+    Ok(listing.page("changes", older.filter_map(|(at, it)| Some((format!("{at:x}"), read(it)?)))))
+}
+
+/// Gives a tenant's entries the positions that they would have without other tenants' changes.
+fn renumber<'a>(entries: impl Iterator<Item = &'a Record>) -> Vec<(u64, &'a Record)> {
+    let (mut numbered, mut last) = (Vec::new(), 0_u64);
+    for record in entries {
+        let second = position_of(record).unwrap_or(0) >> COUNTER_BITS;
+        last = (second << COUNTER_BITS).max(last.saturating_add(1));
+        numbered.push((last, record));
+    }
+    numbered
+}
+
+fn position_of(record: &Record) -> Option<u64> {
+    u64::from_str_radix(record.key_text().get(..16)?, 16).ok()
 }
 
 /// Hides from a tenant the changes of an earlier tenant with its name, and the operators' names.
@@ -38,12 +57,14 @@ pub(super) fn append(
     change: &Change,
 ) -> Option<Record> {
     // A hybrid logical clock keeps the changes in order if the nodes' clocks differ.
-    let last = records.iter(Kind::AUDIT).next_back();
-    let last = last.and_then(|it| u64::from_str_radix(it.key_text().get(..16)?, 16).ok());
-    let position = (change.time << 20).max(last.map_or(0, |it| it.saturating_add(1)));
+    let last = records.iter(Kind::AUDIT).next_back().and_then(position_of);
+    let position = (change.time << COUNTER_BITS).max(last.map_or(0, |it| it.saturating_add(1)));
     let key = format!("{position:016x}{writer:08x}/{}", change.tenant.as_deref().unwrap_or(""));
     // All entries count as expired, so the oldest are evicted once the kind is full.
     let value = serde_json::to_vec(change).ok()?;
     records.put(Kind::AUDIT, key.as_bytes(), &value, Wall::from_unix(0)).ok()?;
     records.record(Kind::AUDIT, key.as_bytes()).cloned()
 }
+
+/// The low bits of a position, which count the changes within one second.
+const COUNTER_BITS: u32 = 20;

@@ -249,10 +249,10 @@ impl<'a> Transaction<'a> {
 
 impl Listing {
     /// Builds a page from the items that follow [`Self::after`], each with its cursor.
-    pub(super) fn page<'a, T: Serialize>(
+    pub(super) fn page<K: Serialize, T: Serialize>(
         &self,
         name: &str,
-        mut all: impl Iterator<Item = (&'a str, T)>,
+        mut all: impl Iterator<Item = (K, T)>,
     ) -> Output {
         let (keys, items): (Vec<_>, Vec<_>) = all.by_ref().take(self.limit).unzip();
         Output::new(&json!({ name: items, "next": all.next().and(keys.last()) }))
