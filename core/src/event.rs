@@ -81,6 +81,16 @@ pub enum Event {
         /// Why the lookup failed.
         fault: Fault,
     },
+    /// A node has refused an agent for an endpoint whose tenant is suspended.
+    #[non_exhaustive]
+    SuspendedAgentRefused {
+        /// The endpoint ID.
+        endpoint: String,
+        /// The agent's address.
+        peer: core::net::SocketAddr,
+        /// The number of such refusals that were suppressed since the last report.
+        suppressed: u64,
+    },
     /// A node has reset an HTTP/2 request because it is malformed.
     #[non_exhaustive]
     MalformedRequest {

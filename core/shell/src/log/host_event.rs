@@ -37,6 +37,13 @@ pub fn node_event(event: &Event) {
     } else if let Event::Changed { role, actor, token_id, action, object, fields, .. } = event {
         let changed = (!fields.is_empty()).then(|| fields.join(","));
         info!(target: PROCESS, action, object, changed, role, actor, token_id, "audit");
+    } else if let Event::SuspendedAgentRefused { endpoint, peer, suppressed, .. } = event {
+        let suppressed = Some(*suppressed).filter(|count| *count > 0);
+        let (code, reason) = ("tenant_suspended", "the endpoint's tenant is suspended");
+        warn!(
+            target: UPSTREAM,
+            port = "upstream", %endpoint, %peer, code, reason, suppressed, "refused"
+        );
     } else if let Event::MalformedRequest { peer, cause, header, suppressed, .. } = event {
         let (header, suppressed) =
             (header.as_deref(), Some(*suppressed).filter(|count| *count > 0));

@@ -4,6 +4,7 @@ use super::Worker;
 use crate::event;
 use crate::host::{Action, Event, Port};
 use crate::id::ConnId;
+use crate::management::owner;
 use crate::note::Note;
 use crate::reason::Reason;
 use crate::routing::Place;
@@ -156,7 +157,19 @@ impl Worker {
         } else if let Note::Unregistered { reason, .. } = &note {
             self.tally.tunnels.closed.add(*reason, 1);
         }
-        if self.refusals.throttle(self.clock.now(), &mut note) {
+        // The message for `Forbidden` would blame the token, which may be valid.
+        if let Note::AgentRefused { endpoint, peer, reason: Reason::Forbidden, .. } = &note
+            && self.snapshot.registry.suspended.get(owner(endpoint)).is_some()
+        {
+            if let Some(suppressed) = self.refusals.throttle_suspension(self.clock.now()) {
+                let (endpoint, peer) = (endpoint.clone(), *peer);
+                self.events.push(event::Event::SuspendedAgentRefused {
+                    endpoint,
+                    peer,
+                    suppressed,
+                });
+            }
+        } else if self.refusals.throttle(self.clock.now(), &mut note) {
             self.actions.push_back(Action::Note(note));
         }
     }

@@ -17,6 +17,7 @@ pub(super) struct Refusals {
     ports: BTreeMap<(Port, Reason), Throttle>,
     rules: BTreeMap<(String, Reason), Throttle>,
     quotas: BTreeMap<Quota, Throttle>,
+    suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     exceeding: (Instant, u32),
     /// When the allowance for logging malformed requests is full again, and how many were
@@ -53,6 +54,11 @@ impl Refusals {
     /// the event should be logged.
     pub(super) fn throttle_quota(&mut self, quota: Quota, now: Instant) -> Option<u64> {
         self.quotas.entry(quota).or_default().tell(now, QUIET)
+    }
+
+    /// Throttles logging of suspended tenants' agents, whose retries must not hide other refusals.
+    pub(super) fn throttle_suspension(&mut self, now: Instant) -> Option<u64> {
+        self.suspensions.tell(now, QUIET)
     }
 
     /// Returns whether to log a request that exceeded a quota. A few are logged each second, so
