@@ -614,7 +614,7 @@
   replace: if self.admission.drain() && self.stage.is_closed() {
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
-  file: core/src/server/node/mod.rs
+  file: core/src/server/node/shutdown.rs
   find: self.clock.now() + self.settings.grace_period
   replace: self.clock.now() + self.settings.drain_delay
   killed-by: { tests: [server::drain] }
@@ -629,7 +629,7 @@
   replace: ""
   killed-by: { tests: [server::drain] }
 - name: drain-ignores-the-grace-period
-  file: core/src/server/node/mod.rs
+  file: core/src/server/node/shutdown.rs
   find: self.clock.now() + self.settings.grace_period
   replace: self.clock.now() + self.settings.grace_period * 100
   killed-by: { tests: [server::drain] }

@@ -21,9 +21,11 @@ mod replication;
 mod report;
 pub(crate) mod revocations;
 mod seeds;
+mod shutdown;
 mod silent_tunnels;
 mod tenant_quotas;
 mod tenants;
+mod upstreams;
 mod usage;
 
 pub use cluster::Membership;
@@ -48,7 +50,7 @@ use crate::note::Note;
 use crate::outbox::Outbox;
 use crate::quotas::{Quota, Ruling, Usage};
 use crate::records;
-use crate::routing::{Change, Place, Routes};
+use crate::routing::{Place, Routes};
 use crate::seed::Seed;
 use crate::time::{Instant, Monotonic};
 use crate::varint::narrow;
@@ -58,7 +60,7 @@ use alloc::sync::Arc;
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
-use evacuation::{Evacuation, Move};
+use evacuation::Evacuation;
 use health::Health;
 use lifecycle::Lifecycle;
 use move_retries::MoveRetries;
@@ -381,81 +383,6 @@ impl Node {
         self.actions.extend(rulings);
     }
 
-    /// Handles the addition or removal of a local upstream.
-    fn change(&mut self, change: &Change) {
-        match change {
-            Change::Put(endpoint, upstream) => {
-                self.suspect_others(endpoint, upstream.place);
-                self.suspect_substitutes(endpoint);
-                if let Place::Tunnel { worker, conn } = upstream.place
-                    && self.move_retries.take(self.clock.now(), endpoint)
-                {
-                    self.send_to_worker(worker, ToWorker::AskToMove(conn));
-                }
-            }
-            Change::Remove(endpoint, place) => {
-                self.trust(*place);
-                if let Some(evacuation) = &mut self.evacuation {
-                    evacuation.on_tunnel_closed(self.clock.now(), endpoint);
-                }
-            }
-        }
-        self.route(change);
-        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        let upstreams = balance::local(self.routes.get(endpoint));
-        self.send_to_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
-        if !self.routes.availability(endpoint).is_complete() {
-            self.advertise_availability(endpoint);
-        }
-    }
-
-    /// Handles the addition or removal of another node's upstream.
-    fn change_elsewhere(&mut self, change: &Change) {
-        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        self.suspect_substitutes(endpoint);
-        if let Change::Put(endpoint, new) = change {
-            let mut known = self.routes.get(endpoint).iter();
-            if !known.any(|old| old.place == new.place && old.weight >= new.weight) {
-                self.suspect_others(endpoint, new.place);
-            }
-        }
-        self.route(change);
-    }
-
-    fn route(&mut self, change: &Change) {
-        self.balance.apply(&mut self.routes, change);
-        self.quotas.on_route(change);
-        let (Change::Put(key, _) | Change::Remove(key, _)) = change;
-        self.report_route(key);
-        if let Some(evacuation) = &mut self.evacuation {
-            evacuation.update(self.clock.now(), &self.routes, key);
-        }
-        if let Change::Remove(endpoint, place) = change
-            && !self.precedence.is_standby(endpoint, *place)
-        {
-            self.forget_health(endpoint, *place);
-            self.traffic.on_upstream_removed(endpoint, &self.routes);
-        }
-        self.pending.changed(self.clock.now(), change, &self.routes);
-        self.balance.schedule_check(self.clock.now());
-        self.changed = true;
-    }
-
-    /// Asks agents to move if this node holds well over its share of the upstreams.
-    fn rebalance(&mut self) {
-        let (Some(cluster), Lifecycle::Serving) = (&self.cluster, &self.lifecycle) else { return };
-        let peers = cluster.healthy_peers();
-        let Some(surplus) = self.balance.check_balance(self.clock.now(), peers) else { return };
-        if surplus.begins {
-            let (held, share) = (surplus.held, surplus.share);
-            self.actions.push_back(Action::Note(Note::Rebalancing { held, share }));
-        }
-        let workers = (0..self.workers).map(WorkerId).zip(surplus.workers);
-        for (worker, count) in workers.filter(|(_, count)| *count > 0) {
-            self.send_to_worker(worker, ToWorker::Shed(count));
-        }
-    }
-
     fn send_to_gossip(&mut self, input: gossip::Input) {
         if let Some(cluster) = &mut self.cluster {
             cluster.gossip.handle(self.clock.now(), input);
@@ -534,76 +461,6 @@ impl Node {
         for worker in (0..self.workers).map(WorkerId) {
             self.send_to_worker(worker, message.clone());
         }
-    }
-
-    fn drain(&mut self) {
-        if self.lifecycle.drain(self.workers, self.clock.now() + self.settings.grace_period) {
-            self.send_to_history(HistoryInput::Drain);
-            self.send_to_gossip(gossip::Input::Drain);
-            self.broadcast(&ToWorker::Ready(false));
-            self.evacuation = self.cluster.as_ref().map(|cluster| {
-                Evacuation::new(self.clock.now(), &self.settings, &self.routes, &cluster.peers)
-            });
-            if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
-                self.broadcast(&ToWorker::DeferMoves);
-            }
-            self.review_evacuation();
-            self.broadcast(&ToWorker::Drain);
-        }
-    }
-
-    /// Asks a draining node's next agents to move, and notifies the workers if the node starts or
-    /// stops waiting for agents.
-    fn review_evacuation(&mut self) {
-        while let Some(next) =
-            self.evacuation.as_mut().and_then(|it| it.next_move(self.clock.now()))
-        {
-            let Move::Endpoint(endpoint) = next else {
-                self.broadcast(&ToWorker::AskAllToMove);
-                break;
-            };
-            for upstream in self.routes.get(&endpoint) {
-                if let Place::Tunnel { worker, conn } = upstream.place {
-                    self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
-                }
-            }
-        }
-        if let Some(evacuation) = &mut self.evacuation
-            && let Some(waits) = evacuation.review(self.clock.now(), &mut self.events)
-        {
-            self.broadcast(&ToWorker::AwaitAgents(waits));
-        }
-    }
-
-    fn close_all(&mut self) {
-        let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
-        if self.lifecycle.close(self.workers, until) {
-            if let Some(outcome) = self.evacuation.take().and_then(Evacuation::finish) {
-                self.events.push(outcome);
-            }
-            self.broadcast(&ToWorker::CloseAll);
-        }
-    }
-
-    /// Starts the last step of shutdown: announcing the departure. Other nodes keep sending sync
-    /// requests until they have learned of it.
-    fn end(&mut self, cut: u64) {
-        self.send_to_history(HistoryInput::Stop);
-        if self.cluster.is_some() {
-            self.lifecycle = Lifecycle::Leaving(cut);
-            self.hand_over_and_leave();
-        } else {
-            self.over(cut);
-        }
-    }
-
-    fn over(&mut self, cut: u64) {
-        self.ledger.flush(&self.snapshot.registry, &mut self.records);
-        self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
-        self.broadcast(&ToWorker::Stop);
-        self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
-        self.actions.push_back(Action::Done);
-        self.lifecycle = Lifecycle::Over;
     }
 }
 

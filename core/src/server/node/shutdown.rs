@@ -1,0 +1,83 @@
+//! The steps of a node's graceful shutdown: draining, closing all connections, and leaving.
+
+use super::evacuation::{Evacuation, Move};
+use super::{Lifecycle, Node};
+use crate::gossip;
+use crate::history::Input as HistoryInput;
+use crate::host::Action;
+use crate::note::Note;
+use crate::routing::Place;
+use crate::server::message::{ToDriver, ToWorker};
+use crate::varint::narrow;
+
+impl Node {
+    pub(super) fn drain(&mut self) {
+        if self.lifecycle.drain(self.workers, self.clock.now() + self.settings.grace_period) {
+            self.send_to_history(HistoryInput::Drain);
+            self.send_to_gossip(gossip::Input::Drain);
+            self.broadcast(&ToWorker::Ready(false));
+            self.evacuation = self.cluster.as_ref().map(|cluster| {
+                Evacuation::new(self.clock.now(), &self.settings, &self.routes, &cluster.peers)
+            });
+            if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
+                self.broadcast(&ToWorker::DeferMoves);
+            }
+            self.review_evacuation();
+            self.broadcast(&ToWorker::Drain);
+        }
+    }
+
+    /// Asks a draining node's next agents to move, and notifies the workers if the node starts or
+    /// stops waiting for agents.
+    pub(super) fn review_evacuation(&mut self) {
+        while let Some(next) =
+            self.evacuation.as_mut().and_then(|it| it.next_move(self.clock.now()))
+        {
+            let Move::Endpoint(endpoint) = next else {
+                self.broadcast(&ToWorker::AskAllToMove);
+                break;
+            };
+            for upstream in self.routes.get(&endpoint) {
+                if let Place::Tunnel { worker, conn } = upstream.place {
+                    self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
+                }
+            }
+        }
+        if let Some(evacuation) = &mut self.evacuation
+            && let Some(waits) = evacuation.review(self.clock.now(), &mut self.events)
+        {
+            self.broadcast(&ToWorker::AwaitAgents(waits));
+        }
+    }
+
+    pub(super) fn close_all(&mut self) {
+        let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
+        if self.lifecycle.close(self.workers, until) {
+            if let Some(outcome) = self.evacuation.take().and_then(Evacuation::finish) {
+                self.events.push(outcome);
+            }
+            self.broadcast(&ToWorker::CloseAll);
+        }
+    }
+
+    /// Starts the last step of shutdown: announcing the departure. Other nodes keep sending sync
+    /// requests until they have learned of it.
+    pub(super) fn end(&mut self, cut: u64) {
+        self.send_to_history(HistoryInput::Stop);
+        if self.cluster.is_some() {
+            self.lifecycle = Lifecycle::Leaving(cut);
+            self.hand_over_and_leave();
+        } else {
+            self.over(cut);
+        }
+    }
+
+    pub(super) fn over(&mut self, cut: u64) {
+        self.ledger.flush(&self.snapshot.registry, &mut self.records);
+        self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
+        self.broadcast(&ToWorker::Stop);
+        self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
+        self.actions.push_back(Action::Done);
+        self.lifecycle = Lifecycle::Over;
+    }
+}
