@@ -83,7 +83,7 @@ impl Liveness {
             // This process was not running, so the response may be waiting in the socket.
             Some((due, step)) if now.since(due) > LATE => self.timer = Some((now + LATE, step)),
             Some((_, Step::Report(change))) => {
-                (self.is_stalled, self.change) = (true, Some(change))
+                (self.is_stalled, self.change) = (true, Some(change));
             }
             None => {}
         }

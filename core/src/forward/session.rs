@@ -153,7 +153,7 @@ impl Session {
             Server::Resumable(server) => {
                 match (server.poll(io), &mut self.client) {
                     (Some(Ok(action)), Some((conn, client))) => {
-                        self.outcome.received += relay(io, *conn, action, Some(client))
+                        self.outcome.received += relay(io, *conn, action, Some(client));
                     }
                     (Some(Ok(_)), None) => {}
                     (Some(Err(failure)), _) => self.abort(io, failure),

@@ -85,7 +85,7 @@ impl<T: Object> Entry<T> {
                 later.etag = None;
                 earlier.seen.0.into_iter().for_each(|write| later.seen.add(write));
                 let object = T::intersect(later.object, earlier.object);
-                Some(Self { object, deleted, ..later })
+                Some(Self { deleted, object, ..later })
             }
         }
     }

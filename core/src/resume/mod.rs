@@ -14,8 +14,11 @@ mod sender;
 pub use budget::Budget;
 pub use machine::{Action, End, Machine, Role};
 
+use crate::head::RequestHead;
 use crate::reason::Reason;
+use crate::tcp;
 use core::time::Duration;
+use handshake::Request;
 
 /// The default for how long a connection may be suspended.
 pub const TIMEOUT: Duration = Duration::from_mins(5);
@@ -36,6 +39,11 @@ pub(crate) const IDLE: Reason = Reason::BodyTimeout;
 
 /// The refusals after which no further attempt to resume is made.
 pub(crate) const REFUSALS: [Reason; 3] = [GONE, Reason::Forbidden, Reason::Unauthenticated];
+
+/// Returns whether a request resumes a TCP connection.
+pub(crate) fn is_attempt(head: &RequestHead) -> bool {
+    tcp::call::is_request(head) && Request::read(&head.fields).is_some_and(Request::resumes)
+}
 
 /// Returns whether the reset of a call also ends its connection.
 pub(crate) fn is_final(reason: Reason) -> bool {

@@ -270,7 +270,7 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
         (Some(value), None) => EndpointId::parse(value)?,
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
         // This call omits the header, so that a node that cannot check tickets rejects it.
-        (None, _) if call::resumes(head) => {
+        (None, _) if crate::resume::is_attempt(head) => {
             EndpointId::parse(head.target())?.tcp_key().ok_or(Reason::InvalidEndpoint)?
         }
         (None, _) => return Err(Reason::MissingEndpoint),

@@ -18,6 +18,7 @@ use ipnet::IpNet;
 /// released and cannot gain fields.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Options {
     /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only.
     pub ignore_endpoint_header: bool,

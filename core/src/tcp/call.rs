@@ -3,7 +3,6 @@
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::rules;
 use crate::proxy_protocol::Addresses;
-use crate::resume::handshake::Request;
 use crate::routing::EndpointId;
 use alloc::format;
 use alloc::string::ToString as _;
@@ -35,11 +34,6 @@ pub(crate) fn request(endpoint: &EndpointId, origin: Origin, request_id: &str) -
     fields.push(rules::ADDRESSES.as_bytes(), format!("{source} {local}").as_bytes());
     fields.push(b"x-request-id", request_id.as_bytes());
     RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), fields)
-}
-
-/// Returns whether a request resumes a TCP connection.
-pub(crate) fn resumes(head: &RequestHead) -> bool {
-    is_request(head) && Request::read(&head.fields).is_some_and(Request::resumes)
 }
 
 /// Returns whether a request on a tunnel or link opens a TCP call. A node never forwards a client's

@@ -214,7 +214,7 @@ impl Operator {
         }
         match script.map(|it| &it.body).filter(|body| !body.is_empty()) {
             Some(body) => {
-                outbox.put(format!("Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes())
+                outbox.put(format!("Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes());
             }
             None => outbox.put(b"\r\n"),
         }

@@ -61,7 +61,7 @@ pub struct Shape {
     /// Whether the first agent of each TCP endpoint is private, which puts the endpoint's other
     /// agents on standby. This has no effect without tokens.
     pub private: bool,
-    /// Whether TCP clients open their WebSockets through `pico forward`, which resumes them.
+    /// Whether TCP clients open each WebSocket through `pico forward`, which resumes it.
     pub forwarders: bool,
     /// The interval at which the nodes get a new version of their generated endpoint rules, from the
     /// end of the warm-up until `heal`. With 0, there are no rules.

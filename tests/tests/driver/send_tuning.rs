@@ -1,6 +1,8 @@
 //! The socket options of tunnels. The sockets are real and on loopback, while the time and the
 //! peer's address are simulated.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
+
 use pico_core::Instant;
 use pico_shell::internal::SendTuning;
 use socket2::{SockRef, Socket};

@@ -129,7 +129,7 @@ fn claim_is_proved_only_by_a_record_that_names_an_endpoint_of_its_tenant() {
 
 #[test]
 fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
-    let [unused, rig] = &mut [public_node(0), public_node(0)];
+    let (unused, rig) = &mut (public_node(0), public_node(0));
     call_as(rig, "acme", PUT, &to("acme"));
     resolve(rig, &alias("acme.pico.test"));
     for line in [GET, DELETE, "PATCH /domains/shop.example.org", PUT, "GET /domains", DELETE, PUT] {
@@ -152,7 +152,7 @@ fn claim_neither_blocks_nor_replaces_nor_reveals_another_tenants_domain() {
 #[test]
 fn concurrent_proof_undoes_no_deletion_or_change() {
     for (line, expected) in [(DELETE, ""), ("DELETE /tenants/acme", ""), (PUT, "acme-new")] {
-        let [one, other] = &mut [public_node(0), public_node(1)];
+        let (one, other) = &mut (public_node(0), public_node(1));
         call_as(one, "acme", PUT, &to("acme"));
         exchange(one, other);
         if line == PUT {

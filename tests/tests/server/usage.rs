@@ -110,7 +110,8 @@ fn usage_is_filtered_grouped_paged_and_retained_for_13_months() {
 
 #[test]
 fn partitions_and_restores_neither_lose_nor_repeat_usage() {
-    let mut nodes = [with_tenant(), node(1), node(2)];
+    let mut nodes: Vec<_> =
+        (0..3).map(|number| if number == 0 { with_tenant() } else { node(number) }).collect();
     serve_on(&mut nodes[0], 0, "a");
     let old = backup(&mut nodes[0]);
     for days in [17..40, 39..41] {
@@ -118,7 +119,7 @@ fn partitions_and_restores_neither_lose_nor_repeat_usage() {
             restore(rig, &old);
             days.clone().for_each(|day| serve_on(rig, day, "a"));
         }
-        let [first, second, third] = &mut nodes;
+        let [first, second, third] = nodes.first_chunk_mut().expect("three nodes");
         exchange(first, second);
         exchange(second, third);
         exchange(third, first);

@@ -129,7 +129,9 @@ impl Session {
                 }
             }
         }
-        call.into_iter().for_each(|id| cx.taken(id, core::mem::take(&mut self.received)));
+        if let Some(id) = call {
+            cx.taken(id, core::mem::take(&mut self.received));
+        }
         let is_suspended = self.machine.is_suspended();
         match (core::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
             (false, true) => self.report(cx, ConnectionChange::Suspended),

@@ -86,7 +86,9 @@ impl Tcp {
     ) {
         let conn = self.tickets.get(&ticket.secret.digest()).copied();
         // The connection may have ended earlier in this step.
-        conn.into_iter().for_each(|conn| self.poll(cx, conn));
+        if let Some(conn) = conn {
+            self.poll(cx, conn);
+        }
         let found = conn.and_then(|conn| {
             let Conn { call, session, .. } = &mut **self.conns.get_mut(conn)?;
             Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))

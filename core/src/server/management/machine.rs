@@ -50,6 +50,7 @@ pub(in crate::server) struct Management {
 }
 
 /// The rest of the node, as a request sees it.
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) now: Instant,
     pub(in crate::server) settings: &'a Settings,

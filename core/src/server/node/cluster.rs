@@ -273,7 +273,7 @@ impl Cluster {
                 self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
             }
             Purpose::Push(id, _) => {
-                self.pulled.push(Event::Pushed(id, matches!(answer, Ok((200, _)))))
+                self.pulled.push(Event::Pushed(id, matches!(answer, Ok((200, _)))));
             }
             Purpose::Handover(to, _) => {
                 self.pulled.push(Event::HandedOver(to, matches!(answer, Ok((200, _)))));

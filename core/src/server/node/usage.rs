@@ -45,7 +45,9 @@ impl Node {
     pub fn usage(&self, tenant: &str) -> Totals {
         let days = usage::by_day(&self.records, &self.snapshot.registry, tenant, ("", "~"));
         let mut sum = Totals::default();
-        days.into_values().for_each(|day| sum.add(day));
+        for day in days.into_values() {
+            sum.add(day);
+        }
         sum
     }
 

@@ -123,7 +123,7 @@ fn each_end_learns_why_its_call_has_ended() {
         match code {
             "no_upstream" => c.nodes[1].lose(c.agents[0].1.at),
             "forbidden" => {
-                c.nodes[1].write_to(Address::Node, Message::Node(ToNode::Revoked(disconnect)))
+                c.nodes[1].write_to(Address::Node, Message::Node(ToNode::Revoked(disconnect)));
             }
             _ => c.cut(0),
         }
