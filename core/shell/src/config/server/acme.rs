@@ -191,7 +191,8 @@ impl Server {
     /// Validates the ACME keys, and sets `acme` if they enable automatic certificates.
     pub(super) fn check_acme(&mut self, errors: &mut ConfigErrors) {
         let keys = std::mem::take(&mut self.acme_keys);
-        let for_rules = keys.accept_terms && self.endpoints_file.is_some();
+        let is_managed = self.auth.admin.keys.is_some() || self.auth.admin.rules.is_some();
+        let for_rules = keys.accept_terms && (self.endpoints_file.is_some() || is_managed);
         // An invalid name was already reported, and must not cause errors about a missing one.
         if keys.domains.is_empty() && !for_rules && !errors.mentions("acme.domains") {
             if let Some(key) = keys.first_given() {
