@@ -89,6 +89,9 @@ pub(crate) fn describe(failure: &Failure, server: &str) -> String {
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
         Failure::Reset(Reason::NotFound) => format!("the connection was reset: {GONE}"),
+        Failure::Reset(Reason::Unauthenticated) => {
+            format!("the connection was reset: {REVOKED} (unauthenticated)")
+        }
         Failure::NotResumed(last) => {
             let why = describe_interruption(last, server);
             format!("the connection was reset because it could not be resumed: {why}")
@@ -133,6 +136,11 @@ fn describe_interruption(failure: &Failure, server: &str) -> String {
 
 fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
     let Ok(ErrorBody { error, code }) = serde_json::from_slice(body) else {
+        if matches!(status, 502..=504) {
+            return format!(
+                "{server} returned {status}; check that the load balancer can reach a node"
+            );
+        }
         return format!(
             "{server} returned {status} instead of opening a WebSocket; {WRONG_PORT}, and that \
              any load balancer passes WebSockets"
@@ -153,5 +161,22 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
 
 const REQUEST: &str = Part::Request.name();
 const GONE: &str = "the agent has closed it, for example on shutdown or after service.resume-for";
+const REVOKED: &str = "the node no longer accepts the credentials of this client or of the agent";
 const WRONG_PORT: &str =
     "check that --url has the right scheme and points to the proxy port of a Pico server";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gateway_error_does_not_blame_the_url() {
+        assert!(!describe_refusal(502, b"<html>", "lb").contains(WRONG_PORT));
+        assert!(describe_refusal(400, b"<html>", "lb").contains(WRONG_PORT));
+    }
+
+    #[test]
+    fn revocation_is_not_reported_as_a_missing_token() {
+        assert!(describe(&Failure::Reset(Reason::Unauthenticated), "node").contains(REVOKED));
+    }
+}

@@ -442,9 +442,24 @@ pub(crate) fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> 
 /// Writes a command's error message to standard error, ignoring write errors.
 pub(crate) fn write_stderr(text: &str) {
     let mut out = io::stderr().lock();
+    let end = if is_stderr_raw() { "\r\n" } else { "\n" };
     for line in invite::redact(text).lines() {
-        let _ = writeln!(out, "pico: {}", escape(line));
+        // A single write keeps the output of other processes out of the line.
+        let line = format!("pico: {}{end}", escape(line));
+        let _ = out.write_all(line.as_bytes());
     }
+}
+
+/// Returns whether standard error is a terminal in raw mode, as it is for SSH's `ProxyCommand`.
+#[cfg(unix)]
+fn is_stderr_raw() -> bool {
+    use rustix::termios::{OutputModes, tcgetattr};
+    tcgetattr(io::stderr()).is_ok_and(|modes| !modes.output_modes.contains(OutputModes::OPOST))
+}
+
+#[cfg(not(unix))]
+fn is_stderr_raw() -> bool {
+    false
 }
 
 /// Asks a question on standard error, and returns the next line of standard input without

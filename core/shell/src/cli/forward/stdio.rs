@@ -136,7 +136,11 @@ fn copy(mut source: impl Read, mut sink: impl Write) -> Result<(), Broken> {
 /// Makes the client's writes fail. A client that is blocked in a write would otherwise never read
 /// the remaining output, for which the process waits.
 #[cfg(unix)]
+#[expect(clippy::disallowed_methods, reason = "this thread runs no driver")]
 fn close_stdin() {
+    /// Leaves time to print the cause. After a failed write, SSH exits and the process gets SIGHUP.
+    const DELAY: std::time::Duration = std::time::Duration::from_millis(500);
+    std::thread::sleep(DELAY);
     _ = socket2::SockRef::from(&io::stdin()).shutdown(std::net::Shutdown::Read);
     _ = std::fs::File::open("/dev/null").map(rustix::stdio::dup2_stdin);
 }

@@ -114,6 +114,7 @@ pub(super) fn connection(request: &Request) -> String {
     match reason {
         None => line,
         Some(Reason::Canceled) => line + "  reset by the client or the node",
+        Some(Reason::NotFound) => line + "  reset on shutdown or because it was not resumed",
         Some(reason) => format!("{line}  {reason}"),
     }
 }
