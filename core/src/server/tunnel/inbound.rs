@@ -244,7 +244,7 @@ impl InboundLink {
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
                 let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
                 let mut record = Record::new(now, String::new(), method);
-                record.resumes = tcp::call::resumes(&head);
+                record.resumes = crate::resume::is_attempt(&head);
                 let window = self.admission.settings.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
