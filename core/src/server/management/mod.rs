@@ -29,7 +29,7 @@ use output::{Error, Output};
 use transaction::Transaction;
 
 /// A request to the management API.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Command {
     handler: Handler,
     head: RequestHead,
@@ -51,6 +51,13 @@ impl Command {
         let mut head = head.clone();
         head.fields.retain(|name, _| HEADERS.iter().any(|it| name.eq_ignore_ascii_case(it)));
         Self { handler, head, names, query: query.into() }
+    }
+}
+
+/// Omits the handler's address, which would make a simulation's trace differ between runs.
+impl core::fmt::Debug for Command {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_tuple("Command").field(&self.head).finish()
     }
 }
 
