@@ -269,6 +269,9 @@ impl LineBuilder<'_> {
             draft.data.as_ref().is_some_and(|data| data.on == on)
                 || (draft.who == step.name && draft.importance == Importance::Key)
         });
+        // A read that a later key line has caused, such as a response, starts a line of its own.
+        let key_cause = cause.filter(|at| self.drafts[*at].importance == Importance::Key);
+        let last = last.filter(|last| key_cause.is_none_or(|cause| cause <= *last));
         let more = last.and_then(|at| self.drafts.get_mut(at).map(|draft| (at, draft)));
         if head.is_none()
             && let Some((at, Draft { data: Some(data), turns, .. })) = more
