@@ -157,7 +157,9 @@ fn late_status_response_is_a_violation() {
         case.faults.push(Fault::Pause { who: "node-0".into(), at, lasts });
     });
     let detail = expect_violation(run, 15);
-    assert!(detail.contains("answered 200") || detail.contains("timed out"), "{detail}");
+    // The operator's first query after the pause is random, so any status can be the late one.
+    let seconds = detail.rsplit("after ").next().and_then(|it| it.strip_suffix('s')?.parse().ok());
+    assert!(seconds > Some(29.0), "{detail}");
 }
 
 #[test]
