@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 
 /// A map with string keys whose clones share their data. A change copies one small shard and the
 /// path to that shard, so its cost hardly depends on the size of the map.
-#[derive(Debug)]
 pub struct SharedMap<V> {
     root: Level<Level<Shard<V>>>,
     len: usize,
@@ -92,6 +91,13 @@ impl<V: PartialEq> PartialEq for SharedMap<V> {
 }
 
 impl<V: Eq> Eq for SharedMap<V> {}
+
+/// Omits the entries, which are many and can contain hashes of secrets.
+impl<V> core::fmt::Debug for SharedMap<V> {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("SharedMap").field("len", &self.len).finish_non_exhaustive()
+    }
+}
 
 fn position(key: &str) -> [usize; 2] {
     let [group, shard, ..] = splitmix64(fnv1a(key.as_bytes())).to_le_bytes();
