@@ -8,13 +8,13 @@ shape:
   tcp-ways: [websocket]
   forwarders: true
 load:
-  requests: 40
-  every: 1s
+  requests: 80
+  every: 5s
   body-bytes: 200000
 warm-up: 5s
-heal: 200s
+heal: 205s
 faults:
-  - { fault: stop, who: nodes, at: 8s, back: 2s, apart: 20s }
+  - { fault: stop, who: nodes, at: 9s, back: 2s, apart: 20s }
   - { fault: crash, who: node-1, at: 70s, back: 5s }
   - { fault: power-loss, who: node-2, at: 80s, back: 20s }
   - { fault: pause, who: agent-0, at: 105s, lasts: 90s }
