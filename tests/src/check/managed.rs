@@ -151,7 +151,8 @@ fn check_usage(run: &Run) -> Result<(), String> {
     for report in confirmed(run).filter(|it| it.path.starts_with("/usage")) {
         let rows = report.body["usage"].as_array().ok_or("a usage report has no rows")?;
         let sum = |field| rows.iter().filter_map(|row| row[field].as_u64()).sum::<u64>();
-        let total = [sum("requests"), sum("connections"), sum("bytes_out")];
+        // An upgraded request counts as a connection.
+        let total = [sum("requests") + sum("connections"), sum("bytes_out")];
         // A request must count if its node had the tenant, and did not crash afterward.
         let is_certain = |record: &&&crate::actors::Record| {
             let nodes = run.instances.of(Role::Node);
@@ -165,8 +166,7 @@ fn check_usage(run: &Run) -> Result<(), String> {
         let certain: Vec<_> =
             records.iter().filter(is_certain).map(|it| it.received as u64).collect();
         let (least, most) = (certain.len() as u64, run.case.load.requests + run.case.load.late);
-        if total[0] < least || total[0] > most || total[1] > most || total[2] < certain.iter().sum()
-        {
+        if total[0] < least || total[0] > most || total[1] < certain.iter().sum() {
             return Err(format!(
                 "node-{} reports the usage {total:?} for {least} to {most} requests",
                 report.to

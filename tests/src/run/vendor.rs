@@ -26,7 +26,7 @@ impl Run {
         let due =
             self.vendor_queries().last().map_or(at(self.case.warm_up), |it| it.began + INTERVAL);
         if let Some(vendor) = self.vendor().filter(|_| (due..at(self.case.heal)).contains(&now)) {
-            let request = self.next_change(number);
+            let request = self.token_probe().unwrap_or_else(|| self.next_change(number));
             self.world.send(vendor, request);
         }
     }
@@ -45,6 +45,17 @@ impl Run {
 
     fn vendor(&self) -> Option<MachineId> {
         self.instances.of(Role::Operator).next()?.machines.get(1).copied()
+    }
+
+    /// Returns a request that presents the token of the credential that was just created or deleted.
+    fn token_probe(&self) -> Option<Request> {
+        let last = self.vendor_queries().last()?;
+        self.vendor_queries().iter().find_map(|created| {
+            let path = format!("{}/{}", created.path, created.body["id"].as_str()?);
+            let token = Some(created.body["token"].as_str()?.into());
+            let is_due = created == last || last.method == Method::DELETE && last.path == path;
+            is_due.then(|| Request { path, token, ..Request::default() })
+        })
     }
 
     fn next_change(&self, number: u64) -> Request {
@@ -96,8 +107,8 @@ impl Run {
         if let Some(id) = body["id"].as_str() {
             let (path, token) = (format!("{path}/{id}"), body["token"].as_str().map(String::from));
             return match choice {
-                0 => request(Method::DELETE, &path, none),
-                1 => request(Method::PATCH, &path, json!({"description": number.to_string()})),
+                0 | 1 => request(Method::DELETE, &path, none),
+                2 => request(Method::PATCH, &path, json!({"description": number.to_string()})),
                 _ => Request { path, token, ..Request::default() },
             };
         }
@@ -105,7 +116,9 @@ impl Run {
             _ if path == "/tenants/endpoint" => request(Method::PUT, path, none),
             ("backup", _) => request(Method::POST, "/restore", body.clone()),
             ("domains", _) | ("tenants", 0) => request(Method::DELETE, path, none),
-            ("tenants", 1) => request(Method::PATCH, path, json!({"suspended": true})),
+            ("tenants", 1) if path.ends_with("t1") => {
+                request(Method::PATCH, path, json!({"suspended": true}))
+            }
             ("tenants", _) => request(Method::PATCH, path, json!({"limits": {"tunnels": number}})),
             (_, 0) => request(Method::PATCH, path, json!({"users": ["a"]})),
             _ => request(Method::PATCH, path, json!({"paths": ["/", format!("/{number}")]})),
