@@ -27,7 +27,11 @@ fn settings_that_cannot_obtain_a_certificate_are_errors(on: &'static Runtime) {
     assert_eq!(show(on, &[]).0, Some(0));
     let keys = format!("{}/acme-admin.keys", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&keys, on.command().arg("keygen").output().unwrap().stdout).unwrap();
-    assert_eq!(show(on, &["--acme.domains=", "--admin.auth.keys-file", &keys]).0, Some(0));
+    // Managed domains need no acme.domains.
+    let flags = "--acme.accept-terms=true --proxy.redirect-addr=:80 --state-dir=state";
+    let mut managed = on.command();
+    managed.args(["config", "show", "server", "--admin.auth.keys-file", &keys]);
+    assert!(managed.args(flags.split(' ')).output().unwrap().status.success());
     for (changes, cause) in [
         (&["--acme.accept-terms=false"][..], "acme.accept-terms"),
         (&["--acme.domains=*.example.com"], "acme.dns.bind-addr"),
