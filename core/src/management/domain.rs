@@ -27,7 +27,7 @@ pub(crate) struct Claim {
     pub(crate) revision: u32,
     /// When DNS proved the claim, in Unix seconds.
     pub(crate) proven: Option<u64>,
-    /// Whether DNS has the proof, but the name belongs to somebody else.
+    /// Whether DNS has the proof, but the domain already has another owner.
     pub(crate) blocked: bool,
 }
 

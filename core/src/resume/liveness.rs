@@ -36,7 +36,7 @@ impl Liveness {
         };
     }
 
-    /// Brings the next ping forward, because somebody is probably waiting for data.
+    /// Schedules the next ping earlier, because an application is probably waiting for data.
     pub(super) fn on_data(&mut self, now: Instant) {
         self.ping_by(now + ACTIVE_PING);
     }

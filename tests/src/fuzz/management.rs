@@ -160,7 +160,8 @@ const ROUTES: [&str; 12] = [
     "POST /backup",
     "POST /restore",
 ];
-/// The steps `m` to `p`, which merge the data as an entry. Step `q` presents it as claims.
+/// The records into which input lines that start with `m` to `p` merge their data. A line that
+/// starts with `q` presents its data as the claims of a token instead.
 const KEYS: [(Kind, &str); 4] =
     [(Kind::TENANT, "a"), (Kind::CREDENTIAL, "a/1"), (Kind::RULE, "a-x"), (Kind::DOMAIN, "a.test")];
 const HEADER: &[u8] = br#"{"alg":"HS256","kid":"pico-credential"}"#;

@@ -130,7 +130,8 @@ impl Queue {
 
 /// The first interval between the checks of a domain that lacks a record.
 pub(super) const FIRST: Duration = Duration::from_secs(2);
-/// The interval from which a domain no longer counts as recent. It is reached after a minute.
+/// The interval between DNS checks from which a domain no longer counts as recent. The backoff
+/// reaches this interval after a minute.
 pub(super) const OLDER: Duration = Duration::from_secs(15);
 const PENDING_MAX: Duration = Duration::from_mins(15);
 /// The interval between the checks of a domain that leads to the cluster.

@@ -1,4 +1,4 @@
-//! The cluster's own names, and what DNS records mean in relation to them.
+//! The cluster's own host names, against which the DNS records of a custom domain are checked.
 
 use super::Answer;
 use crate::management::owner;

@@ -18,7 +18,7 @@ use alloc::string::String;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::server) enum Standing {
     Unproven,
-    /// DNS has the proof, but the name belongs to somebody else.
+    /// DNS has the proof, but the domain already has another owner.
     Blocked,
     Assigned(Reach),
 }

@@ -66,5 +66,5 @@ pub(super) fn append(
     records.record(Kind::AUDIT, key.as_bytes()).cloned()
 }
 
-/// The low bits of a position, which count the changes within one second.
+/// The number of low bits in an audit entry's sort key that order the changes within one second.
 const COUNTER_BITS: u32 = 20;

@@ -121,7 +121,8 @@ impl Node {
     }
 }
 
-/// The number of nodes that receive the usage. Some of them may be stopping too.
+/// The number of peers to which a stopping node sends its usage. One is not enough, because that
+/// peer may be stopping too.
 const RECIPIENTS: usize = 3;
 /// The number of records from before the last flush that are pushed too.
 const RECENT_RECORDS: usize = 10_000;
