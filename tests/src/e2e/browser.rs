@@ -120,10 +120,11 @@ impl Browser {
         text.as_str().unwrap_or_default().into()
     }
 
-    /// Waits for an element that matches `selector`, and focuses and clicks it.
+    /// Waits for an enabled element that matches `selector`, and focuses and clicks it.
     #[track_caller]
     pub fn click(&mut self, selector: &str) {
-        let act = "(one) => { one.focus(); one.click(); return true; }";
+        let act =
+            "(one) => { if (one.disabled) return false; one.focus(); one.click(); return true; }";
         self.wait_until(&format!("{}.some({act})", all(selector)));
     }
 

@@ -48,7 +48,13 @@ function openDialog(title, content, buttons) {
   return dialog;
 }
 
-const closeButton = (label) => button(label, ({ target }) => target.closest("dialog").close());
+/** Removes the dialog at once. Its `close` event comes later, when the next dialog can be open. */
+function closeDialog(dialog) {
+  dialog.close();
+  dialog.remove();
+}
+
+const closeButton = (label) => button(label, ({ target }) => closeDialog(target.closest("dialog")));
 
 export const showMessage = (title, content) => openDialog(title, content, closeButton("Close"));
 
@@ -65,7 +71,7 @@ export function openForm({ title, fields, verb = "Save", isDangerous = false, su
     for (const one of buttons) one.disabled = true;
     try {
       const response = await submit(Object.fromEntries(new FormData(event.target)));
-      dialog.close();
+      closeDialog(dialog);
       const warnings = (response.warnings ?? []).map((text) => h("p", { class: "notice warn" }, sentence(text)));
       const content = result?.(response);
       if (content || warnings.length > 0) showMessage(`${title}: done`, [content, warnings]);
