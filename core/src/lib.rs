@@ -323,6 +323,7 @@ pub mod id;
 #[doc(hidden)]
 pub mod internal;
 pub mod limits;
+mod login;
 pub mod machine;
 mod management;
 pub mod note;

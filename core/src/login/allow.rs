@@ -1,0 +1,105 @@
+//! The accounts that may use an endpoint after login (`spec/access.md`).
+
+use super::Identity;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+
+/// A list of email addresses, email domains, groups and subjects. An empty list admits nobody.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct AllowList {
+    /// In lowercase, like `domains`.
+    emails: BTreeSet<String>,
+    domains: BTreeSet<String>,
+    groups: BTreeSet<String>,
+    subjects: BTreeSet<String>,
+}
+
+impl AllowList {
+    /// Parses a list, which must not be empty.
+    pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+        let mut list = Self::default();
+        entries.into_iter().try_for_each(|entry| list.add(entry))?;
+        if list == Self::default() {
+            return Err(Self::EMPTY.into());
+        }
+        Ok(list)
+    }
+
+    /// Adds one entry, such as `ann@example.com`, `*@example.com`, `group:support` or `user:42`.
+    pub fn add(&mut self, entry: &str) -> Result<(), String> {
+        let entry = entry.trim();
+        let (set, value) = match (entry.split_once(':'), split_email(entry)) {
+            _ if entry.len() > ENTRY_MAX_BYTES || entry.contains(char::is_control) => {
+                return Err(format!(
+                    "expected at most {ENTRY_MAX_BYTES} bytes without control characters"
+                ));
+            }
+            (Some((kind @ ("group" | "user"), name)), _) if is_name(name.trim()) => {
+                let set = if kind == "group" { &mut self.groups } else { &mut self.subjects };
+                (set, name.trim().into())
+            }
+            (None, Some(("*", domain))) if is_literal(domain) => {
+                (&mut self.domains, domain.to_ascii_lowercase())
+            }
+            (None, Some(_)) if is_literal(entry) => (&mut self.emails, entry.to_ascii_lowercase()),
+            _ => {
+                return Err(format!(
+                    "expected an address such as ann@example.com, a domain such as *@example.com, \
+                     group:NAME or user:ID, not {entry:?}"
+                ));
+            }
+        };
+        set.insert(value);
+        Ok(())
+    }
+
+    /// Returns whether an entry matches the user. A domain does not match its subdomains.
+    pub fn allows(&self, user: &Identity) -> bool {
+        // Only ASCII is folded, because the Kelvin sign would otherwise match the letter k.
+        let email = user.email.as_deref().unwrap_or_default().to_ascii_lowercase();
+        let is_listed = |(_, domain)| self.emails.contains(&email) || self.has_domain(domain);
+        split_email(&email).is_some_and(is_listed)
+            || self.subjects.contains(&user.subject)
+            || user.groups.iter().any(|group| self.groups.contains(group))
+    }
+
+    /// Iterates over the names of the listed groups.
+    pub fn groups(&self) -> impl Iterator<Item = &str> {
+        self.groups.iter().map(String::as_str)
+    }
+
+    /// Iterates over the entries in their canonical form and order.
+    pub fn entries(&self) -> impl Iterator<Item = String> {
+        let Self { emails, domains, groups, subjects } = self;
+        [("", emails), ("*@", domains), ("group:", groups), ("user:", subjects)]
+            .into_iter()
+            .flat_map(|(prefix, set)| set.iter().map(move |value| format!("{prefix}{value}")))
+    }
+
+    fn has_domain(&self, domain: &str) -> bool {
+        self.domains.contains(domain)
+    }
+
+    /// The error for a list that is empty or missing.
+    pub const EMPTY: &str = "expected at least one entry, such as *@example.com or group:support; \
+        without a list, every account of the provider could log in";
+}
+
+/// Splits an address that has exactly one `@`. Providers and services disagree about the domain of
+/// an address with more.
+fn split_email(email: &str) -> Option<(&str, &str)> {
+    let (name, domain) = email.split_once('@')?;
+    (!name.is_empty() && !domain.is_empty() && !domain.contains('@')).then_some((name, domain))
+}
+
+/// Returns whether the text has no wildcard, and is not several entries or a name with an address.
+fn is_literal(text: &str) -> bool {
+    !text.contains(|c: char| c.is_whitespace() || "*,;<>\"".contains(c))
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && !text.contains('*')
+}
+
+const ENTRY_MAX_BYTES: usize = 255;
