@@ -42,6 +42,11 @@ pub mod api {
     };
 }
 
+/// The keys of endpoint rules for login and for requests that need no credentials.
+pub mod authentication {
+    pub use crate::endpoints::authentication::{Authentication, configure, uses_login};
+}
+
 /// A node's certificates, and its ACME client.
 pub mod certificates {
     pub use crate::server::acme_client::{AcmeClient, Action, CertificateUpdate, Names, ToAcme};
@@ -99,6 +104,11 @@ pub mod host {
 /// Indexes for long lists of rules.
 pub mod index {
     pub use crate::endpoints::index::{AffixMap, PatternIndex};
+}
+
+/// Browser login.
+pub mod login {
+    pub use crate::login::{AllowList, Identity};
 }
 
 /// The objects that are managed at run time.

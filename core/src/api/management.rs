@@ -56,6 +56,12 @@ pub struct Rule {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<String>,
+    #[serde(rename = "public-paths", skip_serializing_if = "Vec::is_empty")]
+    pub public_paths: Vec<String>,
+    #[serde(rename = "cors-preflight", skip_serializing_if = "core::ops::Not::not")]
+    pub cors_preflight: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<String>,

@@ -1,5 +1,6 @@
 //! A digest of the endpoint rules, by which nodes compare their files (`spec/problems.md`).
 
+use super::authentication::Authentication;
 use super::{Access, EndpointRule, EndpointRules, PathPattern};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -23,7 +24,10 @@ pub fn rules_digest(all: &EndpointRules) -> Option<String> {
     // Many rules can share one long list of users.
     let mut lists = BTreeMap::new();
     for (at, rule) in all.rules.iter().enumerate() {
-        let one = rule_digest(rule, all.passthrough.contains(&at), &mut lists);
+        let mut one = rule_digest(rule, all.passthrough.contains(&at), &mut lists);
+        if let Some(keys) = all.authentication.get(&at) {
+            one = extended_digest(&one, keys);
+        }
         if !rule.endpoint.is_single() {
             patterns.push(one);
         } else if all.index.first(rule.endpoint.as_str()) == Some(at) {
@@ -54,4 +58,11 @@ fn rule_digest(
     let paths: BTreeSet<_> = paths.iter().map(PathPattern::parts).collect();
     let networks: BTreeSet<_> = networks.iter().map(|it| it.trunc().to_string()).collect();
     digest(&json!([endpoint.as_str(), access, methods, paths, networks, passthrough]))
+}
+
+fn extended_digest(rule: &str, keys: &Authentication) -> String {
+    let Authentication { allow, public_paths, cors_preflight } = keys;
+    let allow: Option<Vec<_>> = allow.as_ref().map(|list| list.entries().collect());
+    let public_paths: BTreeSet<_> = public_paths.iter().map(PathPattern::parts).collect();
+    digest(&json!([rule, allow, public_paths, cors_preflight]))
 }

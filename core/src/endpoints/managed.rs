@@ -1,7 +1,9 @@
 //! The rules of the management API, which apply to endpoints without a rule in the file.
 
 use super::EndpointRule;
+use super::authentication::Authentication;
 use crate::shared_map::SharedMap;
+use alloc::boxed::Box;
 
 /// A managed rule in the form that workers enforce.
 #[derive(PartialEq, Eq, Debug)]
@@ -10,6 +12,8 @@ pub struct ActiveRule {
     pub rule: EndpointRule,
     /// Whether TLS connections pass through to the service.
     pub passthrough: bool,
+    /// The keys for login and its exceptions, if the rule has any.
+    pub authentication: Option<Box<Authentication>>,
 }
 
 /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.

@@ -1,5 +1,6 @@
 //! Per-endpoint access rules and custom domains on the proxy port (`spec/access.md`).
 
+pub(crate) mod authentication;
 pub(crate) mod digest;
 pub(crate) mod hashes;
 pub(crate) mod index;
@@ -22,11 +23,12 @@ use crate::protection::Restriction;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, Hosts};
 use crate::shared_map::SharedMap;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use authentication::Authentication;
 use core::net::IpAddr;
 use http::Method;
 use index::PatternIndex;
@@ -41,6 +43,8 @@ pub struct EndpointRules {
     index: Arc<PatternIndex>,
     /// The positions of the rules that enable TLS passthrough.
     passthrough: Arc<BTreeSet<usize>>,
+    /// The keys for login and its exceptions, by the positions of the rules that have any.
+    authentication: Arc<BTreeMap<usize, Authentication>>,
     managed: SharedMap<ActiveRule>,
     has_managed_passthrough: bool,
     /// The custom domains of the endpoints.

@@ -2,10 +2,13 @@
 
 use super::Object;
 use crate::auth::EndpointPattern;
+use crate::endpoints::authentication::Authentication;
 use crate::endpoints::managed::ActiveRule;
 use crate::endpoints::users::add_stored_user;
 use crate::endpoints::{Access, EndpointRule, Users, values};
+use crate::login::AllowList;
 use crate::records::Kind;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -25,6 +28,15 @@ pub struct Rule {
     /// The hash of each user's password.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub users: BTreeMap<String, String>,
+    /// The accounts that can log in.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<String>,
+    /// The paths that need no credentials.
+    #[serde(rename = "public-paths", skip_serializing_if = "Vec::is_empty")]
+    pub public_paths: Vec<String>,
+    /// Whether CORS preflight requests need no credentials.
+    #[serde(rename = "cors-preflight", skip_serializing_if = "Not::not")]
+    pub cors_preflight: bool,
     /// The allowed methods.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
@@ -52,6 +64,8 @@ pub enum AccessMode {
     Public,
     /// HTTP Basic authentication.
     Basic,
+    /// Browser login, or a bearer token.
+    Login,
 }
 
 impl Rule {
@@ -78,7 +92,22 @@ impl Rule {
                 public, and remove methods and paths"
                 .into());
         }
-        Ok(ActiveRule { rule, passthrough: self.passthrough })
+        let keys = self.authentication()?;
+        let authentication = (keys != Authentication::default()).then(|| Box::new(keys));
+        Ok(ActiveRule { rule, passthrough: self.passthrough, authentication })
+    }
+
+    fn authentication(&self) -> Result<Authentication, String> {
+        let is_login = self.access == Some(AccessMode::Login);
+        if !is_login && !self.allow.is_empty() {
+            return Err("allow: has no effect unless access is login".into());
+        }
+        let allow = is_login.then(|| AllowList::parse(self.allow.iter().map(String::as_str)));
+        Ok(Authentication {
+            allow: allow.transpose().map_err(|why| format!("allow: {why}"))?,
+            public_paths: parse_each("public-paths", &self.public_paths, values::path)?,
+            cors_preflight: self.cors_preflight,
+        })
     }
 
     fn required_access(&self, requires_tokens: bool) -> Result<Access, &'static str> {
@@ -93,6 +122,7 @@ impl Rule {
             _ if !self.users.is_empty() => Err("users: has no effect unless access is basic"),
             Some(AccessMode::Token) if !requires_tokens => Err("access: the proxy port does not \
                 verify tokens; set proxy.auth.keys-file or proxy.auth.rules-file"),
+            Some(AccessMode::Login) => Ok(Access::Basic(Users::default())),
             Some(AccessMode::Public) => Ok(Access::Public),
             Some(AccessMode::Token) | None => Ok(Access::Token),
         }
@@ -100,23 +130,26 @@ impl Rule {
 
     /// Returns the rule that admits only what both rules admit, or `None` if no client remains.
     fn narrow(mut self, other: Self) -> Option<Self> {
-        use AccessMode::{Basic, Public, Token};
+        use AccessMode::{Basic, Login, Public, Token};
         match (self.access, other.access) {
             (Some(Basic), Some(Basic)) => {
                 self.users.retain(|name, hash| other.users.get(name) == Some(hash));
             }
+            (Some(Login), Some(Login)) => self.allow = common(self.allow, other.allow)?,
             (Some(Public), _) | (None, Some(Token)) => {
-                (self.access, self.users) = (other.access, other.users);
+                (self.access, self.users, self.allow) = (other.access, other.users, other.allow);
             }
             (_, Some(Public)) | (None | Some(Token), None | Some(Token)) => {}
-            // The port may require a token, which a password would replace.
-            (Some(Basic), None | Some(Token)) | (None | Some(Token), Some(Basic)) => return None,
+            // The port may require a token, which a password or a login would replace.
+            (Some(Basic | Login), _) | (_, Some(Basic | Login)) => return None,
         }
+        self.public_paths.retain(|path| other.public_paths.contains(path));
         Some(Self {
             methods: common(self.methods, other.methods)?,
             paths: common(self.paths, other.paths)?,
             networks: common(self.networks, other.networks)?,
             passthrough: self.passthrough && other.passthrough,
+            cors_preflight: self.cors_preflight && other.cors_preflight,
             ..self
         })
     }

@@ -13,7 +13,9 @@ use crate::sys::reload::{Change, Reloaded};
 use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
+use pico_core::internal::authentication::{self, Authentication};
 use pico_core::internal::index::PatternIndex;
+use pico_core::internal::login::AllowList;
 use pico_core::internal::passthrough;
 use pico_core::internal::rule_values::{add_method, path};
 use pico_core::routing::{EndpointId, Hosts};
@@ -41,6 +43,8 @@ struct Parsed {
     users_files: BTreeMap<usize, UsersPath>,
     /// The indexes of the rules that enable TLS passthrough.
     passthrough: BTreeSet<usize>,
+    /// The keys for login and its exceptions, by the rule's index.
+    authentication: BTreeMap<usize, Authentication>,
 }
 
 /// A rule's reference to a users file.
@@ -132,7 +136,9 @@ impl Parsed {
                 rules[*index].access = Access::Basic(file.users().clone());
             }
         }
-        passthrough::enable(EndpointRules::new(rules, self.hosts.clone()), self.passthrough.clone())
+        let rules = EndpointRules::new(rules, self.hosts.clone());
+        let rules = authentication::configure(rules, self.authentication.clone());
+        passthrough::enable(rules, self.passthrough.clone())
     }
 }
 
@@ -156,6 +162,12 @@ struct RawRule {
     #[serde(default, deserialize_with = "given")]
     users_file: Option<Spanned<PathBuf>>,
     #[serde(default, deserialize_with = "given")]
+    allow: Option<Spanned<Items>>,
+    #[serde(default, deserialize_with = "given")]
+    public_paths: Option<Spanned<Items>>,
+    #[serde(default, deserialize_with = "given")]
+    cors_preflight: Option<Spanned<String>>,
+    #[serde(default, deserialize_with = "given")]
     methods: Option<Spanned<Items>>,
     #[serde(default, deserialize_with = "given")]
     paths: Option<Spanned<Items>>,
@@ -171,13 +183,20 @@ enum AccessMode {
     Token,
     Public,
     Basic,
+    Login,
 }
 
 impl TryFrom<String> for AccessMode {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        one_of(&text, &[("token", Self::Token), ("public", Self::Public), ("basic", Self::Basic)])
+        let modes = [
+            ("token", Self::Token),
+            ("public", Self::Public),
+            ("basic", Self::Basic),
+            ("login", Self::Login),
+        ];
+        one_of(&text, &modes)
     }
 }
 
@@ -197,7 +216,8 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
     let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
     let mut flaws = FileErrors::default();
     let (mut users_files, mut passthrough) = (BTreeMap::new(), BTreeSet::new());
-    for Spanned { value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
+    let mut authentication = BTreeMap::new();
+    for Spanned { mut value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let only_hosts = value.only_has_hosts();
         let users_file = value.users_file.as_ref().map(|named| UsersPath::new(file, named));
@@ -206,6 +226,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             flaws
                 .take(given.referenced.line(), enabled.map_err(|why| format!("passthrough: {why}")))
         });
+        let keys = value.take_authentication(&mut flaws);
         let Some(rule) = value.read(line, requires_tokens, &mut hosts, &mut flaws) else {
             continue;
         };
@@ -225,10 +246,11 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         }
         users_files.extend(users_file.map(|it| (rules.len(), it)));
         passthrough.extend((passes_through == Some(true)).then_some(rules.len()));
+        authentication.extend((keys != Authentication::default()).then_some((rules.len(), keys)));
         rules.push(rule);
     }
     flaws.into_result(file)?;
-    Ok(Parsed { rules, hosts, users_files, passthrough })
+    Ok(Parsed { rules, hosts, users_files, passthrough, authentication })
 }
 
 impl RawRule {
@@ -236,7 +258,34 @@ impl RawRule {
         let Self { access, methods, paths, networks, .. } = self;
         let restricts =
             access.is_some() || methods.is_some() || paths.is_some() || networks.is_some();
-        self.hosts.is_some() && !restricts && self.passthrough.is_none()
+        let exempts = self.public_paths.is_some() || self.cors_preflight.is_some();
+        self.hosts.is_some() && !restricts && !exempts && self.passthrough.is_none()
+    }
+
+    /// Validates and removes the keys `allow`, `public-paths` and `cors-preflight`.
+    fn take_authentication(&mut self, flaws: &mut FileErrors) -> Authentication {
+        let login = self.access.as_ref().filter(|access| access.value == AccessMode::Login);
+        let mut allow = login.map(|_| AllowList::default());
+        match (login, self.allow.take(), &mut allow) {
+            (_, Some(given), Some(list)) if !given.value.is_empty() => {
+                parse_each("allow", given, flaws, |entry| list.add(entry));
+            }
+            (Some(access), given, _) => {
+                let at = given.map_or(access.referenced, |given| given.referenced);
+                flaws.add(at.line(), format!("allow: {}", AllowList::EMPTY));
+            }
+            (None, Some(given), _) => {
+                let why = String::from("allow has no effect without access: login");
+                flaws.add(given.referenced.line(), why);
+            }
+            (None, None, _) => {}
+        }
+        let cors_preflight = self.cors_preflight.take().and_then(|given| {
+            let enabled = flag(&given.value).map_err(|why| format!("cors-preflight: {why}"));
+            flaws.take(given.referenced.line(), enabled)
+        });
+        let public_paths = each("public-paths", self.public_paths.take(), flaws, path);
+        Authentication { allow, public_paths, cors_preflight: cors_preflight == Some(true) }
     }
 
     /// Parses the value of `passthrough`, and rejects restrictions that the node could not enforce
@@ -293,7 +342,9 @@ impl RawRule {
     fn access(&self, requires_tokens: bool) -> Result<Access, String> {
         let wanted = self.access.as_ref().map(|access| access.value);
         match (wanted, &self.users_file) {
-            (Some(AccessMode::Basic), Some(_)) => Ok(Access::Basic(Users::default())),
+            (Some(AccessMode::Basic), Some(_)) | (Some(AccessMode::Login), None) => {
+                Ok(Access::Basic(Users::default()))
+            }
             (Some(AccessMode::Basic), None) => {
                 Err("users-file is missing: access: basic requires it".into())
             }
@@ -374,7 +425,7 @@ mod tests {
             ("- endpoint: a\n  access:\n", "2: "),
             (
                 "- endpoint: a\n  access: publik",
-                "2: expected one of token, public, basic, not publik; did you mean public?",
+                "2: expected one of token, public, basic, login, not publik; did you mean public?",
             ),
             ("- endpoint: a\n  access: basic", "2: users-file is missing"),
             ("- endpoint: a\n  passthrough: maybe", "2: passthrough: expected true or false"),

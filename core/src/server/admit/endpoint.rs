@@ -93,7 +93,7 @@ impl Admission {
             (Ok(endpoint), Some(_)) if passthrough::applies(&self.snapshot.rules, endpoint) => {
                 Err(without_rule(Reason::Misdirected))
             }
-            (Ok(endpoint), Some(rule)) => self.by_rule(rule, endpoint, head, peer, known),
+            (Ok(endpoint), Some(rule)) => self.by_http_rule(rule, endpoint, head, peer, known),
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };
         CheckedRequest { endpoint, credentials }
@@ -154,6 +154,36 @@ impl Admission {
     fn by_token(&self, head: &RequestHead, known: Option<&Token>) -> Result<Credentials, Refusal> {
         let token = self.token(Port::Proxy, &head.fields, known).map_err(without_rule)?;
         Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
+    }
+
+    /// Applies a rule with the exceptions that only HTTP requests have.
+    fn by_http_rule(
+        &self,
+        rule: &EndpointRule,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        peer: IpAddr,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        if let Some(keys) = self.snapshot.rules.authentication(endpoint) {
+            let is_allowed = match rule.check(head, self.settings.client(peer, &head.fields)) {
+                Ok(()) => true,
+                Err((reason, _)) => {
+                    reason == Reason::MethodNotAllowed && keys.admits_preflight(head)
+                }
+            };
+            if is_allowed && keys.exempt(head) {
+                // Browsers also send the node's password to public paths.
+                if let Access::Basic(users) = &rule.access
+                    && let Some(text) = basic_credentials(&head.fields, "authorization")
+                    && !matches!(look_up(users, &text, &rule.endpoint), Lookup::Rejected)
+                {
+                    head.fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
+                }
+                return Ok(Credentials::NotRequired);
+            }
+        }
+        self.by_rule(rule, endpoint, head, peer, known)
     }
 
     fn by_rule(

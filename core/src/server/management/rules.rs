@@ -98,13 +98,19 @@ fn parse(mut body: Body, current: Option<&Rule>) -> Result<Rule, Error> {
             return Err(Error::invalid(field, format!("exists only in the endpoints file; {fix}")));
         }
     }
-    let access = body.take("access", "token, public or basic")?;
+    let access = body.take("access", "token, public, basic or login")?;
     let given = body.take("users", r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#)?;
-    let access = access.or(given.as_ref().map(|_| AccessMode::Basic));
+    let allow = body.list_with_hint("allow", "without a list, every account could log in")?;
+    let access = access
+        .or(given.as_ref().map(|_| AccessMode::Basic))
+        .or((!allow.is_empty()).then_some(AccessMode::Login));
     let users = given.map(|given| users(given, current)).transpose();
     let rule = Rule {
         access,
         users: users.map_err(|why| Error::invalid("users", why))?.unwrap_or_default(),
+        allow,
+        public_paths: body.list_with_hint("public-paths", "omit the field to have none")?,
+        cors_preflight: body.take("cors-preflight", "true or false")?.unwrap_or_default(),
         methods: body.list("methods")?.iter().map(|it| it.to_ascii_uppercase()).collect(),
         paths: body.list("paths")?,
         networks: body.list("networks")?,
@@ -153,20 +159,21 @@ fn missing(key: &str) -> Error {
 
 fn view(tx: &Transaction<'_>, key: &str, entry: Entry<Rule>) -> Result<api::Rule, Error> {
     let mut common = common(&entry);
-    let Rule { access, users, methods, paths, networks, passthrough, conflict } =
-        entry.object.ok_or_else(|| missing(key))?;
+    let rule = entry.object.ok_or_else(|| missing(key))?;
     let overridden = tx.node.snapshot.rules.covers(key);
     common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
-    common.warnings.extend(conflict.then(|| CONFLICT.into()));
-    let (endpoint, users) = (key.into(), users.into_keys().collect());
+    common.warnings.extend(rule.conflict.then(|| CONFLICT.into()));
     Ok(api::Rule {
-        endpoint,
-        access,
-        users,
-        methods,
-        paths,
-        networks,
-        passthrough,
+        endpoint: key.into(),
+        access: rule.access,
+        users: rule.users.into_keys().collect(),
+        allow: rule.allow,
+        public_paths: rule.public_paths,
+        cors_preflight: rule.cors_preflight,
+        methods: rule.methods,
+        paths: rule.paths,
+        networks: rule.networks,
+        passthrough: rule.passthrough,
         overridden,
         common,
     })

@@ -9,7 +9,7 @@ import { h } from "./dom.js";
 import { sentence } from "./format.js";
 import { listParameters, manageHeading, tenantFilters } from "./manage.js";
 
-const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", token: "Token" };
+const ACCESS_MODES = { "": "Server default", public: "Public", basic: "Password", login: "Login", token: "Token" };
 
 const allowlist = (items) => (items ? commaList(items) : "All");
 
@@ -17,7 +17,9 @@ const RULE_COLUMNS = [
   { label: "Endpoint", cell: (rule) =>
     [h("span", { class: "name" }, rule.endpoint), rule.warnings?.map((text) => h("p", { class: "warn" }, sentence(text)))] },
   { label: "Access", cell: (rule) =>
-    [ACCESS_MODES[rule.access ?? ""], detail(rule.users?.join(", ")), detail(rule.passthrough && "TLS passthrough")] },
+    [ACCESS_MODES[rule.access ?? ""], detail((rule.users ?? rule.allow)?.join(", ")),
+      detail(rule["public-paths"] && `Public: ${rule["public-paths"].join(", ")}`),
+      detail(rule["cors-preflight"] && "CORS preflights are public"), detail(rule.passthrough && "TLS passthrough")] },
   { label: "Networks", cell: (rule) => allowlist(rule.networks) },
   { label: "Methods", cell: (rule) => allowlist(rule.methods) },
   { label: "Paths", cell: (rule) => allowlist(rule.paths) },
@@ -42,7 +44,12 @@ function editRule(rule) {
       h("div", { class: "pairs" },
         choiceField("Access", "access", ACCESS_MODES, rule?.access),
         choiceField("TLS passthrough", "passthrough", { "": "Off", on: "On" }, rule?.passthrough && "on")),
-      listField("Users", "users", "One NAME:PASSWORD per line. A name alone keeps its password.", "None"),
+      h("div", { class: "pairs" },
+        listField("Users", "users", "One NAME:PASSWORD per line. A name alone keeps its password.", "None"),
+        listField("Allowed logins", "allow", "One per line, such as *@example.com or group:support", "None")),
+      h("div", { class: "pairs" },
+        listField("Public paths", "public-paths", "These need no credentials", "None"),
+        choiceField("CORS preflights", "preflight", { "": "Need credentials", on: "Public" }, rule?.["cors-preflight"] && "on")),
       listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
       h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")),
     ],
@@ -50,6 +57,9 @@ function editRule(rule) {
       access: values.access || undefined,
       passthrough: values.passthrough === "on",
       users: splitItems(values.users, /\r?\n/),
+      allow: splitItems(values.allow, /\r?\n/),
+      "public-paths": splitItems(values["public-paths"], /,?\s+/),
+      "cors-preflight": values.preflight === "on",
       networks: splitItems(values.networks),
       methods: splitItems(values.methods),
       paths: splitItems(values.paths, /,?\s+/),

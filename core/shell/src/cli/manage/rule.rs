@@ -32,10 +32,14 @@ pub(super) fn command() -> Command {
         action("show", "Show a rule, without its passwords", [endpoint()]),
         action("delete", "Delete a rule with all its restrictions", [endpoint()]),
     ];
-    group(("rule", "Restrict an endpoint by password, network, method or path"), HELP, actions)
+    group(
+        ("rule", "Restrict an endpoint by login, password, network, method or path"),
+        HELP,
+        actions,
+    )
 }
 
-fn settings() -> [Arg; 9] {
+fn settings() -> [Arg; 12] {
     let repeated = |name, value, help| {
         let option = option(name, value, help).action(ArgAction::Append);
         option.value_parser(NonEmptyStringValueParser::new())
@@ -45,7 +49,16 @@ fn settings() -> [Arg; 9] {
         list("networks", "CIDR,...", "Allow only these client addresses").alias("network"),
         list("methods", "METHOD,...", "Allow only these methods").alias("method"),
         list("paths", "PATH,...", "Allow only these paths, such as '/hooks/*'").alias("path"),
-        option("access", "MODE", "Authentication").value_parser(["token", "public", "basic"]),
+        option("access", "MODE", "Authentication")
+            .value_parser(["token", "public", "basic", "login"]),
+        list(
+            "allow",
+            "WHO,...",
+            "Require a login as ann@example.com, '*@example.com' or group:NAME",
+        ),
+        list("public-paths", "PATH,...", "Require no credentials for these paths")
+            .alias("public-path"),
+        flag("cors-preflight", "Require no credentials for CORS preflight requests"),
         repeated("user", "NAME[:PASSWORD]", "Add a user, or change a password")
             .aliases(["users", "basic-auth"]),
         repeated("remove-user", "NAME", "Remove a user"),
@@ -97,14 +110,24 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 /// Applies the flags to a rule. Keys without a flag keep their values.
 fn edit(rule: &mut Rule, matches: &ArgMatches) -> Result<(), Failure> {
     let unset = texts(matches, "unset");
-    let Rule { networks, methods, paths, .. } = rule;
-    for (key, list) in [("networks", networks), ("methods", methods), ("paths", paths)] {
+    let Rule { networks, methods, paths, allow, public_paths, .. } = rule;
+    let lists = [
+        ("networks", networks),
+        ("methods", methods),
+        ("paths", paths),
+        ("allow", allow),
+        ("public-paths", public_paths),
+    ];
+    for (key, list) in lists {
         if matches.contains_id(key) || unset.contains(&key) {
             *list = texts(matches, key).into_iter().map(String::from).collect();
         }
     }
-    rule.passthrough &= !unset.contains(&"passthrough");
-    rule.passthrough |= matches.get_flag("passthrough");
+    let Rule { passthrough, cors_preflight, .. } = rule;
+    for (key, enabled) in [("passthrough", passthrough), ("cors-preflight", cors_preflight)] {
+        *enabled = (*enabled && !unset.contains(&key)) || matches.get_flag(key);
+    }
+    rule.access.take_if(|it| *it == AccessMode::Login && unset.contains(&"allow"));
     rule.access.take_if(|_| unset.contains(&"access"));
     if unset.contains(&"users") {
         rule.users.clear();
@@ -113,12 +136,17 @@ fn edit(rule: &mut Rule, matches: &ArgMatches) -> Result<(), Failure> {
     edit_users(&mut rule.users, matches)?;
     if let Some(mode) = text(matches, "access") {
         rule.access = parse(&mode.into())?;
+    } else if !rule.allow.is_empty() {
+        rule.access = Some(AccessMode::Login);
     } else if !rule.users.is_empty() && rule.access != Some(AccessMode::Token) {
         rule.access = Some(AccessMode::Basic);
     }
     let why = match (rule.access == Some(AccessMode::Basic), rule.users.is_empty()) {
         (true, true) => {
             "the rule would have no user; pass --user, or --unset users for no password"
+        }
+        _ if !rule.users.is_empty() && !rule.allow.is_empty() => {
+            "a rule has either passwords or a login; add --unset users or --unset allow"
         }
         (false, false) => "users require --access basic; pass that, or --unset users",
         _ => return Ok(()),
@@ -172,24 +200,42 @@ fn ask_password(user: &str) -> io::Result<String> {
 
 impl Row for Rule {
     const KEY: &str = "rules";
-    const COLUMNS: &[&str] = &["ENDPOINT", "ACCESS", "USERS", "NETWORKS", "METHODS", "PATHS"];
-    const OPTIONAL: &[&str] = &["USERS"];
+    const COLUMNS: &[&str] =
+        &["ENDPOINT", "ACCESS", "USERS", "NETWORKS", "METHODS", "PATHS", "PUBLIC"];
+    const OPTIONAL: &[&str] = &["USERS", "PUBLIC"];
 
     fn cells(&self) -> Vec<String> {
         let list = |all: &[String]| if all.is_empty() { "all".into() } else { all.join(", ") };
         let access = json!(self.access).as_str().unwrap_or("default").to_owned();
+        let preflights = self.cors_preflight.then_some("CORS preflights");
         vec![
             self.endpoint.clone(),
             access + if self.passthrough { ", passthrough" } else { "" },
-            self.users.join(", "),
+            [&self.users[..], &self.allow].concat().join(", "),
             list(&self.networks),
             list(&self.methods),
             list(&self.paths),
+            self.public_paths
+                .iter()
+                .map(String::as_str)
+                .chain(preflights)
+                .collect::<Vec<_>>()
+                .join(", "),
         ]
     }
 }
 
-const KEYS: [&str; 6] = ["networks", "methods", "paths", "access", "users", "passthrough"];
+const KEYS: [&str; 9] = [
+    "networks",
+    "methods",
+    "paths",
+    "access",
+    "users",
+    "allow",
+    "public-paths",
+    "cors-preflight",
+    "passthrough",
+];
 
 const HELP: &str = "\
 set changes only the keys that you name, and replaces their lists. --user NAME asks for the
@@ -199,4 +245,5 @@ endpoints file takes precedence.
 Examples:
   pico rule set acme-api --networks 192.0.2.0/24,198.51.100.7
   pico rule set acme-api --user ann --unset networks
+  pico rule set acme-app --allow '*@example.com' --public-paths '/hooks/*'
   pico rule set 'acme-*' --users-file acme.htpasswd";
