@@ -108,7 +108,10 @@ pub mod index {
 
 /// Browser login.
 pub mod login {
-    pub use crate::login::{AllowList, Identity};
+    pub use crate::login::{
+        AllowList, Failure, Identity, Keys, Provider, Redemption, SECRET_MIN, Settings,
+        callback_url,
+    };
 }
 
 /// The objects that are managed at run time.

@@ -58,6 +58,11 @@ pub fn uses_login(rules: &EndpointRules) -> bool {
 }
 
 impl EndpointRules {
+    /// Returns the accounts that may use `endpoint`, if its rule has `access: login`.
+    pub(crate) fn allow_list(&self, endpoint: &EndpointId) -> Option<&AllowList> {
+        self.authentication(endpoint)?.allow.as_ref()
+    }
+
     /// Returns the keys of the rule that applies to `endpoint`, if the rule has any of them.
     pub(crate) fn authentication(&self, endpoint: &EndpointId) -> Option<&Authentication> {
         match self.index.first(endpoint.as_str()) {

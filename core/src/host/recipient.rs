@@ -20,10 +20,12 @@ pub enum Recipient {
     Inspector,
     /// The threads that query the DNS records of custom domains.
     Resolver,
+    /// The client of the login provider.
+    Login,
 }
 
 impl Recipient {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Storage,
         Self::Acme,
         Self::Passwords,
@@ -31,6 +33,7 @@ impl Recipient {
         Self::Preface,
         Self::Inspector,
         Self::Resolver,
+        Self::Login,
     ];
 
     /// Returns the recipient's own address. [`Address`] is released and cannot gain variants, so
@@ -44,6 +47,7 @@ impl Recipient {
             Self::Preface => 4,
             Self::Inspector => 5,
             Self::Resolver => 6,
+            Self::Login => 7,
         };
         Address::Worker(WorkerId(u16::MAX - index))
     }

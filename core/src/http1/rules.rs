@@ -206,6 +206,9 @@ pub(crate) const ADDRESSES: &str = "x-pico-addresses";
 /// The header of a TCP call that identifies the user whose token the entry node has verified.
 pub(crate) const USER: &str = "x-pico-user";
 
+/// The internal header that carries the identity in a session that the entry node has verified.
+pub(crate) const IDENTITY: &str = "x-pico-identity";
+
 /// The internal header by which the nodes on a call's path announce that they keep forwarding the
 /// request body after the end of the response.
 pub(crate) const DUPLEX: &str = "x-pico-duplex";
@@ -219,7 +222,7 @@ pub(crate) const RESUME: &str = "x-pico-resume";
 
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX, RESUME]
+    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX, RESUME, IDENTITY]
         .iter()
         .any(|known| is(name, known.as_bytes()))
 }

@@ -96,7 +96,7 @@ impl Hosts {
     }
 
     /// Returns the endpoint for `host`, ignoring any port.
-    pub(super) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
+    pub(crate) fn find(&self, host: &[u8]) -> Option<&EndpointId> {
         let has_file = !(self.file.exact.is_empty() && self.file.wildcards.is_empty());
         if !has_file && self.managed.is_empty() {
             return None;

@@ -39,6 +39,18 @@ impl PublicUrl {
         Some(format!("{}{}{}", self.scheme, self.host(endpoint)?, self.port))
     }
 
+    /// Returns the origin of `host` with this scheme and port, as a browser writes it.
+    pub(crate) fn origin(&self, host: &str) -> String {
+        let is_default =
+            matches!((&*self.scheme, &*self.port), ("https://", ":443") | ("http://", ":80"));
+        format!("{}{host}{}", self.scheme, if is_default { "" } else { &self.port })
+    }
+
+    /// Returns the domain without `*.`.
+    pub(crate) fn bare_host(&self) -> &str {
+        self.domain.trim_start_matches('.')
+    }
+
     /// Returns the host name in the public URL of an endpoint.
     pub(crate) fn host(&self, endpoint: &EndpointId) -> Option<String> {
         let (id, domain) = (endpoint.as_str(), &self.domain);

@@ -6,6 +6,7 @@
 
 mod endpoint;
 pub(crate) mod host;
+mod login;
 mod tcp;
 
 use super::connection::{Admitted, AgentOrigin};
@@ -32,8 +33,9 @@ use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
-pub(super) use endpoint::{CheckedRequest, Credentials, Refusal};
+pub(super) use endpoint::{CheckedRequest, Credentials, LoginRequired, Refusal};
 use http::Method;
+pub(super) use login::{Visit, Visitor};
 pub(super) use tcp::{TcpRequest, Way};
 
 /// The per-connection state that determines whether requests are accepted: limits, drain status and
@@ -149,6 +151,9 @@ impl Admission {
             shortcut.is_none() && request.head.fields.get(protection::REPORTS).is_some();
         if wants_reports {
             answer.fields.push(protection::REPORTS.as_bytes(), b"1");
+        }
+        if self.snapshot.login.is_some() {
+            crate::login::wire::announce(&mut answer.fields);
         }
         let origin = AgentOrigin {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),

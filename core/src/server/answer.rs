@@ -101,14 +101,14 @@ pub(super) fn empty() -> Reply {
 }
 
 /// Builds a redirect to `location`.
-pub(super) fn moved(status: u16, location: &[u8]) -> Reply {
+pub(crate) fn moved(status: u16, location: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 48 + location.len());
     fields.push(b"location", location);
     respond(status, fields, "")
 }
 
 /// Builds a 200 response with this content type and body.
-pub(super) fn ok(content_type: &[u8], body: &[u8]) -> Reply {
+pub(crate) fn ok(content_type: &[u8], body: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", content_type);
     sized(StatusCode::OK, fields, body)

@@ -109,6 +109,7 @@ impl Assembly {
             challenges: None,
             certificate_files: Arc::clone(&self.certificate_files),
             error_page: self.options.error_page.clone(),
+            login: self.options.login.clone(),
         })
     }
 }

@@ -10,10 +10,15 @@ use super::status::Page;
 use crate::auth::Token;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::host::Port;
+use crate::login::flow::{Binding, Outcome, Start};
+use crate::login::session::Session;
+use crate::login::site::Site;
 use crate::quotas::{Claim, Owner, Quota};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
+use crate::time::Instant;
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
@@ -32,6 +37,21 @@ pub(super) enum Check {
     Api(u64, Box<Request>),
     /// Render a file of the dashboard for the request with this serial number.
     Page(u64, Page<'static>),
+    /// Check the session of the request with this serial number for expiry and revocation.
+    Session(u64, Box<(Site, Arc<Session>)>),
+    /// Perform a step of a login for the request with this serial number.
+    Login(u64, Box<LoginStep>),
+}
+
+/// A request that advances a browser login.
+#[derive(Debug)]
+pub(super) enum LoginStep {
+    /// Redirect the browser to the provider.
+    Start(Start),
+    /// Redeem the code in this query. The request counts against the client's address.
+    Callback(Vec<u8>, Option<IpAddr>),
+    /// Exchange the ticket in this query for a session, in a browser with these bindings.
+    Finish(Site, Vec<u8>, Vec<Binding>),
 }
 
 /// The result of a [`Check`].
@@ -47,6 +67,12 @@ pub(super) enum Decision {
     TenantRateExceeded(u64),
     /// The response of the tenants' API to the request with this serial number.
     Reply(u64, Box<Reply>),
+    /// Until when the session of the request with this serial number is valid, if at all.
+    Session(u64, Option<Instant>),
+    /// The response to the step of a login with this serial number.
+    Login(u64, Box<Outcome>),
+    /// Rules or keys have changed, which can end the requests that depend on a session.
+    ReviewSessions,
 }
 
 impl Decision {
@@ -56,8 +82,10 @@ impl Decision {
             Self::Quota(serial, _)
             | Self::Password(serial, _)
             | Self::Reply(serial, _)
+            | Self::Session(serial, _)
+            | Self::Login(serial, _)
             | Self::TenantRateExceeded(serial) => Some(*serial),
-            Self::Token(..) => None,
+            Self::Token(..) | Self::ReviewSessions => None,
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::history::Delivery;
 use crate::host::recipient::Recipient;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
+use crate::login;
 use crate::management::Registry;
 use crate::protection::{AccessReport, Protection};
 use crate::quotas::{Ruling, Usage};
@@ -170,6 +171,8 @@ pub enum ToNode {
     Digest(String, Option<String>),
     /// The new template of the error pages.
     ErrorPage(ErrorPage),
+    /// The new settings for browser login.
+    Login(Arc<login::Settings>),
     /// New keys for gossip datagrams. A node that started without keys ignores them.
     ClusterKeys(Ring),
     /// Restores the records of an earlier run.
@@ -302,6 +305,8 @@ pub enum ToWorker {
     UpdateRevocations(Arc<Update>),
     /// The response to a [`ToDriver::CheckPassword`] of any worker.
     PasswordChecked(PasswordResult),
+    /// The response to the [`ToDriver::RedeemCode`] with this ID.
+    CodeRedeemed(u64, Box<Result<login::Identity, login::Failure>>),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     /// The new configuration.
@@ -374,6 +379,8 @@ pub enum ToDriver {
     LookUpDomain(Box<Lookup>),
     /// Compare a password with its hash, and send [`ToWorker::PasswordChecked`] to all workers.
     CheckPassword(Box<PasswordCheck>),
+    /// Redeem a code at the login provider, and respond with [`ToWorker::CodeRedeemed`].
+    RedeemCode(Box<login::Redemption>),
     /// Send this request to the webhook's receiver, and report the result to the history.
     Webhook(Box<Delivery>),
     /// Select TLS passthrough for new connections by the rules of this snapshot.
@@ -417,6 +424,7 @@ impl ToDriver {
             Self::Acme(_) => Recipient::Acme,
             Self::LookUpDomain(_) => Recipient::Resolver,
             Self::CheckPassword(_) => Recipient::Passwords,
+            Self::RedeemCode(_) => Recipient::Login,
             Self::Webhook(_) => Recipient::Webhook,
             Self::Preface(_) => Recipient::Preface,
         };

@@ -29,6 +29,8 @@ pub struct Snapshot {
     pub certificate_files: Arc<Vec<Row>>,
     /// The template of the error pages for browsers.
     pub error_page: ErrorPage,
+    /// The settings for browser login, if the node has a provider.
+    pub login: Option<Arc<crate::login::Settings>>,
 }
 
 impl Snapshot {
@@ -49,6 +51,7 @@ impl Snapshot {
             file_rules,
             challenges,
             error_page,
+            login,
             rules: _,
             registry: _,
             certificate_files: _,
@@ -56,6 +59,7 @@ impl Snapshot {
         Arc::ptr_eq(file_rules, &other.file_rules)
             && *challenges == other.challenges
             && *error_page == other.error_page
+            && login.as_ref().map(Arc::as_ptr) == other.login.as_ref().map(Arc::as_ptr)
     }
 
     /// Returns whether other names may need automatic certificates than with `before`.

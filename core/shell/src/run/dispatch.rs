@@ -42,6 +42,8 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
             }
             (ToDriver::LookUpDomain(lookup), _) => domain_lookup::start(*lookup, answers.clone()),
             (ToDriver::CheckPassword(check), _) => hasher.submit(*check),
+            // A node without a login provider sends none.
+            (ToDriver::RedeemCode(_), _) => {}
             (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
             (message @ (ToDriver::Store(_) | ToDriver::Acme(_) | ToDriver::Webhook(_)), _) => {
                 Message::Driver(message).misaddressed();

@@ -9,6 +9,7 @@ use crate::endpoints::{
 };
 use crate::head::{Fields, RequestHead, valid_value};
 use crate::host::Port;
+use crate::login::wire;
 use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
@@ -41,6 +42,16 @@ pub(in crate::server) enum Credentials {
     Optional(Token),
     /// A password to compare with a hash, and the refusal to send if it does not match.
     Password(Box<PasswordCheck>, Refusal),
+    /// The endpoint requires a session, which the exchange has read from the cookie.
+    Login(Box<LoginRequired>),
+}
+
+/// What applies to a request without a session under a rule with `access: login`.
+#[derive(Debug)]
+pub(in crate::server) struct LoginRequired {
+    /// The token in `Authorization`, which belongs to the service if the request has a session.
+    pub(in crate::server) token: Option<Token>,
+    pub(in crate::server) refusal: Refusal,
 }
 
 /// The reason and details for refusing a client request.
@@ -120,6 +131,9 @@ impl Admission {
                 let rule = Some((rule.endpoint.clone(), client));
                 Err(Refusal { reason: Reason::Forbidden, rule, hint: None, text: None })
             }
+            Some(rule) if self.snapshot.rules.allow_list(endpoint).is_some() => {
+                self.by_login_rule(rule, head, peer, known).and_then(without_browser)
+            }
             Some(rule) => self.by_rule(rule, endpoint, head, peer, known),
             None => self.by_token(head, known),
         }?;
@@ -166,6 +180,10 @@ impl Admission {
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
         if let Some(keys) = self.snapshot.rules.authentication(endpoint) {
+            if keys.allow.is_some() {
+                // Not even a trusted proxy can name the user of such an endpoint.
+                wire::set_forwarded(&mut head.fields, None);
+            }
             let is_allowed = match rule.check(head, self.settings.client(peer, &head.fields)) {
                 Ok(()) => true,
                 Err((reason, _)) => {
@@ -182,8 +200,37 @@ impl Admission {
                 }
                 return Ok(Credentials::NotRequired);
             }
+            if keys.allow.is_some() {
+                return self.by_login_rule(rule, head, peer, known);
+            }
         }
         self.by_rule(rule, endpoint, head, peer, known)
+    }
+
+    /// Applies a rule with `access: login`, which also admits client tokens.
+    fn by_login_rule(
+        &self,
+        rule: &EndpointRule,
+        head: &mut RequestHead,
+        peer: IpAddr,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let client = self.settings.client(peer, &head.fields);
+        let refusal = |(reason, hint): Refused| {
+            let rule = Some((rule.endpoint.clone(), client.unwrap_or(peer)));
+            Refusal { reason, rule, hint, text: None }
+        };
+        rule.check(head, client).map_err(refusal)?;
+        rule.strip_overrides(&mut head.fields);
+        // A port that requires no tokens cannot verify any.
+        let token = self.token(Port::Proxy, &head.fields, known).ok().flatten();
+        Ok(match token {
+            Some(token) if head.fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
+            token => {
+                let refusal = refusal((Reason::Unauthenticated, None));
+                Credentials::Login(Box::new(LoginRequired { token, refusal }))
+            }
+        })
     }
 
     fn by_rule(
@@ -275,6 +322,13 @@ fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
     // A repeated header or a malformed token is invalid, like an empty value.
     let is_valid = fields.all(NAME).nth(1).is_none() && valid_value(&value);
     fields.set(TOKEN_FIELD.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
+}
+
+/// Leaves only the token to a connection that cannot have a session.
+fn without_browser(credentials: Credentials) -> Result<Credentials, Refusal> {
+    let Credentials::Login(required) = credentials else { return Ok(credentials) };
+    let LoginRequired { token, refusal } = *required;
+    token.map(Credentials::Token).ok_or(refusal)
 }
 
 /// Creates a refusal that no endpoint rule caused.

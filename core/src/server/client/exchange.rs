@@ -3,6 +3,7 @@
 mod api;
 mod checks;
 mod errors;
+mod login;
 mod tcp;
 mod tokens;
 
@@ -60,6 +61,8 @@ pub(super) struct Exchange {
     suspended: Option<Box<Suspended>>,
     /// The token presented most recently, if the port requires tokens.
     pub(super) presented: Option<Box<PresentedToken>>,
+    /// The request's session, or its means to get one.
+    login: Option<Box<login::Login>>,
     /// An accepted agent registration, stored until the worker converts this client connection into
     /// an agent connection.
     pub(super) registration: Option<Box<Admitted>>,
@@ -168,6 +171,12 @@ impl Exchange {
             record.endpoint =
                 endpoint.as_ref().map_or_else(|_| String::new(), |id| id.as_str().into());
         }
+        let has_login = client.admission.snapshot.login.is_some();
+        let visit = if has_login {
+            client.admission.visit(&mut head, endpoint.as_ref().ok())
+        } else {
+            None
+        };
         let counted = max_forwards::count(&mut head, version, &client.settings.node_id);
         let context = RequestContext {
             settings: &client.settings,
@@ -196,7 +205,7 @@ impl Exchange {
         self.open(client, end, upgrade, record);
         self.describe(endpoint.as_ref().ok().filter(|id| id.is_public()).cloned(), head.target());
         (self.vary, self.page) = (vary, page);
-        let (next, reuse) = match (client.admission.request(endpoint), counted) {
+        let (mut next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.mark_over_quota(client, Quota::ClientConnections);
                 return Reuse::Full;
@@ -220,6 +229,9 @@ impl Exchange {
                 (PendingRequest::Call(endpoint, credentials, head, end), Reuse::Allowed)
             }
         };
+        if let Some(visit) = visit {
+            next = self.begin_visit(visit, next);
+        }
         self.charge(client, rate_limit_key, next);
         reuse
     }
@@ -357,7 +369,8 @@ impl Exchange {
     ) {
         if let Word::Response { head, .. } = &mut word
             && serial == self.serial
-            && self.replace_agent_error(client, head)
+            && (client.admission.snapshot.login.is_some() && self.intercept_response(client, head)
+                || self.replace_agent_error(client, head))
         {
             return;
         }
@@ -379,11 +392,15 @@ impl Exchange {
         if let Some(call) = &mut self.call {
             call.tick(client.clock.now(), owes, &mut client.call_actions);
         }
+        if self.login.is_some() {
+            self.expire_session(client);
+        }
     }
 
     /// Returns when `tick` must next be called.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.call.as_ref()?.deadline()
+        let call = self.call.as_ref()?.deadline();
+        self.login.as_ref().map_or(call, |login| call.into_iter().chain(login.expires).min())
     }
 
     /// Returns whether the request body is needed even after the end of the response.
@@ -464,6 +481,9 @@ impl Exchange {
     pub(super) fn finish(&mut self, client: &mut Client) {
         self.clear_pending();
         self.release_page(client);
+        if self.login.is_some() {
+            self.login = None;
+        }
         let Some(mut call) = self.call.take() else { return };
         if call.record.reason.is_none()
             && let Some(remainder) = call.take_remainder()

@@ -17,7 +17,7 @@ use core::fmt::Display;
 /// `Accept` alone cannot tell, because some HTTP libraries list `text/html` by default. Browsers
 /// send `Sec-Fetch-Mode` only to HTTPS and loopback origins. For other origins, they send
 /// `Upgrade-Insecure-Requests` with navigations, but not with the requests of scripts.
-pub(super) fn is_navigation(fields: &Fields) -> bool {
+pub(crate) fn is_navigation(fields: &Fields) -> bool {
     match fields.get("sec-fetch-mode") {
         Some(mode) => mode == b"navigate",
         None => {
@@ -39,7 +39,7 @@ fn accepts_html(element: &[u8]) -> bool {
 /// JSON message.
 pub(super) fn respond(
     page: &ErrorPage,
-    mut head: ResponseHead,
+    head: ResponseHead,
     (reason, why): (Reason, &dyn Display),
     request_id: &str,
 ) -> Reply {
@@ -49,8 +49,27 @@ pub(super) fn respond(
         Some((title, message)) => (title, message.into()),
         None => (head.status.canonical_reason().unwrap_or("Error"), sentence(why)),
     };
+    render(page, head, reason, &Text { title, message: &message, html: "" }, request_id)
+}
+
+/// What an error page tells the visitor.
+pub(super) struct Text<'a> {
+    pub(super) title: &'a str,
+    pub(super) message: &'a str,
+    /// Trusted HTML that follows the message.
+    pub(super) html: &'a str,
+}
+
+/// Like [`respond`], with the given text.
+pub(super) fn render(
+    page: &ErrorPage,
+    mut head: ResponseHead,
+    reason: Reason,
+    Text { title, message, html }: &Text<'_>,
+    request_id: &str,
+) -> Reply {
     let codes = reason.told();
-    let body = page.render([&codes.status, &codes.code, &title, &message, &request_id]);
+    let body = page.render_with([&codes.status, &codes.code, title, message, &request_id], html);
     let fields = &mut head.fields;
     fields.set(b"content-type", b"text/html; charset=utf-8");
     fields.set(b"content-length", format!("{}", body.len()).as_bytes());
@@ -112,7 +131,7 @@ fn explain(reason: Reason, wants_password: bool) -> Option<(&'static str, &'stat
 }
 
 /// Capitalizes an error message and ends it with a period.
-fn sentence(why: &dyn Display) -> String {
+pub(super) fn sentence(why: &dyn Display) -> String {
     let mut text = format!("{why}.");
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

@@ -54,13 +54,21 @@ impl ErrorPage {
     }
 
     /// Replaces each placeholder with its escaped value. `values` are in the order of `NAMES`.
-    pub(super) fn render(&self, values: [&dyn Display; NAMES.len()]) -> String {
+    pub(crate) fn render(&self, values: [&dyn Display; NAMES.len()]) -> String {
+        self.render_with(values, "")
+    }
+
+    /// Like [`render`](Self::render), but `html` follows the message unescaped.
+    pub(super) fn render_with(&self, values: [&dyn Display; NAMES.len()], html: &str) -> String {
         let (mut page, mut rest) = (String::with_capacity(self.0.len() + 256), &*self.0);
         while let Some((before, name, after)) = split_at_placeholder(rest) {
             page.push_str(before);
             for (_, value) in NAMES.iter().zip(values).filter(|(known, _)| **known == name) {
                 // Writing to a string cannot fail.
                 let _ = write!(Escaping(&mut page), "{value}");
+            }
+            if name == "message" {
+                page.push_str(html);
             }
             rest = after;
         }

@@ -263,6 +263,7 @@ impl Node {
                 self.review_all_endpoints();
             }
             ToNode::ErrorPage(page) => self.publish(|snapshot| snapshot.error_page = page),
+            ToNode::Login(login) => self.publish(|snapshot| snapshot.login = Some(login)),
             ToNode::Digest(key, digest) => _ = self.digests.insert(key, digest),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {

@@ -471,6 +471,9 @@ impl Connection for AgentConnection {
             Decision::Quota(_, ruling) => self.handle_quota(now, *ruling),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
             Decision::TenantRateExceeded(_) => debug_assert!(false, "an agent starts no calls"),
+            Decision::Session(..) | Decision::Login(..) | Decision::ReviewSessions => {
+                debug_assert!(false, "an agent does not log in");
+            }
             Decision::Reply(..) => debug_assert!(false, "an agent does not call the API"),
         }
         self.open(now);

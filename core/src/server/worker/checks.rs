@@ -36,6 +36,8 @@ impl Worker {
             Check::Page(serial, page) => {
                 self.deliver_reply((conn, Some(serial)), self.renderer.page(page, None));
             }
+            Check::Session(serial, it) => self.check_session(conn, serial, &it.0, &it.1),
+            Check::Login(serial, step) => self.login_step((conn, serial), *step),
             Check::Password(serial, check) => {
                 match self.passwords.check(self.clock.now(), check, (conn, serial)) {
                     Progress::Decided(result) => {

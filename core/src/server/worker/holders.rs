@@ -79,6 +79,21 @@ impl Holders {
         Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
     }
 
+    /// Records the names by which a client's session at `endpoint` can be revoked.
+    pub(super) fn add_session(
+        &mut self,
+        conn: ConnId,
+        endpoint: &EndpointId,
+        names: impl Iterator<Item = RevokedName>,
+    ) {
+        if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
+            return self.insert(conn, Key::Any);
+        }
+        for name in names.chain([RevokedName::new(endpoint.as_str())]) {
+            self.insert(conn, Key::name(&name));
+        }
+    }
+
     fn insert(&mut self, conn: ConnId, key: Key) {
         if self.by_key.insert((key, Some(conn))) {
             self.by_conn.entry(conn).or_default().push(key);

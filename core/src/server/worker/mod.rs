@@ -13,6 +13,7 @@ mod health;
 pub(super) mod history;
 mod holders;
 mod links;
+mod logins;
 mod outcome;
 mod overload;
 mod pings;
@@ -66,6 +67,7 @@ use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use health::Health;
 use links::Links;
+use logins::Logins;
 use pings::Pings;
 use refusals::Refusals;
 use revocations::Revocations;
@@ -126,6 +128,7 @@ pub struct Worker {
     tokens: Tokens,
     credential_uses: CredentialUses,
     revocations: Revocations,
+    logins: Logins,
     /// The requests that wait for a password hash, by connection and serial number.
     passwords: Passwords<(ConnId, u64)>,
     snapshot: Arc<Snapshot>,
@@ -179,6 +182,7 @@ impl Worker {
             wall: None,
             dice: seed.fork("dice").roll(),
             rebalance_dice: seed.fork("lots").roll(),
+            logins: Logins::new(&seed),
             seed,
             accepted: 0,
             accepting: None,
@@ -435,6 +439,7 @@ impl Worker {
         self.agenda.forget(conn);
         self.retired.remove(&conn);
         self.revocations.holders.remove(conn);
+        self.logins.holders.remove(&conn);
         self.credential_uses.holders.remove(&conn);
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
@@ -456,6 +461,7 @@ impl Worker {
             self.each(|entry, _| entry.set_snapshot(&snapshot));
         }
         let before = core::mem::replace(&mut self.snapshot, snapshot);
+        self.review_sessions(&before);
         if before.registry.serial != self.snapshot.registry.serial {
             self.apply_managed_rules(&before.registry);
             self.withdraw_access(&before.registry);
@@ -531,6 +537,7 @@ impl Worker {
             ToWorker::Revoked(revocation) => self.enforce(&revocation),
             ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
             ToWorker::PasswordChecked(result) => self.password_checked(result),
+            ToWorker::CodeRedeemed(id, result) => self.code_redeemed(id, *result),
             ToWorker::Snapshot(snapshot) => {
                 self.report_deleted_tenants(&snapshot.registry);
                 self.apply_snapshot(snapshot);
@@ -600,6 +607,7 @@ impl Machine for Worker {
             }
         }
         self.tick_passwords(now);
+        self.tick_logins(now);
         self.tick_pings(now);
         self.tick_admin_requests(now);
         self.tick_traffic(now);
@@ -624,6 +632,7 @@ impl Machine for Worker {
         let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
         let next = self.pings.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
         let next = self.shaper.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
+        let next = self.logins.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }

@@ -106,7 +106,10 @@ impl Worker {
         for change in &update.changes {
             match change {
                 Change::Add(revocation) => self.enforce(revocation),
-                Change::Remove(_) => self.revocations.endpoints.apply(change),
+                Change::Remove(revocation) => {
+                    self.revocations.endpoints.apply(change);
+                    self.logins.remove_revocation(revocation);
+                }
             }
         }
         self.send_to_node(ToNode::Enforced(self.id, update.serial));
@@ -115,6 +118,9 @@ impl Worker {
     /// Closes the tunnels and aborts the calls that a revocation applies to.
     pub(super) fn enforce(&mut self, revocation: &Revocation) {
         let extended = self.revocations.extend_to_postdated(revocation);
+        if self.snapshot.login.is_some() {
+            self.logins.add_revocation(revocation);
+        }
         if revocation.of == Revoked::Endpoint {
             self.revocations.endpoints.apply(&Change::Add(revocation.clone()));
         } else {

@@ -412,6 +412,7 @@ impl Rig {
                 ToDriver::Acme(_)
                 | ToDriver::LookUpDomain(_)
                 | ToDriver::Webhook(_)
+                | ToDriver::RedeemCode(_)
                 | ToDriver::Preface(_) => {
                     self.sent_to_driver.push(message);
                 }

@@ -7,12 +7,13 @@ use crate::auth::Token;
 use crate::call::Record;
 use crate::head::RequestHead;
 use crate::host::Port;
+use crate::login::flow::Outcome;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
 use crate::server::admit::{Credentials, Refusal};
 use crate::server::answer::Reply;
-use crate::server::check::{Check, Decision, TENANT_RATE};
+use crate::server::check::{Check, Decision, LoginStep, TENANT_RATE};
 use crate::server::client::Client;
 use crate::server::connection::{Action, Admitted};
 use alloc::boxed::Box;
@@ -31,6 +32,10 @@ pub(super) enum Suspended {
     Intake(Box<Intake>),
     /// A request for the tenants' API waits for its response.
     Reply,
+    /// The request waits for the check of its session.
+    Session(PendingRequest),
+    /// A step of a login waits for its response.
+    Login,
 }
 
 /// What to do with a request once it passes the per-address rate limit.
@@ -44,6 +49,12 @@ pub(super) enum PendingRequest {
     Api(Box<Intake>),
     /// Check these credentials, and proxy the request to the endpoint.
     Call(EndpointId, Result<Credentials, Refusal>, RequestHead, bool),
+    /// Check the request's session first.
+    Session(Box<Self>),
+    /// Perform this step of a login.
+    Login(Box<LoginStep>),
+    /// Send this response to a request for a path of the login.
+    LoginAnswer(Box<Outcome>),
     /// Verify this token, and register the agent.
     Register(Result<Option<Token>, Reason>, Box<(Admitted, Record)>, bool),
 }
@@ -71,7 +82,10 @@ impl Exchange {
         let applies = match decision {
             Decision::Quota(serial, _)
             | Decision::Password(serial, _)
+            | Decision::Session(serial, _)
+            | Decision::Login(serial, _)
             | Decision::TenantRateExceeded(serial) => *serial == self.serial,
+            Decision::ReviewSessions => return self.review_session(client),
             Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
                 return self.resume_api(client, decision);
             }
@@ -108,6 +122,12 @@ impl Exchange {
             (Some(Suspended::Token(operation)), Decision::Token(_, access)) => {
                 self.verified(client, operation, access.clone());
             }
+            (Some(Suspended::Session(next)), Decision::Session(_, expires)) => {
+                self.session_checked(client, next, *expires);
+            }
+            (Some(Suspended::Login), Decision::Login(_, outcome)) => {
+                self.send_outcome(client, (**outcome).clone());
+            }
             (request, decision) => {
                 self.suspended = request.map(Box::new);
                 if let Decision::Token(_, access) = decision {
@@ -124,9 +144,12 @@ impl Exchange {
     }
 
     /// Continues a request that passed the per-address rate limit.
-    fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
+    pub(super) fn proceed(&mut self, client: &mut Client, next: PendingRequest) {
         match next {
             PendingRequest::Answer(answer) => self.answer(client, answer, None),
+            PendingRequest::Session(next) => self.check_session(client, *next),
+            PendingRequest::Login(step) => self.request_step(client, step),
+            PendingRequest::LoginAnswer(outcome) => self.send_outcome(client, *outcome),
             PendingRequest::Api(intake) => self.start_intake(client, intake),
             PendingRequest::Refuse(reason @ Reason::NotImplemented) if self.http2 => {
                 self.refuse_with(client, reason, &tcp::NEEDS_HTTP1);
@@ -148,6 +171,9 @@ impl Exchange {
                         let call =
                             Suspended::Password(Operation::Call(endpoint, head, end), refusal);
                         return self.suspend(client, Check::Password(self.serial, check), call);
+                    }
+                    Ok(Credentials::Login(required)) => {
+                        return self.require_login(client, *required, (endpoint, head, end));
                     }
                     Err(refusal) => return self.deny(client, &endpoint, refusal),
                 };

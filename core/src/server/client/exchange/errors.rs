@@ -48,6 +48,27 @@ impl Exchange {
         self.answer(client, reply, Some(reason));
     }
 
+    /// Sends an error page with its own title, and with HTML after its message. Returns `false` if
+    /// the request gets no page.
+    pub(super) fn send_titled_page(
+        &mut self,
+        client: &mut Client,
+        (reason, why): (Reason, &dyn Display),
+        title: &str,
+        html: &str,
+    ) -> bool {
+        if !(self.can_send_page(client) && self.reserve_page(client)) {
+            return false;
+        }
+        let id = self.call.as_ref().map_or("", |call| call.record.id.as_str());
+        let (head, _) = answer::error_response(reason, "");
+        let text = error_page::Text { title, message: &error_page::sentence(why), html };
+        let reply =
+            error_page::render(&client.admission.snapshot.error_page, head, reason, &text, id);
+        self.answer(client, reply, Some(reason));
+        true
+    }
+
     /// Handles the head of a response, which may be the JSON error with which an agent denies a
     /// request. Returns `true` if that response was replaced with a page.
     pub(super) fn replace_agent_error(

@@ -155,7 +155,7 @@ impl Exchange {
                     self.presented.as_ref().and_then(|presented| presented.access.as_ref());
                 let subject = access.map(Access::name).filter(|name| !name.is_empty());
                 if let Some(call) = &mut self.call {
-                    if client.settings.log_requests {
+                    if subject.is_some() && client.settings.log_requests {
                         call.record.subject = subject.map(Into::into);
                     }
                     if let Some(access) = access.filter(|_| call.record.is_tcp()) {
@@ -236,6 +236,7 @@ impl Exchange {
         client: &mut Client,
         revocation: &Revocation,
     ) {
+        self.revoke_session(client, revocation);
         let is_verifying = matches!(self.suspended.as_deref(), Some(Suspended::Token(_)));
         let Some(presented) = self.presented.as_mut().filter(|_| !is_verifying) else { return };
         // The next request may be for another endpoint, so it needs a new result in any case.

@@ -1,0 +1,107 @@
+//! Why a request gets neither access nor the next step of a login.
+
+use super::{Failure, Identity};
+use crate::reason::Reason;
+use alloc::string::String;
+use thiserror::Error;
+
+/// A failure that the user sees. The messages can contain text from the provider.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub(crate) enum Error {
+    #[error("this endpoint requires a login: open it in a browser, or present a client token")]
+    Required,
+    #[error("this endpoint requires a login, but the server has no login provider")]
+    NotConfigured,
+    #[error("this endpoint requires a login, which works only at its public URL or custom domain")]
+    WrongHost,
+    #[error("a page of another origin cannot use the login of this endpoint")]
+    ForeignOrigin,
+    #[error("you are logged in as {0}, but this account has no access to this site")]
+    Denied(String),
+    #[error(
+        "you are logged in as {0}, but the provider has not sent your groups, because you are a \
+         member of too many; ask the administrator to allow your address, or to limit the groups \
+         that the provider sends"
+    )]
+    GroupsOmitted(String),
+    #[error("your session has expired or was revoked")]
+    SessionEnded,
+    #[error("your login has not reached the agent, because a node of the cluster is too old")]
+    IdentityLost,
+    #[error("the login provider is unavailable; try again in a moment")]
+    ProviderUnavailable,
+    #[error("the provider has refused the login ({0})")]
+    Refused(String),
+    #[error("the provider has rejected the authorization code, which is valid only once")]
+    CodeRejected,
+    #[error("the provider's response is invalid; the server's log has the details")]
+    InvalidResponse,
+    #[error("this address belongs to no login in progress; open the site again")]
+    InvalidState,
+    #[error("the login has taken too long, or the clocks of the server's nodes differ")]
+    TicketExpired,
+    #[error("the browser has not returned the login cookie; allow cookies for this site")]
+    MissingCookie,
+}
+
+impl Error {
+    /// Returns the error for a user whom a list does not admit. `has_groups` is set if the list
+    /// names a group.
+    pub(crate) fn denied(user: &Identity, has_groups: bool) -> Self {
+        let name = user.name().into();
+        if has_groups && user.are_groups_omitted {
+            Self::GroupsOmitted(name)
+        } else {
+            Self::Denied(name)
+        }
+    }
+
+    pub(crate) const fn reason(&self) -> Reason {
+        match self {
+            Self::Required
+            | Self::WrongHost
+            | Self::SessionEnded
+            | Self::CodeRejected
+            | Self::InvalidResponse
+            | Self::IdentityLost
+            | Self::TicketExpired
+            | Self::MissingCookie => Reason::Unauthenticated,
+            Self::NotConfigured
+            | Self::ForeignOrigin
+            | Self::Denied(_)
+            | Self::GroupsOmitted(_)
+            | Self::Refused(_) => Reason::Forbidden,
+            Self::ProviderUnavailable => Reason::VerifierUnavailable,
+            Self::InvalidState => Reason::BadRequest,
+        }
+    }
+
+    /// Returns the title of the error page, and the label of its link to a new login, if that helps.
+    pub(crate) const fn page(&self) -> (&'static str, Option<&'static str>) {
+        match self {
+            Self::Required | Self::SessionEnded => ("Login required", Some("Log in")),
+            Self::NotConfigured | Self::WrongHost => ("Login required", None),
+            Self::ForeignOrigin => ("Access denied", None),
+            Self::Denied(_) | Self::GroupsOmitted(_) => {
+                ("Access denied", Some("Use another account"))
+            }
+            Self::ProviderUnavailable => ("Temporarily unavailable", None),
+            Self::IdentityLost | Self::InvalidState => ("Login failed", None),
+            Self::Refused(_)
+            | Self::CodeRejected
+            | Self::InvalidResponse
+            | Self::TicketExpired
+            | Self::MissingCookie => ("Login failed", Some("Try again")),
+        }
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Unavailable => Self::ProviderUnavailable,
+            Failure::Rejected => Self::CodeRejected,
+            Failure::Invalid => Self::InvalidResponse,
+        }
+    }
+}

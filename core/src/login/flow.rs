@@ -1,0 +1,307 @@
+//! The steps of a login: the authorization code flow with PKCE, and a ticket that carries its
+//! result from the callback's host to the endpoint's host.
+
+use super::cookie::Cookie;
+use super::keys::random;
+use super::session::{AgentGroups, Session, string};
+use super::site::Site;
+use super::{AllowList, Error, Identity, Redemption, Settings, query};
+use crate::auth::index::Index;
+use crate::head::{Fields, RequestHead};
+use crate::id::WorkerId;
+use crate::routing::PublicUrl;
+use crate::seed::Dice;
+use crate::server::answer::{self, Reply};
+use crate::varint::{self, Cursor};
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use data_encoding::BASE64URL_NOPAD;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
+use subtle::ConstantTimeEq as _;
+
+/// Performs one step of a login.
+pub(crate) struct Flow<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) public: &'a PublicUrl,
+    /// The current time, in Unix seconds.
+    pub(crate) now: u64,
+    pub(crate) rng: &'a mut Dice,
+}
+
+/// A browser that needs a login.
+#[derive(Clone, Debug)]
+pub(crate) struct Start {
+    site: Site,
+    /// The path and query to which the browser returns.
+    target: String,
+    /// The browser's binding, which the logins in all its tabs share.
+    binding: Option<Binding>,
+    pub(crate) groups: AgentGroups,
+    /// Whether the provider should offer a choice of accounts.
+    pub(crate) chooses_account: bool,
+}
+
+/// The content of the `state` parameter.
+pub(crate) struct Attempt {
+    pub(crate) site: Site,
+    target: String,
+    binding: Binding,
+    groups: AgentGroups,
+    started: u64,
+    verifier: [u8; 32],
+    nonce: [u8; 16],
+}
+
+/// The value of the binding cookie.
+pub(crate) type Binding = [u8; 16];
+
+/// The node's response to a step.
+#[derive(Clone, Debug)]
+pub(crate) struct Outcome {
+    pub(crate) reply: Result<Reply, Error>,
+    /// The origin at which the user can start again after an error, if not the request's own.
+    pub(crate) origin: Option<String>,
+    /// The user's name for the access log, once it is known.
+    pub(crate) user: Option<String>,
+}
+
+impl Flow<'_> {
+    /// Redirects a browser to the provider.
+    pub(crate) fn start(&mut self, start: Start) -> Outcome {
+        let Some(provider) = &self.settings.provider else {
+            return Err(Error::ProviderUnavailable).into();
+        };
+        let Start { site, target, binding, groups, chooses_account } = start;
+        let binding = binding.unwrap_or_else(|| random(self.rng));
+        let (verifier, nonce) = (random(self.rng), random(self.rng));
+        let attempt = Attempt { site, target, binding, groups, started: self.now, verifier, nonce };
+        let challenge = (self.settings.sha256)(BASE64URL_NOPAD.encode(&verifier).as_bytes());
+        let [challenge, nonce, binding] =
+            [&challenge[..], &nonce, &binding].map(|bytes| BASE64URL_NOPAD.encode(bytes));
+        let state = self.settings.keys.seal(self.rng, STATE, &attempt.encode());
+        let callback = callback_url(self.public);
+        let prompt = provider.account_prompt.as_deref().filter(|_| chooses_account);
+        let parameters = [
+            ("response_type", "code"),
+            ("client_id", &self.settings.client_id),
+            ("redirect_uri", &callback),
+            ("scope", &provider.scope),
+            ("state", &state),
+            ("nonce", &nonce),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ];
+        let query = query::encode(parameters.into_iter().chain(prompt.map(|it| ("prompt", it))));
+        let url = &provider.authorization_endpoint;
+        let mut reply =
+            redirect(&format!("{url}{}{query}", if url.contains('?') { '&' } else { '?' }));
+        // The cookie outlives the attempt, so that a late attempt starts again instead of failing.
+        let seconds = 2 * ATTEMPT_SECONDS;
+        Cookie::Binding.set(&mut reply.0.fields, attempt.site.is_secure(), &binding, seconds);
+        Ok(reply).into()
+    }
+
+    /// Checks the provider's redirect, and returns the code to redeem, or else the response.
+    pub(crate) fn callback(
+        &self,
+        query: &[u8],
+        (worker, id): (WorkerId, u64),
+    ) -> Result<(Attempt, Redemption), Box<Outcome>> {
+        let state = query::only(query, "state");
+        let opened = state.and_then(|state| self.settings.keys.open(STATE, state.as_bytes()));
+        let attempt = opened.and_then(|(_, bytes)| Attempt::decode(&mut Cursor::new(&bytes)));
+        let attempt = attempt.ok_or_else(|| Outcome::from(Err(Error::InvalidState)))?;
+        if let Some(mut code) = query::all(query, "error").next() {
+            // Anyone can choose this text, so it must not be able to hold a message.
+            if code.len() > 40
+                || !code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+            {
+                code = "unknown error".into();
+            }
+            return Err(attempt.fail(Error::Refused(code)).into());
+        }
+        if self.now.saturating_sub(attempt.started) > ATTEMPT_SECONDS {
+            let again = redirect(&format!("{}{}", attempt.site.origin, attempt.target));
+            return Err(Box::new(Ok(again).into()));
+        }
+        let has_one_issuer = query::all(query, "iss").nth(1).is_none();
+        let code = query::only(query, "code").filter(|code| !code.is_empty() && has_one_issuer);
+        let Some(code) = code else { return Err(attempt.fail(Error::InvalidState).into()) };
+        let redemption = Redemption {
+            worker,
+            id,
+            code,
+            issuer: query::only(query, "iss"),
+            verifier: BASE64URL_NOPAD.encode(&attempt.verifier),
+            nonce: BASE64URL_NOPAD.encode(&attempt.nonce),
+            redirect_uri: callback_url(self.public),
+        };
+        Ok((attempt, redemption))
+    }
+
+    /// Redirects the browser to the endpoint's host with a ticket. `rule` is the endpoint's list.
+    pub(crate) fn issue_ticket(
+        &mut self,
+        attempt: Attempt,
+        user: Identity,
+        rule: Option<&AllowList>,
+    ) -> Outcome {
+        let Some(session) = Session::new(user, self.now, rule, &attempt.groups) else {
+            return attempt.fail(Error::InvalidResponse);
+        };
+        let mut bytes = attempt.binding.to_vec();
+        varint::put_text(&mut bytes, attempt.target.as_bytes());
+        session.encode(&mut bytes);
+        let ticket = self.settings.keys.seal(self.rng, &attempt.site.context(TICKET), &bytes);
+        let reply = redirect(&format!("{}{FINISH_PATH}?ticket={ticket}", attempt.site.origin));
+        Outcome { user: Some(session.user.name().into()), ..Ok(reply).into() }
+    }
+
+    /// Exchanges a ticket for the session cookie, if the browser is the one that started the login.
+    pub(crate) fn finish(
+        &mut self,
+        site: &Site,
+        query: &[u8],
+        bindings: &[Binding],
+        revocations: &Index,
+    ) -> Outcome {
+        let Some((binding, target, session)) = self.open_ticket(site, query) else {
+            return Err(Error::InvalidState).into();
+        };
+        let mut reply = redirect(&format!("{}{target}", site.origin));
+        if bindings.is_empty() {
+            return Err(Error::MissingCookie).into();
+        }
+        if !bindings.iter().any(|other| bool::from(other[..].ct_eq(&binding[..]))) {
+            // Tabs that start at once each get a binding, and the browser keeps only the last one.
+            // The others start again, and then share it.
+            return Ok(reply).into();
+        }
+        let reply = if self.now.abs_diff(session.issued()) > TICKET_SECONDS {
+            Err(Error::TicketExpired)
+        } else if session.is_revoked(revocations, site, &self.settings.issuer, self.now) {
+            Err(Error::SessionEnded)
+        } else {
+            session.write(&mut reply.0.fields, site, self.settings, self.rng);
+            Ok(reply)
+        };
+        Outcome { user: Some(session.user.name().into()), ..reply.into() }
+    }
+
+    fn open_ticket(&self, site: &Site, query: &[u8]) -> Option<(Binding, String, Session)> {
+        let ticket = query::only(query, "ticket")?;
+        let (_, bytes) = self.settings.keys.open(&site.context(TICKET), ticket.as_bytes())?;
+        let from = &mut Cursor::new(&bytes);
+        Some((from.array().ok()?, string(from)?, Session::decode(from)?))
+    }
+}
+
+impl Start {
+    /// Describes a login after which the browser returns to `target`.
+    pub(crate) fn new(site: Site, target: &[u8], fields: &Fields) -> Self {
+        let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
+        // The origin precedes the target, so a leading slash keeps the browser on the site.
+        let fits = |it: &String| it.starts_with('/') && it.len() <= TARGET_MAX;
+        let target =
+            [target, path].into_iter().map(escape).find(fits).unwrap_or_else(|| "/".into());
+        let binding = bindings(fields, &site).first().copied();
+        Self { site, target, binding, groups: AgentGroups::default(), chooses_account: false }
+    }
+}
+
+impl Attempt {
+    /// Ends the attempt on the callback's host.
+    pub(crate) fn fail(self, error: Error) -> Outcome {
+        Outcome { reply: Err(error), origin: Some(self.site.origin), user: None }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = [&self.binding[..], &self.verifier, &self.nonce].concat();
+        varint::put(&mut out, self.started);
+        self.site.encode(&mut out);
+        varint::put_text(&mut out, self.target.as_bytes());
+        varint::put_text(&mut out, &self.groups.0);
+        out
+    }
+
+    fn decode(from: &mut Cursor<'_>) -> Option<Self> {
+        Some(Self {
+            binding: from.array().ok()?,
+            verifier: from.array().ok()?,
+            nonce: from.array().ok()?,
+            started: from.number().ok()?,
+            site: Site::decode(from)?,
+            target: string(from)?,
+            groups: AgentGroups(from.text().ok()?.to_vec()),
+        })
+    }
+}
+
+/// Omits the secrets.
+impl core::fmt::Debug for Attempt {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_tuple("Attempt").field(&self.site).finish_non_exhaustive()
+    }
+}
+
+impl From<Result<Reply, Error>> for Outcome {
+    fn from(reply: Result<Reply, Error>) -> Self {
+        Self { reply, origin: None, user: None }
+    }
+}
+
+/// Returns the URL that the operator registers at the provider.
+pub fn callback_url(public: &PublicUrl) -> String {
+    public.origin(public.bare_host()) + CALLBACK_PATH
+}
+
+/// Returns the well-formed bindings in a request's cookies.
+pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
+    let decode = |text| Binding::try_from(BASE64URL_NOPAD.decode(text).ok()?).ok();
+    Cookie::Binding.values(fields, site.is_secure()).filter_map(decode).collect()
+}
+
+/// Deletes the cookies of a site. A redirect would log the user in again at once.
+pub(crate) fn log_out(site: &Site) -> Reply {
+    let mut reply = answer::ok(b"text/html; charset=utf-8", include_bytes!("logged_out.html"));
+    reply.0.fields.push(b"cache-control", b"no-store");
+    for cookie in [Cookie::Session, Cookie::Binding] {
+        cookie.set(&mut reply.0.fields, site.is_secure(), "", 0);
+    }
+    reply
+}
+
+/// Returns a request's path and query, also if its target has the absolute form.
+pub(crate) fn origin_form(head: &RequestHead) -> &[u8] {
+    head.absolute().ok().flatten().map_or(head.target(), |absolute| absolute.origin)
+}
+
+fn redirect(url: &str) -> Reply {
+    let mut reply = answer::moved(302, escape(url.as_bytes()).as_bytes());
+    reply.0.fields.push(b"cache-control", b"no-store");
+    reply
+}
+
+/// Percent-encodes the bytes that cannot appear in a URL.
+fn escape(text: &[u8]) -> String {
+    const INVISIBLE: &AsciiSet = &CONTROLS.add(b' ');
+    percent_encode(text, INVISIBLE).collect()
+}
+
+/// The path that starts a login with a choice of accounts. The next two paths start with it.
+pub(crate) const LOGIN_PATH: &str = "/pico/v1/login";
+pub(crate) const CALLBACK_PATH: &str = "/pico/v1/login/callback";
+pub(crate) const FINISH_PATH: &str = "/pico/v1/login/finish";
+pub(crate) const LOGOUT_PATH: &str = "/pico/v1/logout";
+
+/// The purposes in the associated data. A new format needs a new purpose.
+const STATE: &str = "state-1";
+const TICKET: &str = "ticket-1";
+/// How long a user can take at the provider.
+const ATTEMPT_SECONDS: u64 = 3_600;
+/// How long a ticket is valid. This covers one redirect, and the skew between two nodes' clocks.
+const TICKET_SECONDS: u64 = 60;
+/// The maximum length of the target in `state`. Providers limit the length of their URLs.
+const TARGET_MAX: usize = 1_024;

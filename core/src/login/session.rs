@@ -1,0 +1,195 @@
+//! The content of the session cookie.
+
+use super::cookie::Cookie;
+use super::keys::{KeyId, digest};
+use super::site::Site;
+use super::{AllowList, Identity, Keys, Settings};
+use crate::auth::index::Index;
+use crate::auth::{Revocation, Revoked, RevokedName};
+use crate::head::Fields;
+use crate::seed::Dice;
+use crate::varint::{self, Cursor};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// A user's login at one [`Site`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Session {
+    pub(crate) user: Identity,
+    /// The time of the login, in Unix seconds.
+    issued: u64,
+    /// If groups were dropped for lack of room: the digests of the groups that were preferred, for
+    /// the rule and for the agent.
+    preferred: Option<[[u8; 8]; 2]>,
+}
+
+/// The hashes of the groups that an agent admits. They only decide which groups a session keeps, so
+/// a collision grants nothing.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct AgentGroups(pub(super) Vec<u8>);
+
+impl Session {
+    /// Creates a session that fits into a cookie, or returns `None` if the identity is unusable.
+    pub(super) fn new(
+        mut user: Identity,
+        issued: u64,
+        rule: Option<&AllowList>,
+        agent: &AgentGroups,
+    ) -> Option<Self> {
+        let is_name = |name: &String| (1..=NAME_MAX).contains(&name.len());
+        if !is_name(&user.subject) || !user.email.iter().all(is_name) {
+            return None;
+        }
+        user.groups.retain(is_name);
+        let count = user.groups.len();
+        if user.groups.iter().map(|group| group.len() + 2).sum::<usize>() > GROUPS_BYTES {
+            let in_rule = |group: &str| rule.is_some_and(|it| it.groups().any(|one| one == group));
+            user.groups.retain(|group| in_rule(group) || agent.contains(group));
+            // One group suffices for each list, so the groups of one must not displace the other's.
+            if let Some(at) = user.groups.iter().position(|group| in_rule(group)) {
+                user.groups.swap(0, at);
+            }
+            if let Some(rest) = user.groups.get_mut(1..) {
+                rest.sort_by_key(|group| !agent.contains(group));
+            }
+            let mut size = 0;
+            user.groups.retain(|group| {
+                size += group.len() + 2;
+                size <= GROUPS_BYTES
+            });
+        }
+        let preferred = (user.groups.len() < count).then(|| [rule_digest(rule), agent.digest()]);
+        Some(Self { user, issued, preferred })
+    }
+
+    /// Returns the session in a request's cookie, which may have expired, and the ID of its key.
+    pub(crate) fn read(fields: &Fields, site: &Site, keys: &Keys) -> Option<(KeyId, Self)> {
+        let sessions = Cookie::Session.values(fields, site.is_secure()).filter_map(|text| {
+            let (key, bytes) = keys.open(&site.context(PURPOSE), text)?;
+            Some((key, Self::decode(&mut Cursor::new(&bytes))?))
+        });
+        sessions.max_by_key(|(_, session)| session.issued)
+    }
+
+    /// Sets the session cookie in a response.
+    pub(super) fn write(&self, fields: &mut Fields, site: &Site, login: &Settings, rng: &mut Dice) {
+        let mut bytes = Vec::new();
+        self.encode(&mut bytes);
+        let value = login.keys.seal(rng, &site.context(PURPOSE), &bytes);
+        Cookie::Session.set(fields, site.is_secure(), &value, login.lifetime.as_secs());
+    }
+
+    pub(super) const fn issued(&self) -> u64 {
+        self.issued
+    }
+
+    /// Returns how long the session remains valid after the Unix time `now`, unless it has expired.
+    pub(crate) fn remaining(&self, now: u64, lifetime: Duration) -> Option<Duration> {
+        let age = Duration::from_secs(now.saturating_sub(self.issued));
+        lifetime.checked_sub(age).filter(|rest| !rest.is_zero())
+    }
+
+    /// Returns whether the session may have dropped a group that `rule` admits.
+    pub(crate) fn may_lack_groups_of_rule(&self, rule: &AllowList) -> bool {
+        self.preferred.is_some_and(|[then, _]| then != rule_digest(Some(rule)))
+            && rule.groups().next().is_some()
+    }
+
+    /// Returns whether the session may have dropped a group that an agent admits.
+    pub(crate) fn may_lack_groups_of_agent(&self, agent: &AgentGroups) -> bool {
+        self.preferred.is_some_and(|[_, then]| then != agent.digest()) && !agent.0.is_empty()
+    }
+
+    /// Iterates over the names by which `pico revoke subject` can end the session.
+    pub(crate) fn names(&self) -> impl Iterator<Item = RevokedName> {
+        let email = self.user.email.as_deref();
+        let lowercase = email.map(str::to_ascii_lowercase).filter(|it| Some(&**it) != email);
+        let names = [self.user.subject.as_str()].into_iter().chain(email).map(RevokedName::new);
+        names.chain(lowercase.map(|name| RevokedName::new(&name)))
+    }
+
+    /// Returns whether a revocation in `index` applies to the session at the Unix time `now`.
+    pub(crate) fn is_revoked(&self, index: &Index, site: &Site, issuer: &str, now: u64) -> bool {
+        !index.all().is_empty()
+            && self
+                .targets(site, issuer)
+                .any(|(of, name)| index.revokes(of, &name, self.issued, now))
+    }
+
+    /// Returns whether `revocation` applies to the session.
+    pub(crate) fn is_revoked_by(&self, revocation: &Revocation, site: &Site, issuer: &str) -> bool {
+        self.issued <= u64::from(revocation.at)
+            && self.targets(site, issuer).any(|it| it.0 == revocation.of && it.1 == revocation.name)
+    }
+
+    fn targets(&self, site: &Site, issuer: &str) -> impl Iterator<Item = (Revoked, RevokedName)> {
+        let issuer = RevokedName::new(issuer);
+        let subjects = self.names().flat_map(move |name| [name.with_issuer(&issuer), name]);
+        let endpoint = (Revoked::Endpoint, RevokedName::new(site.endpoint.as_str()));
+        subjects.map(|name| (Revoked::Subject, name)).chain([endpoint])
+    }
+
+    /// Appends the session, which extends to the end of the plaintext.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let Identity { subject, email, groups, are_groups_omitted } = &self.user;
+        varint::put(out, self.issued);
+        out.extend([u8::from(*are_groups_omitted), u8::from(self.preferred.is_some())]);
+        out.extend(self.preferred.iter().flatten().flatten());
+        varint::put_text(out, subject.as_bytes());
+        varint::put_text(out, email.as_deref().unwrap_or_default().as_bytes());
+        for group in groups {
+            varint::put_text(out, group.as_bytes());
+        }
+    }
+
+    pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
+        let (issued, are_groups_omitted) = (from.number().ok()?, from.flag().ok()?);
+        let preferred =
+            if from.flag().ok()? { Some([from.array().ok()?, from.array().ok()?]) } else { None };
+        let (subject, email) = (string(from)?, Some(string(from)?).filter(|it| !it.is_empty()));
+        let mut groups = Vec::new();
+        while !from.is_empty() {
+            groups.push(string(from)?);
+        }
+        let user = Identity { subject, email, groups, are_groups_omitted };
+        Some(Self { user, issued, preferred })
+    }
+}
+
+impl AgentGroups {
+    pub(crate) fn new(groups: &[String]) -> Self {
+        Self(groups.iter().take(super::wire::GROUPS_MAX).flat_map(|it| Self::hash(it)).collect())
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn contains(&self, group: &str) -> bool {
+        !self.0.is_empty() && self.0.as_chunks().0.contains(&Self::hash(group))
+    }
+
+    fn hash(group: &str) -> [u8; 4] {
+        digest([group.as_bytes()])
+    }
+
+    fn digest(&self) -> [u8; 8] {
+        digest([&self.0[..]])
+    }
+}
+
+fn rule_digest(rule: Option<&AllowList>) -> [u8; 8] {
+    digest(rule.into_iter().flat_map(AllowList::groups).map(str::as_bytes))
+}
+
+pub(super) fn string(from: &mut Cursor<'_>) -> Option<String> {
+    core::str::from_utf8(from.text().ok()?).ok().map(String::from)
+}
+
+/// The purpose in the associated data. A new format needs a new purpose.
+const PURPOSE: &str = "session-1";
+/// The maximum length of a subject, an email address or a group, in bytes.
+const NAME_MAX: usize = 255;
+/// The room for groups. The cookie then stays below 3 KiB, and browsers accept 4 KiB.
+const GROUPS_BYTES: usize = 1_536;

@@ -1,0 +1,83 @@
+//! The host names on which users can log in.
+
+use crate::head::RequestHead;
+use crate::routing::{EndpointId, Hosts, PublicUrl, host_name, host_of};
+use crate::server::error_page::is_navigation;
+use crate::varint::{self, Cursor};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use http::Method;
+
+/// An endpoint under one of its own host names. Tickets and sessions are valid for one site.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Site {
+    /// The host name, with the scheme and the port of the public URL.
+    pub(crate) origin: String,
+    pub(crate) endpoint: EndpointId,
+}
+
+impl Site {
+    /// Returns the site of a request for `endpoint`, or `None` if the host is neither that
+    /// endpoint's public host nor one of its custom domains.
+    ///
+    /// A client can also select an endpoint with a header, or with the first label of any host. A
+    /// ticket must never be sent to such a host, which can belong to anyone.
+    pub(crate) fn of(
+        head: &RequestHead,
+        endpoint: &EndpointId,
+        public: &PublicUrl,
+        hosts: &Hosts,
+    ) -> Option<Self> {
+        let name = host_name(host_of(head).ok()?)?;
+        let is_plain =
+            name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(byte));
+        let owner = hosts.find(name).cloned().or_else(|| public.endpoint(name)?.ok())?;
+        let name = core::str::from_utf8(name).ok()?.to_ascii_lowercase();
+        (is_plain && owner == *endpoint)
+            .then(|| Self { origin: public.origin(&name), endpoint: owner })
+    }
+
+    pub(crate) fn is_secure(&self) -> bool {
+        self.origin.starts_with("https:")
+    }
+
+    /// Returns whether a page of another origin has caused the request, other than with a link.
+    ///
+    /// `SameSite` does not cover this, because all endpoints under one domain are the same site.
+    pub(crate) fn is_foreign(&self, head: &RequestHead) -> bool {
+        let relation = head.fields.get("sec-fetch-site");
+        let is_own = |origin: &[u8]| {
+            let scheme = if self.is_secure() { "https://" } else { "http://" };
+            let authority = origin.strip_prefix(scheme.as_bytes());
+            origin == self.origin.as_bytes()
+                || authority.is_some_and(|it| host_of(head).is_ok_and(|host| host == it))
+                // A page with `Referrer-Policy: no-referrer` hides its origin even from itself.
+                || origin == b"null" && relation == Some(b"same-origin")
+        };
+        if head.fields.get("origin").is_some() {
+            return !head.fields.all("origin").all(is_own);
+        }
+        matches!(relation, Some(b"same-site" | b"cross-site")) && !can_redirect(head)
+    }
+
+    /// Returns the associated data that binds a value with this purpose to the site.
+    pub(super) fn context(&self, purpose: &str) -> String {
+        format!("{purpose} {} {}", self.origin, self.endpoint)
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        varint::put_text(out, self.origin.as_bytes());
+        varint::put_text(out, self.endpoint.as_str().as_bytes());
+    }
+
+    pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
+        let origin = super::session::string(from)?;
+        Some(Self { origin, endpoint: EndpointId::parse(from.text().ok()?).ok()? })
+    }
+}
+
+/// Returns whether a request is a navigation that the browser can repeat after a login.
+pub(crate) fn can_redirect(head: &RequestHead) -> bool {
+    is_navigation(&head.fields) && matches!(head.method, Method::GET | Method::HEAD)
+}

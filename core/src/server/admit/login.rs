@@ -1,0 +1,101 @@
+//! Reads what a client request contributes to a browser login (`spec/login.md`).
+
+use super::Admission;
+use crate::head::RequestHead;
+use crate::login::flow::{self, CALLBACK_PATH, FINISH_PATH, LOGIN_PATH, LOGOUT_PATH, Start};
+use crate::login::session::Session;
+use crate::login::site::{Site, can_redirect};
+use crate::login::{Error, KeyId, cookie};
+use crate::routing::{EndpointId, PublicUrl, host_name, host_of};
+use crate::server::check::LoginStep;
+use alloc::boxed::Box;
+use alloc::sync::Arc;
+
+/// A request's part in a login.
+#[derive(Debug)]
+pub(in crate::server) enum Visit {
+    /// The request is a step that the worker performs.
+    Step(Box<LoginStep>),
+    /// The request is for a path of the node, and gets this response.
+    Answer(Box<flow::Outcome>),
+    /// The request is for the service.
+    Service(Box<Visitor>),
+}
+
+/// A browser that has a session, or that could be sent to the provider.
+#[derive(Debug)]
+pub(in crate::server) struct Visitor {
+    /// `None` if the request's host does not support login.
+    pub(in crate::server) site: Option<Site>,
+    /// The session in the cookie, until it turns out to be expired or revoked.
+    pub(in crate::server) session: Option<(KeyId, Arc<Session>)>,
+    /// Whether the session was ignored, because another origin has caused the request.
+    pub(in crate::server) is_foreign: bool,
+    /// The login to start if one is needed, or `None` if the request cannot be redirected.
+    pub(in crate::server) start: Option<Start>,
+}
+
+impl Admission {
+    /// Classifies a request on a node with login, and removes the node's cookies from it. Returns
+    /// `None` for a request that has no session and cannot get one.
+    #[inline(never)]
+    pub(in crate::server) fn visit(
+        &self,
+        head: &mut RequestHead,
+        endpoint: Option<&EndpointId>,
+    ) -> Option<Visit> {
+        let target = head.target();
+        let may_be_reserved = target.starts_with(b"/pico/") || !target.starts_with(b"/");
+        let has_cookie = cookie::is_present(&head.fields);
+        if !(may_be_reserved || has_cookie || can_redirect(head)) {
+            return None;
+        }
+        let visit = self.settings.public_url.as_ref().and_then(|public| {
+            let hosts = &self.snapshot.rules.hosts;
+            let site = endpoint.and_then(|endpoint| Site::of(head, endpoint, public, hosts));
+            reserved(head, public, site.as_ref()).or_else(|| self.visitor(head, site))
+        });
+        cookie::strip_request(&mut head.fields);
+        visit
+    }
+
+    fn visitor(&self, head: &RequestHead, site: Option<Site>) -> Option<Visit> {
+        let keys = &self.snapshot.login.as_ref()?.keys;
+        let session = site.as_ref().and_then(|site| Session::read(&head.fields, site, keys));
+        let is_foreign = session.is_some() && site.as_ref().is_some_and(|it| it.is_foreign(head));
+        let session = session.filter(|_| !is_foreign).map(|(key, it)| (key, Arc::new(it)));
+        let start = site.as_ref().filter(|_| !is_foreign && can_redirect(head));
+        let start = start.map(|it| Start::new(it.clone(), flow::origin_form(head), &head.fields));
+        Some(Visit::Service(Box::new(Visitor { site, session, is_foreign, start })))
+    }
+}
+
+/// Handles the paths that belong to the node.
+fn reserved(head: &RequestHead, public: &PublicUrl, site: Option<&Site>) -> Option<Visit> {
+    let mut parts = flow::origin_form(head).splitn(2, |byte| *byte == b'?');
+    let path = core::str::from_utf8(parts.next()?).ok()?;
+    let query = parts.next().unwrap_or_default();
+    let answer = |reply: Result<_, Error>| Some(Visit::Answer(Box::new(reply.into())));
+    let step = match (path, site) {
+        (CALLBACK_PATH, _) => {
+            let host = host_name(host_of(head).ok()?)?;
+            let is_callback = host.eq_ignore_ascii_case(public.bare_host().as_bytes());
+            is_callback.then(|| LoginStep::Callback(query.to_vec(), None))?
+        }
+        (LOGIN_PATH | FINISH_PATH | LOGOUT_PATH, None) => return answer(Err(Error::WrongHost)),
+        (LOGIN_PATH | LOGOUT_PATH, Some(site)) if site.is_foreign(head) => {
+            return answer(Err(Error::ForeignOrigin));
+        }
+        (LOGIN_PATH, Some(site)) => {
+            let mut start = Start::new(site.clone(), b"/", &head.fields);
+            start.chooses_account = true;
+            LoginStep::Start(start)
+        }
+        (FINISH_PATH, Some(site)) => {
+            LoginStep::Finish(site.clone(), query.to_vec(), flow::bindings(&head.fields, site))
+        }
+        (LOGOUT_PATH, Some(site)) => return answer(Ok(flow::log_out(site))),
+        _ => return None,
+    };
+    Some(Visit::Step(Box::new(step)))
+}
