@@ -9,6 +9,7 @@ pico_sim::once!(
     custom_domain_takes_precedence_over_subdomain_routing,
     rules_restrict_methods_paths_networks_and_authentication,
     url_and_method_override_headers_are_stripped,
+    login_rule_needs_an_allow_list_and_can_have_public_paths,
     network_rules_use_x_forwarded_for_from_trusted_proxies,
     basic_auth_is_enforced_and_credentials_are_not_forwarded,
     rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules,
@@ -54,6 +55,21 @@ fn url_and_method_override_headers_are_stripped(on: &Runtime) {
     let seen = client.response("GET").text().to_ascii_lowercase();
     assert!(seen.contains("x-other"), "{seen}");
     assert!(!seen.contains("x-original-url") && !seen.contains("override"), "{seen}");
+}
+
+fn login_rule_needs_an_allow_list_and_can_have_public_paths(on: &Runtime) {
+    let folder = Folder::new();
+    let invalid = "- {endpoint: a, access: login}\n- {endpoint: b, access: login, allow: []}\n\
+                   - {endpoint: c, allow: a@x.org}\n- {endpoint: d, access: login, allow: x.org}\n";
+    let arguments = ["server", "--proxy.endpoints-file", &folder.write("invalid", invalid)];
+    let output = on.command().args(arguments).output().expect("the command starts");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!((1..=4).all(|line| errors.contains(&format!("invalid:{line}: allow"))), "{errors}");
+
+    let rule = "- {endpoint: a, access: login, allow: '*@x.org', public-paths: /hook}\n";
+    let server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rule)]);
+    assert_eq!(server.client().call("GET", "/hook", "a", "").code(), "no_upstream");
+    assert_eq!(server.client().call("GET", "/", "a", "").status, 401);
 }
 
 fn rules_restrict_methods_paths_networks_and_authentication(on: &Runtime) {

@@ -44,6 +44,49 @@ fn rule_applies_to_a_request_that_already_waits_on_an_open_connection() {
 }
 
 #[test]
+fn public_paths_and_preflights_need_no_credentials() {
+    const PREFLIGHT: &str = "origin: https://a.test\r\naccess-control-request-method: PUT\r\n";
+    let rig = &mut node(0);
+    let rule = r#"{"users": {"ann": "secret"}, "methods": ["GET", "PUT"],
+        "public-paths": "/hooks/*", "cors-preflight": true}"#;
+    ok(rig, "PUT /rules/a", rule);
+    ok(rig, "PUT /rules/b", r#"{"users": {"ann": "secret"}}"#);
+    ok(rig, "PUT /rules/c", r#"{"networks": "10.0.0.0/8", "public-paths": "/*"}"#);
+    // An admitted request gets 502, because there is no agent.
+    for (host, line, headers, expected) in [
+        ("a", "GET /hooks/new", "", 502),
+        ("a", "GET /hooks", "", 401),
+        ("a", "GET /hooks/%2e%2e/admin", "", 401),
+        ("a", "GET /admin?/hooks/", "x-forwarded-uri: /hooks/new\r\n", 401),
+        ("a", "DELETE /hooks/new", "", 405),
+        ("a", "OPTIONS /api", PREFLIGHT, 502),
+        ("a", "OPTIONS /api", &format!("{PREFLIGHT}content-length: 2\r\n"), 405),
+        ("a", "OPTIONS /api", "origin: https://a.test\r\n", 405),
+        ("a", "GET /api", PREFLIGHT, 401),
+        ("b", "OPTIONS /api", PREFLIGHT, 401),
+        ("c", "GET /", "", 403),
+    ] {
+        let request = format!("{line} HTTP/1.1\r\nhost: {host}.x\r\n{headers}\r\n");
+        assert_eq!(ask(rig, &request), expected, "{request}");
+    }
+}
+
+#[test]
+fn public_path_receives_neither_the_password_nor_override_headers() {
+    let rig = &mut node(0);
+    let agent = Agent::online(rig, 0, "a");
+    ok(rig, "PUT /rules/a", r#"{"users": {"ann": "secret"}, "public-paths": "/hook"}"#);
+    // The first value is `ann:secret`.
+    for (value, is_forwarded) in [("Basic YW5uOnNlY3JldA==", false), ("Bearer app", true)] {
+        let headers = format!("authorization: {value}\r\nx-original-url: /admin\r\n");
+        rig.ask(1, &format!("GET /hook HTTP/1.1\r\nhost: a.x\r\n{headers}\r\n"));
+        let sent = rig.text(agent.at);
+        assert!(sent.contains("/hook") && !sent.contains("/admin"), "{sent}");
+        assert_eq!(sent.contains(value), is_forwarded, "{sent}");
+    }
+}
+
+#[test]
 fn file_takes_precedence_and_its_reload_keeps_the_managed_rules() {
     let rig = &mut node(0);
     ok(rig, "PUT /rules/web", CLOSED);

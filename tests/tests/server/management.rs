@@ -80,6 +80,11 @@ fn invalid_input_names_the_field_and_changes_nothing() {
         ("PATCH /rules/acme-api", r#"{"network": null}"#, "network"),
         ("PUT /rules/acme-api", r#"{"access": "token"}"#, "access"),
         ("PUT /rules/acme-api", r#"{"users": ["dan"]}"#, "users"),
+        ("PUT /rules/acme-api", r#"{"access": "login"}"#, "allow"),
+        ("PUT /rules/acme-api", r#"{"access": "login", "allow": []}"#, "allow"),
+        ("PUT /rules/acme-api", r#"{"access": "public", "allow": "a@x.org"}"#, "allow"),
+        ("PUT /rules/acme-api", r#"{"allow": "*"}"#, "allow"),
+        ("PUT /rules/acme-api", r#"{"public-paths": "hook"}"#, "public-paths"),
         ("PATCH /rules/acme-api", r#"{"passthrough": true}"#, "passthrough"),
     ] {
         let (status, json) = call(rig, line, body);
@@ -216,6 +221,27 @@ fn disjoint_concurrent_allowlists_admit_nobody() {
     let rule = ok(&mut one, "GET /rules/db", "");
     assert_eq!(json!([rule["access"], rule["users"]]), json!(["basic", null]));
     assert_eq!(rule["warnings"].as_array().unwrap().len(), 1);
+}
+
+#[test]
+fn concurrent_login_rules_keep_only_the_common_accounts_and_exemptions() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "PUT /rules/a", r#"{"allow": ["a@x.org", "b@x.org"], "public-paths": "/hook"}"#);
+    ok(&mut other, "PUT /rules/a", r#"{"allow": ["b@x.org", "c@x.org"], "cors-preflight": true}"#);
+    ok(&mut one, "PUT /rules/b", r#"{"allow": "a@x.org"}"#);
+    ok(&mut other, "PUT /rules/b", r#"{"access": "public"}"#);
+    ok(&mut one, "PUT /rules/c", r#"{"allow": "a@x.org"}"#);
+    ok(&mut other, "PUT /rules/c", r#"{"allow": "b@x.org"}"#);
+    exchange(&mut one, &mut other);
+    for rig in [&mut one, &mut other] {
+        let keys = ["a", "b", "c"].map(|name| {
+            let rule = ok(rig, &format!("GET /rules/{name}"), "");
+            json!([rule["access"], rule["allow"], rule["public-paths"], rule["cors-preflight"]])
+        });
+        assert_eq!(keys[0], json!(["login", ["b@x.org"], null, null]));
+        assert_eq!(keys[1], json!(["login", ["a@x.org"], null, null]));
+        assert_eq!(keys[2], json!(["basic", null, null, null]));
+    }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Use
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::Boot;
+use pico_core::internal::authentication::{self, Authentication};
 use pico_core::internal::passthrough;
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
@@ -87,6 +88,7 @@ impl Guarded {
         let all = EndpointPattern::parse("*").unwrap();
         let (access, methods, paths, networks) = Default::default();
         let mut rule = EndpointRule { endpoint: all.clone(), access, methods, paths, networks };
+        let mut keys = Authentication::default();
         match guard {
             "proxy.auth.keys-file" => settings.tokens.push(Port::Proxy),
             "upstream.auth.keys-file" => settings.tokens.push(Port::Upstream),
@@ -96,6 +98,11 @@ impl Guarded {
             "access" => rule.access = Access::Basic(Users::default()),
             "methods" => rule.methods.push(Method::POST),
             "paths" => rule.paths.push(PathPattern::parse("/other").unwrap()),
+            "public-paths" => {
+                // This includes the path of a TCP client's WebSocket, which must not be exempt.
+                keys.public_paths.push(PathPattern::parse("/pico/*").unwrap());
+                rule.access = Access::Basic(Users::default());
+            }
             "passthrough" => {}
             _ => {
                 let quota = QUOTAS.into_iter().find(|quota| quota.key() == guard);
@@ -111,6 +118,7 @@ impl Guarded {
         }
         let passes = (guard == "passthrough" || way == "passthrough").then_some(0);
         let rules = EndpointRules::new(vec![rule], Hosts::default());
+        let rules = authentication::configure(rules, [(0, keys)].into());
         settings.endpoints = Arc::new(passthrough::enable(rules, passes.into_iter().collect()));
         let mut rig = Rig::with(1, settings).with_options(options);
         rig.grant = grant;

@@ -64,6 +64,7 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
         ("", "--networks"),
         ("--networks=", "--networks"),
         ("--access public", "--unset users"),
+        ("--allow ann@x.org", "--unset users"),
         ("--users-file empty", "NAME:PASSWORD"),
         ("--remove-user ann --remove-user bob", "--unset users"),
     ] {
@@ -77,6 +78,12 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     }
     let rule = host.json("rule set acme-api --unset users,paths");
     assert!(rule["access"].is_null() && rule["paths"].is_null() && rule["networks"].is_array());
+
+    host.run("rule set acme-api --allow *@x.org,group:ops --public-paths /a --cors-preflight").ok();
+    let rule = host.json("rule set acme-api --unset public-paths");
+    let keys = ["access", "allow", "public-paths", "cors-preflight"].map(|key| &rule[key]);
+    assert_eq!(json!(keys), json!(["login", ["*@x.org", "group:ops"], null, true]));
+    assert!(host.json("rule set acme-api --unset allow")["access"].is_null());
 }
 
 fn invite_has_a_credential_only_if_the_node_can_store_one(on: &'static Runtime) {
