@@ -84,6 +84,11 @@ impl Hosts {
         self.file.exact.iter().map(|(host, endpoint)| (host.as_str(), endpoint))
     }
 
+    /// Returns whether a lowercase name is a custom domain, other than through a wildcard.
+    pub(crate) fn has_exact(&self, name: &str) -> bool {
+        self.file.exact.contains_key(name) || self.managed.get(name).is_some()
+    }
+
     /// Returns the file's exact (non-wildcard) host names of an endpoint.
     pub(super) fn names(&self, endpoint: &EndpointId) -> &[String] {
         self.file.names.get(endpoint).map_or(&[], Vec::as_slice)

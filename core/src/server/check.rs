@@ -27,6 +27,8 @@ use core::net::IpAddr;
 pub(super) enum Check {
     /// Count the request with this serial number against this address's rate limit.
     RateLimit(u64, IpAddr),
+    /// Respond to the request with this serial number with whether this endpoint has an upstream.
+    Online(u64, EndpointId),
     /// Reserve these quota units for a new tunnel of this endpoint.
     TunnelQuota(EndpointId, Vec<Claim>),
     /// Verify this token for this port. The verification counts against the endpoint or address.

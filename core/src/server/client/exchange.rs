@@ -5,6 +5,7 @@ mod checks;
 mod errors;
 mod login;
 mod tcp;
+mod tls_permission;
 mod tokens;
 
 use super::forward::{self, RequestContext};
@@ -140,6 +141,9 @@ impl Exchange {
     pub(super) fn begin(&mut self, client: &mut Client, request: Request) -> Reuse {
         if client.is_api_request(&request.head) {
             return self.begin_api(client, request);
+        }
+        if client.is_permission_request(&request.head) {
+            return self.begin_permission(client, &request);
         }
         let mut record = client.record(&request.head);
         let rate_limit_key =

@@ -10,6 +10,7 @@ use crate::management::grants;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::server::access::Access;
+use crate::server::answer;
 use crate::server::check::{Check, Decision};
 use crate::server::message::{ToDriver, ToVerifier};
 use crate::time::Instant;
@@ -23,6 +24,10 @@ impl Worker {
             Check::RateLimit(serial, address) => {
                 let ruling = self.spend(Quota::AddressRequests, || Owner::at(address));
                 self.decide(conn, &Decision::Quota(serial, ruling));
+            }
+            Check::Online(serial, endpoint) => {
+                let status = if self.routes.get(&endpoint).is_empty() { 404 } else { 200 };
+                self.deliver_reply((conn, Some(serial)), answer::plain(status, ""));
             }
             Check::TunnelQuota(endpoint, claims) => self.claim(conn, endpoint, claims),
             Check::Token(port, token, owner) => {

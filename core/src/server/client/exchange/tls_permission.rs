@@ -1,0 +1,83 @@
+//! Tells a web server in front of the node which names may get a certificate
+//! (`spec/web-server.md`).
+
+use super::checks::Suspended;
+use super::{Exchange, Reuse};
+use crate::head::RequestHead;
+use crate::http1::server::Request;
+use crate::reason::Reason;
+use crate::routing::{EndpointId, host_name, host_of};
+use crate::server::answer;
+use crate::server::check::Check;
+use crate::server::client::Client;
+use crate::server::cluster_query::Parameters;
+use http::Method;
+
+/// Whether a name may get a certificate.
+enum Permission {
+    Granted,
+    /// Anybody can make up names under the public domain, and each would use up the CA's rate limit.
+    IfOnline(EndpointId),
+    Denied,
+}
+
+impl Client {
+    /// Returns whether a request is a trusted proxy's own query, and not one that it forwards.
+    #[inline]
+    pub(super) fn is_permission_request(&self, head: &RequestHead) -> bool {
+        head.target().starts_with(PREFIX)
+            && head.method == Method::GET
+            && self.settings.trusts(self.peer.ip())
+            && head.fields.get("x-forwarded-for").is_none()
+            && host_of(head).is_ok_and(|host| host_name(host).is_none())
+            && !self.admission.options.selects_by_header(&head.fields)
+    }
+
+    fn permission(&self, name: &str) -> Permission {
+        if self.admission.snapshot.rules.hosts.has_exact(name) {
+            return Permission::Granted;
+        }
+        match self.settings.public_url.as_ref().and_then(|url| url.endpoint(name.as_bytes())) {
+            // The name is the public domain itself.
+            Some(Err(Reason::MissingEndpoint)) => Permission::Granted,
+            Some(Ok(id)) if id.as_str() == DOCTOR => Permission::Granted,
+            Some(Ok(id)) if id.is_public() => Permission::IfOnline(id),
+            Some(Ok(_) | Err(_)) | None => Permission::Denied,
+        }
+    }
+}
+
+impl Exchange {
+    /// Answers a query. No rate limit applies, because the query has no client address, and one
+    /// client's handshakes would block the certificates of all.
+    #[cold]
+    pub(super) fn begin_permission(&mut self, client: &mut Client, request: &Request) -> Reuse {
+        let record = client.record(&request.head);
+        self.open(client, request.end, request.upgrade, record);
+        if let Some(call) = &mut self.call {
+            call.trail.exclude();
+        }
+        // The token of an earlier request does not apply to this one.
+        self.presented = None;
+        if let Some(reason) = client.admission.full {
+            self.refuse(client, reason);
+            return Reuse::Full;
+        }
+        let query = request.head.target().strip_prefix(PREFIX).unwrap_or_default();
+        let parameters = Parameters::read(core::str::from_utf8(query).unwrap_or_default());
+        let name = parameters.ok().and_then(|mut all| all.take("domain")).unwrap_or_default();
+        match client.permission(&name.to_ascii_lowercase()) {
+            Permission::Granted => self.answer(client, answer::plain(200, ""), None),
+            Permission::Denied => self.answer(client, answer::plain(404, ""), None),
+            Permission::IfOnline(endpoint) => {
+                self.serial += 1;
+                self.suspend(client, Check::Online(self.serial, endpoint), Suspended::Reply);
+            }
+        }
+        Reuse::Allowed
+    }
+}
+
+const PREFIX: &[u8] = b"/pico/v1/tls-permission?";
+/// The name with which `pico doctor` tests TLS, so that it needs only one certificate.
+const DOCTOR: &str = "pico-doctor";
