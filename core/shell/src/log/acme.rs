@@ -54,6 +54,12 @@ pub(crate) fn unusable(name: &str, why: &str) {
     error!(target: PROCESS, name, why, hint, "cannot install a certificate");
 }
 
+/// Logs that a file in `acme.export-dir` cannot be written.
+pub(crate) fn export_failed(file: &str, why: &str) {
+    let hint = "make acme.export-dir writable; the node keeps retrying";
+    error!(target: PROCESS, file, why, hint, "cannot export a certificate");
+}
+
 /// Logs that a host of an endpoint rule gets no automatic certificate.
 pub(crate) fn host_skipped(name: &str) {
     let hint = "the CA cannot issue certificates for this host of an endpoint rule, because it is \

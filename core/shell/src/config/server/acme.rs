@@ -33,6 +33,8 @@ pub(crate) struct Acme {
     pub(crate) name_server: Option<String>,
     /// The program that publishes DNS records, and its first arguments. Empty if there is none.
     pub(crate) dns_command: Vec<String>,
+    /// The directory that receives a copy of each certificate and its key.
+    pub(crate) export_dir: Option<PathBuf>,
     /// The ports that serve the certificates.
     pub(crate) ports: Vec<Port>,
     pub(crate) certificates: Arc<ManagedCertificates>,
@@ -58,6 +60,7 @@ pub(super) struct Unchecked {
     dns_address: Option<SocketAddr>,
     name_server: Option<String>,
     dns_command: Vec<String>,
+    export_dir: Option<PathBuf>,
     upstream: bool,
     admin: bool,
 }
@@ -169,6 +172,14 @@ pub(super) const KEYS: &[Key<Server>] = &[
                the arguments present or cleanup, the name of the TXT record, and its value",
         set: |s, text| command(text).map(|found| s.acme_keys.dns_command = found),
     },
+    Key {
+        name: "acme.export-dir",
+        value: "DIR",
+        default: "",
+        help: "Directory that receives each certificate with its private key as NAME.pem, for a \
+               web server in front of the node",
+        set: |s, text| tls::file(&mut s.acme_keys.export_dir, text),
+    },
 ];
 
 pub(super) const UPSTREAM: &[Key<Server>] = &[Key {
@@ -233,6 +244,7 @@ impl Server {
             dns_address: keys.dns_address,
             name_server: keys.name_server,
             dns_command: keys.dns_command,
+            export_dir: keys.export_dir,
         });
     }
 
@@ -284,6 +296,7 @@ impl Unchecked {
             ("acme.directory", self.directory.is_some()),
             ("acme.dns.bind-addr", self.dns_address.is_some()),
             ("acme.dns.command", !self.dns_command.is_empty()),
+            ("acme.export-dir", self.export_dir.is_some()),
         ];
         keys.into_iter().find_map(|(key, is_given)| is_given.then_some(key))
     }

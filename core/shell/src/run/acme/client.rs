@@ -3,6 +3,7 @@
 //! answers to challenges.
 
 use super::dns::DnsServer;
+use super::export::Export;
 use crate::acme::{AwsLc, Requests, run_command};
 use crate::config::{Acme, Server};
 use crate::driver::mail::Post;
@@ -47,6 +48,7 @@ pub(super) struct Client {
     requests: Arc<Requests>,
     /// The certificates in use with their chains in PEM, so that only new ones are parsed.
     installed: BTreeMap<String, (String, ManagedCertificate)>,
+    export: Option<Export>,
     outputs: Outputs,
 }
 
@@ -80,6 +82,7 @@ impl Client {
             clock,
             requests: Arc::new(Requests::new::<P>(settings.root_cas.clone())),
             installed: BTreeMap::new(),
+            export: settings.export_dir.clone().map(Export::new),
             settings,
             outputs,
         };
@@ -135,6 +138,7 @@ impl Client {
                 Action::WriteFailed(why) => log::acme::write_failed(&why),
             }
         }
+        self.export.iter_mut().for_each(Export::flush);
         log::flush();
     }
 
@@ -160,6 +164,9 @@ impl Client {
                 match ManagedCertificate::new(chain, &certificate.key) {
                     Ok(new) => {
                         log::acme::installed(name, certificate.not_after);
+                        if let Some(export) = &mut self.export {
+                            export.add(name, chain, &certificate.key);
+                        }
                         current = Some((chain.clone(), new));
                     }
                     Err(why) => log::acme::unusable(name, &why),

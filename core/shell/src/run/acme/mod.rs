@@ -4,6 +4,7 @@
 mod client;
 mod dns;
 mod dns_port;
+mod export;
 
 use super::server::bind;
 use super::watch::Watcher;
