@@ -29,6 +29,8 @@ use core::time::Duration;
 pub struct Options {
     /// The server to connect to.
     pub server: Server,
+    /// The `Host` header of handshakes, if it differs from the server's host and port.
+    pub authority: Option<String>,
     /// The transport to the server.
     pub wire: Wire,
     /// The HTTP proxy through which to connect, if any.
@@ -86,6 +88,7 @@ impl Options {
             token: None,
             fresh_tokens: false,
             identity,
+            authority: None,
             instance: None,
             listeners,
             keep_running: false,

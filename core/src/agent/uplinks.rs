@@ -125,7 +125,9 @@ impl Uplinks {
             retired: BTreeSet::new(),
             wire: options.proxy.as_ref().map_or(options.wire, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
-            authority: authority(&options.server.host, options.server.port, options.wire),
+            authority: options.authority.clone().unwrap_or_else(|| {
+                authority(&options.server.host, options.server.port, options.wire)
+            }),
             identity: options.identity.clone(),
             token: options.token.clone(),
             token_generation: 0,

@@ -32,6 +32,7 @@ pub struct Plan {
     /// The transport factory, of which each worker gets a clone.
     wires: Wires,
     reload: Option<Reload>,
+    authority: Option<String>,
 }
 
 /// The reason why an agent stopped.
@@ -52,7 +53,7 @@ impl Plan {
         let post = Post::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
         let wires = Wires::plain().dialling(agent.profiles.clone().into());
-        Ok(Self { agent, clock, post, notes, seed, admin, wires, reload: None })
+        Ok(Self { agent, clock, post, notes, seed, admin, wires, reload: None, authority: None })
     }
 
     /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
@@ -65,6 +66,11 @@ impl Plan {
     /// Makes the agent apply the changes of its configuration file.
     pub(crate) fn with_reload(self, reload: Reload) -> Self {
         Self { reload: Some(reload), ..self }
+    }
+
+    /// Sets the `Host` header for a server that is dialed by its IP address.
+    pub(crate) fn with_authority(self, authority: Option<String>) -> Self {
+        Self { authority, ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running agent.
@@ -179,6 +185,7 @@ impl Plan {
     fn workers(&self, post: Post<Message>) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
         let mut shared = self.agent.options();
         shared.instance = Some(self.seed.fork("instance").roll().long());
+        shared.authority.clone_from(&self.authority);
         let listeners = std::mem::take(&mut shared.listeners);
         let mut workers = self.agent.workers.max(1);
         if self.reload.is_some() {

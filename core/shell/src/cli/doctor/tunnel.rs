@@ -68,6 +68,7 @@ impl TestTunnel {
                     "restart the node, so that it uses this configuration".into()
                 }
                 (401 | 403, None) => "ask the operator for a new invite, and run pico login".into(),
+                (426, _) => subject.for_operator(FORWARD_UPGRADES),
                 _ => other,
             };
             return Err(Problem::new(format!("cannot open a tunnel: {why}"), fix).caused_by(cause));
@@ -91,6 +92,8 @@ impl TestTunnel {
         {
             keys.extend(file.as_ref().filter(|_| secure).map(|it| (key, it.display().to_string())));
         }
+        // A web server in front of the node selects the site by the Host header.
+        let authority = address.map(|_| format_host_port(&host, port));
         if let Some(ip) = address {
             let (scheme, place) =
                 (if secure { "https" } else { "http" }, format_host_port(&ip.to_string(), port));
@@ -110,7 +113,7 @@ impl TestTunnel {
         let _ = PresentedToken::of(&agent).explain();
         let (sender, notes) = channel();
         let sink: Notes = Arc::new(move |note| drop(sender.send(note)));
-        let plan = Plan::new(agent, sink)?;
+        let plan = Plan::new(agent, sink)?.with_authority(authority);
         let drain = plan.drain();
         spawn("doctor-agent", move || plan.run::<P>(false))?;
         let stop = Box::new(move || {
@@ -135,6 +138,9 @@ impl Drop for TestTunnel {
     }
 }
 
+const FORWARD_UPGRADES: &str = "make the web server or load balancer forward the Upgrade and \
+    Connection headers over HTTP/1.1. nginx needs proxy_http_version 1.1, and proxy_set_header for \
+    both headers";
 /// Maximum time to wait for the agent's next event. It exceeds the agent's own timeouts.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
