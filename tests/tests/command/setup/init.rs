@@ -16,13 +16,14 @@ pico_sim::once!(
     interactive_prompt_accepts_the_terms_only_on_yes,
 );
 
-const INIT: &str = "init example.com --address 203.0.113.7 --acme.dns.bind-addr :53";
+const INIT: &str =
+    "init example.com --address 203.0.113.7 --acme.dns.bind-addr :53 --web-server none";
 
 fn the_configuration_is_valid_and_secure_from_any_directory(on: &'static Runtime) {
     let machine = Machine::new(on, "init");
     let mut init = machine.command(
         "init Example.COM. --accept-terms --address 203.0.113.7 --address 2001:db8::7 \
-         --acme.dns.bind-addr :53 --email ops@example.com --dir",
+         --acme.dns.bind-addr :53 --email ops@example.com --web-server none --dir",
     );
     let out = Run::of(init.arg("a \"b\" #c"), "").ok();
     let lines: Vec<_> = out.lines().map(|it| it.split_whitespace().collect::<Vec<_>>()).collect();

@@ -1,7 +1,10 @@
 //! `pico init`: writes the configuration and keys of a new server.
 
+mod caddy;
 mod files;
+mod nginx;
 mod plan;
+mod web_server;
 
 use super::invite_format::{read_certificates, to_pem};
 use super::local_node::{CA_FILE_NAME, FILE_NAME};
@@ -19,8 +22,9 @@ use pico_core::internal::acme::{certificate_name, is_private};
 use plan::{CLUSTER_KEYS, Plan, TOKEN_KEYS};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{self, PathBuf};
+use web_server::{HTTP, HTTPS, Listeners, WebServer};
 
 /// The flags that set the configuration key of the same name: the key, the value's placeholder,
 /// and the help.
@@ -54,6 +58,8 @@ pub(super) fn command() -> Command {
             option(ADDRESS, "IP", "Public address for the DNS records [default: detected]")
                 .value_parser(value_parser!(IpAddr))
                 .action(ArgAction::Append),
+            option(WEB_SERVER, "NAME", "Program that has ports 80 and 443 [default: detected]")
+                .value_parser(WebServer::NAMES),
         ])
         .args(KEY_FLAGS.map(|(key, shown, help)| option(key, shown, help).hide_short_help(true)))
         .mut_arg(EMAIL, |email| email.long("email").alias(EMAIL).hide_short_help(false))
@@ -83,17 +89,27 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         let line = format!("PICO_CONFIG={}\n", plan.directory.join(FILE_NAME).display());
         files.push(NewFile::public("server.env", line));
     }
+    files.extend(match plan.web_server {
+        WebServer::Nginx => nginx::files(&plan),
+        WebServer::Caddy => caddy::files(&plan),
+        WebServer::None | WebServer::Other => Vec::new(),
+    });
     let names = [FILE_NAME].into_iter().chain(files.iter().map(|file| file.name));
     files::check_absent(&plan.directory, names)?;
     let owner = plan.is_system().then(files::service_user).transpose()?;
-    if !matches.get_flag(ACCEPT_TERMS) {
+    if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS) {
         ask(&mut plan)?;
     }
     files.insert(0, NewFile::public(FILE_NAME, plan.configuration()));
     files::create(&plan.directory, &files, owner)?;
     let names: Vec<_> = files.iter().map(|file| file.name).collect();
     log::write_stdout(&plan.instructions(&names))?;
-    if is_private(&plan.domain) && !plan.keys.contains_key(DIRECTORY) {
+    if !plan.uses_acme() {
+        let is_unused = |key: &&str| !plan.keys.contains_key(key) && matches.contains_id(key);
+        for key in KEY_FLAGS.map(|(key, ..)| key).into_iter().filter(is_unused) {
+            log::write_stderr(&format!("warning: {key} is not set, because Caddy handles HTTPS"));
+        }
+    } else if is_private(&plan.domain) && !plan.keys.contains_key(DIRECTORY) {
         log::write_stderr(&format!(
             "warning: Let's Encrypt issues no certificate for {}, which is not a public name; set \
              acme.directory to a private CA",
@@ -128,22 +144,76 @@ fn plan(matches: &ArgMatches) -> Result<Plan, Failure> {
     let given = matches.get_many::<IpAddr>(ADDRESS).unwrap_or_default();
     let mut addresses: Vec<_> = given.copied().collect();
     let mut behind_nat = public_address::behind_nat();
+    let domain = matches.get_one::<String>(DOMAIN).cloned().unwrap_or_default();
+    let listeners = Listeners::read();
+    let web_server = match matches.get_one::<String>(WEB_SERVER) {
+        Some(name) => WebServer::named(name),
+        None if keys.contains_key(PROXY_ADDRESS) => WebServer::None,
+        None if keys.contains_key(REDIRECT_ADDRESS) && listeners.on(HTTPS).is_empty() => {
+            WebServer::None
+        }
+        None => WebServer::detect(&listeners, &domain),
+    };
+    if web_server == WebServer::Nginx {
+        nginx::check_directory(&directory).map_err(|why| Refusal(format!("--{DIR}: {why}")))?;
+    }
     if addresses.is_empty() {
         addresses = public_address::detect();
+        if web_server == WebServer::Nginx {
+            // An AAAA record must not lead to an address on which nginx does not listen.
+            let has_ipv6 = nginx::addresses(&listeners, HTTPS, true).iter().any(IpAddr::is_ipv6);
+            addresses.retain(|ip| ip.is_ipv4() || has_ipv6);
+        }
     } else {
         let own = interfaces::addresses().unwrap_or_default();
         behind_nat.take_if(|_| addresses.iter().all(|ip| ip.is_ipv6() || own.contains(ip)));
     }
+    choose_ports(&mut keys, web_server, &listeners)?;
+    Ok(Plan { domain, directory, addresses, behind_nat, web_server, listeners, keys })
+}
+
+/// Adds the listen addresses that no flag has set, and removes the keys that do not apply.
+fn choose_ports(
+    keys: &mut BTreeMap<&'static str, String>,
+    web_server: WebServer,
+    listeners: &Listeners,
+) -> Result<(), Refusal> {
     if !keys.contains_key(DNS_COMMAND) {
         keys.entry(DNS_ADDRESS).or_insert_with(|| ":53".to_owned());
     }
-    for (key, default) in
-        [(PROXY_ADDRESS, ":443"), (REDIRECT_ADDRESS, ":80"), (UPSTREAM_ADDRESS, "127.0.0.1:8002")]
-    {
-        keys.entry(key).or_insert_with(|| default.to_owned());
+    let (proxy, redirect) = match web_server {
+        WebServer::None => (format!(":{HTTPS}"), Some(format!(":{HTTP}"))),
+        // Port 443 is the better choice if the other program has only port 80.
+        WebServer::Other if listeners.on(HTTPS).is_empty() && !listeners.on(HTTP).is_empty() => {
+            (format!(":{HTTPS}"), None)
+        }
+        WebServer::Other => (format!(":{}", listeners.free_port(8443, 8444)), None),
+        WebServer::Nginx | WebServer::Caddy => {
+            let proxy = listeners.free_port(8001, 8006);
+            let redirect = listeners.free_port(8005, proxy.max(8005).saturating_add(1));
+            (format!("127.0.0.1:{proxy}"), Some(format!("127.0.0.1:{redirect}")))
+        }
+    };
+    keys.entry(PROXY_ADDRESS).or_insert(proxy);
+    if let Some(redirect) = redirect {
+        keys.entry(REDIRECT_ADDRESS).or_insert(redirect);
     }
-    let domain = matches.get_one::<String>(DOMAIN).cloned().unwrap_or_default();
-    Ok(Plan { domain, directory, addresses, behind_nat, keys })
+    keys.entry(UPSTREAM_ADDRESS).or_insert_with(|| "127.0.0.1:8002".to_owned());
+    if web_server == WebServer::Caddy {
+        keys.retain(|key, _| !key.starts_with("acme.") && *key != REDIRECT_ADDRESS);
+    }
+    let Some(name) = web_server.proxy_name() else { return Ok(()) };
+    for key in [PROXY_ADDRESS, REDIRECT_ADDRESS] {
+        let is_loopback =
+            |it: &String| it.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback());
+        if !keys.get(key).is_none_or(is_loopback) {
+            return Err(Refusal(format!(
+                "--{key}: behind {name}, expected a loopback address such as 127.0.0.1:8001; for a \
+                 public port, pass --{WEB_SERVER} other"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a value as the server will, and returns the text for the configuration file.
@@ -213,6 +283,7 @@ const DOMAIN: &str = "domain";
 const DIR: &str = "dir";
 const ACCEPT_TERMS: &str = "accept-terms";
 const ADDRESS: &str = "address";
+const WEB_SERVER: &str = "web-server";
 const ISSUER_CA: &str = "issuer-ca";
 const EMAIL: &str = "acme.email";
 const DIRECTORY: &str = "acme.directory";
@@ -228,10 +299,14 @@ const GOSSIP_ADDRESS: &str = "gossip.bind-addr";
 const NOTES: &str = "\
 Writes pico.yaml, tokens.keys and cluster.keys, and prints the DNS records to create. It never
 overwrites a file and contacts no other machine. On a terminal, it asks for an email address and
-for agreement to the CA's terms. With --accept-terms, it asks nothing.";
+for agreement to the CA's terms. With --accept-terms, it asks nothing.
+
+If nginx or Caddy has port 80 or 443, Pico listens on loopback behind it, and the command prints the
+lines for that web server. Beside any other program, Pico uses port 8443.";
 
 const EXAMPLES: &str = "\
 Examples:
   pico init example.com
   pico init tunnels.example.com --accept-terms --email ops@example.com
+  pico init tunnels.example.com --web-server caddy
   sudo pico init example.com --dir /etc/pico";

@@ -1,8 +1,9 @@
 //! The texts that `pico init` produces: the configuration file and the instructions.
 
+use super::web_server::{HTTPS, Listeners, WebServer};
 use super::{
     ACME_ROOT_CAS, ADMIN_ADDRESS, DIRECTORY, DNS_ADDRESS, DNS_COMMAND, EMAIL, GOSSIP_ADDRESS,
-    PROXY_ADDRESS, REDIRECT_ADDRESS, UPSTREAM_ADDRESS,
+    PROXY_ADDRESS, REDIRECT_ADDRESS, UPSTREAM_ADDRESS, caddy, nginx,
 };
 use crate::cli::cert::quoted;
 use crate::cli::local_node::{FILE_NAME, SYSTEM_DIRECTORY, https_url};
@@ -21,6 +22,8 @@ pub(super) struct Plan {
     pub(super) addresses: Vec<IpAddr>,
     /// This machine's private address, if IPv4 clients reach it through NAT.
     pub(super) behind_nat: Option<IpAddr>,
+    pub(super) web_server: WebServer,
+    pub(super) listeners: Listeners,
     /// The values of the configuration keys that flags can set.
     pub(super) keys: BTreeMap<&'static str, String>,
 }
@@ -31,20 +34,33 @@ impl Plan {
         self.directory == Path::new(SYSTEM_DIRECTORY)
     }
 
+    /// Returns whether the node obtains certificates.
+    pub(super) fn uses_acme(&self) -> bool {
+        self.web_server != WebServer::Caddy
+    }
+
+    /// Returns the value of a key, which is empty if the key is not set.
+    pub(super) fn value(&self, key: &str) -> &str {
+        self.keys.get(key).map_or("", String::as_str)
+    }
+
+    /// Returns the directory in which nginx finds the certificates.
+    pub(super) fn export_directory(&self) -> PathBuf {
+        self.state_directory().join("certificates")
+    }
+
+    fn state_directory(&self) -> PathBuf {
+        if self.is_system() { "/var/lib/pico".into() } else { self.directory.join("state") }
+    }
+
     /// Returns the contents of the configuration file.
     pub(super) fn configuration(&self) -> String {
-        let line = |key: &str| {
-            let Some(value) = self.keys.get(key) else { return String::new() };
-            let name = key.rsplit('.').next().unwrap_or_default();
-            format!("{}{name}: {}\n", "  ".repeat(key.matches('.').count()), quote(value))
-        };
+        let line = |key: &str| self.line(key);
         let path = |name: &str| quote(&self.directory.join(name).display().to_string());
         let (domain, tokens, cluster) = (&self.domain, path(TOKEN_KEYS), path(CLUSTER_KEYS));
-        let state = if self.is_system() { "/var/lib/pico".into() } else { path("state") };
-        let acme = [EMAIL, DIRECTORY, ACME_ROOT_CAS, "acme.profile"].map(line).concat();
-        let dns = line(DNS_ADDRESS) + &line(DNS_COMMAND);
-        let proxy = line(PROXY_ADDRESS) + &line(REDIRECT_ADDRESS);
-        let public_url = https_url(&format!("*.{domain}"), self.port(PROXY_ADDRESS));
+        let state = quote(&self.state_directory().display().to_string());
+        let (acme, proxy) = (self.acme_section(), self.proxy_section());
+        let public_url = https_url(&format!("*.{domain}"), self.public_port());
         let (upstream, admin) = (line(UPSTREAM_ADDRESS), line(ADMIN_ADDRESS));
         let gossip = match line(GOSSIP_ADDRESS).as_str() {
             "" => "#gossip:\n#  bind-addr: 10.0.0.1:8004\n".to_owned(),
@@ -53,16 +69,7 @@ impl Plan {
         format!(
             r#"# Pico server for {domain}. Run `pico config reference` to list all keys.
 
-# Certificates are obtained and renewed automatically.
-acme:
-  domains: ["{domain}", "*.{domain}"]
-  accept-terms: true
-{acme}  # The wildcard certificate requires DNS challenges.
-  dns:
-{dns}
-# Clients and agents share the HTTPS port. The HTTP port redirects to it.
-proxy:
-{proxy}  public-url: "{public_url}"
+{acme}{proxy}  public-url: "{public_url}"
   agents: true
   # Invited users can see and manage their own endpoints on this port.
   tenant-api: true
@@ -88,6 +95,56 @@ cluster:
         )
     }
 
+    fn acme_section(&self) -> String {
+        if !self.uses_acme() {
+            return String::new();
+        }
+        let (domain, line) = (&self.domain, |key| self.line(key));
+        let mut keys = [EMAIL, DIRECTORY, ACME_ROOT_CAS, "acme.profile"].map(line).concat();
+        if self.web_server == WebServer::Nginx {
+            let directory = quote(&self.export_directory().display().to_string());
+            let _ =
+                writeln!(keys, "  # nginx reads the certificates here.\n  export-dir: {directory}");
+        }
+        let dns = line(DNS_ADDRESS) + &line(DNS_COMMAND);
+        format!(
+            r#"# Certificates are obtained and renewed automatically.
+acme:
+  domains: ["{domain}", "*.{domain}"]
+  accept-terms: true
+{keys}  # The wildcard certificate requires DNS challenges.
+  dns:
+{dns}
+"#
+        )
+    }
+
+    /// Returns the start of the `proxy` section, which says how clients reach the node.
+    fn proxy_section(&self) -> String {
+        let mut keys = self.line(PROXY_ADDRESS) + &self.line(REDIRECT_ADDRESS);
+        let redirects = self.keys.contains_key(REDIRECT_ADDRESS);
+        let Some(name) = self.web_server.proxy_name() else {
+            let more = if redirects { " The HTTP port redirects to it." } else { "" };
+            return format!("# Clients and agents share the HTTPS port.{more}\nproxy:\n{keys}");
+        };
+        if redirects {
+            let _ = writeln!(keys, "  redirect-port: {HTTPS}");
+        }
+        let is_v6 = self.value(PROXY_ADDRESS).starts_with('[');
+        let peer = if is_v6 { "::1" } else { "127.0.0.1" };
+        format!(
+            "# {name} terminates TLS, and forwards clients and agents with their addresses.\n\
+             proxy:\n{keys}  trusted-proxies: [\"{peer}\"]\n"
+        )
+    }
+
+    /// Formats a key for its section, if it is set.
+    fn line(&self, key: &str) -> String {
+        let Some(value) = self.keys.get(key) else { return String::new() };
+        let name = key.rsplit('.').next().unwrap_or_default();
+        format!("{}{name}: {}\n", "  ".repeat(key.matches('.').count()), quote(value))
+    }
+
     /// Returns the steps that remain after the files `names` were written.
     pub(super) fn instructions(&self, names: &[&str]) -> String {
         let (names, directory) = (names.join(", "), self.directory.display());
@@ -101,11 +158,17 @@ cluster:
             }
         };
         let (records, ports, notes) = (self.records(), self.ports(), self.notes());
-        let owner = if self.is_system() { " and owner" } else { "" };
+        let status = format!("{sudo}pico status certificates{config}");
+        let (connect, last) = match self.web_server {
+            WebServer::Nginx => (format!("3. {}\n", nginx::step(self, &status)), 4),
+            WebServer::Caddy => (format!("3. {}\n", caddy::step(self)), 4),
+            WebServer::None | WebServer::Other => (String::new(), 3),
+        };
+        let (placement, second_node) = (self.placement(), self.second_node());
         format!(
             "\
 Wrote {names} to {directory}.
-
+{placement}
 1. Create these DNS records:
 
 {records}
@@ -113,11 +176,42 @@ Wrote {names} to {directory}.
 
      {start}
 {notes}
-3. Check the setup, and invite a user:
+{connect}{last}. Check the setup, and invite a user:
 
      {sudo}pico doctor{config}
      {sudo}pico invite alice{config}
 
+{second_node}"
+        )
+    }
+
+    /// Explains how Pico shares the machine with a web server.
+    fn placement(&self) -> String {
+        let Some(name) = self.web_server.proxy_name() else {
+            if self.web_server == WebServer::None {
+                return String::new();
+            }
+            return format!(
+                "\nPico leaves the ports of the other web server alone, and serves {}.\nTo run \
+                 behind that server instead, remove these files, and pass --web-server nginx or \
+                 caddy.\n",
+                https_url(&format!("*.{}", self.domain), self.public_port())
+            );
+        };
+        format!(
+            "\nPico runs behind {name}, which keeps the ports 80 and 443. If {name} runs in a \
+             container, or to\ngive Pico a port of its own, remove these files, and pass \
+             --web-server other.\n"
+        )
+    }
+
+    fn second_node(&self) -> String {
+        if self.web_server.proxy_name().is_some() {
+            return String::new();
+        }
+        let owner = if self.is_system() { " and owner" } else { "" };
+        format!(
+            "\
 To add a second node, which shares the certificates and accepts the same invites:
 
    - Copy the files above to the same directory on that machine, with their mode{owner}.
@@ -150,7 +244,11 @@ To add a second node, which shares the certificates and accepts the same invites
     }
 
     fn ports(&self) -> String {
-        let web = format!("{} and {} (TCP)", self.port(PROXY_ADDRESS), self.port(REDIRECT_ADDRESS));
+        let web = match (self.web_server.proxy_name(), self.keys.get(REDIRECT_ADDRESS)) {
+            (Some(_), _) => "443 and 80 (TCP)".into(),
+            (None, Some(http)) => format!("{} and {} (TCP)", self.public_port(), port(http)),
+            (None, None) => format!("{} (TCP)", self.public_port()),
+        };
         match self.keys.get(DNS_ADDRESS) {
             Some(address) => format!("{web} and {} (UDP and TCP)", port(address)),
             None => web,
@@ -179,9 +277,15 @@ To add a second node, which shares the certificates and accepts the same invites
         text
     }
 
-    fn port(&self, key: &str) -> u16 {
-        self.keys.get(key).map_or(0, |address| port(address))
+    /// Returns the port to which clients and agents connect.
+    fn public_port(&self) -> u16 {
+        self.web_server.proxy_name().map_or_else(|| port(self.value(PROXY_ADDRESS)), |_| HTTPS)
     }
+}
+
+/// Indents lines that the user copies from the instructions.
+pub(super) fn indent(text: &str) -> String {
+    text.lines().map(|line| format!("     {line}").trim_end().to_owned() + "\n").collect()
 }
 
 /// Returns the port of a listen address, or 0 if it has none.
