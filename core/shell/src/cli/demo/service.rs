@@ -38,6 +38,11 @@ impl Service {
                 let text = format!("hello via {host}\n");
                 self.answer(id, 200, &text);
             }
+            (Method::GET, b"/forwarded") => {
+                let values = ["x-forwarded-for", "x-forwarded-proto"]
+                    .map(|name| String::from_utf8_lossy(head.fields.get(name).unwrap_or_default()));
+                self.answer(id, 200, &values.join("\n"));
+            }
             (Method::POST, b"/echo") => {
                 let length = head.fields.get("content-length").map(String::from_utf8_lossy);
                 let lines: Vec<_> = length.iter().map(|text| ("content-length", &**text)).collect();

@@ -7,6 +7,7 @@ use super::origin::Origin;
 use super::probe::connect;
 use super::subject::Subject;
 use super::tunnel::{Open, TestTunnel};
+use super::web_server::{self, WebServer};
 use super::{Outcome, Problem, caa, certificates, clock, cluster, list};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
@@ -44,6 +45,8 @@ pub(super) struct Checks {
     acme: Option<Acme>,
     /// Whether a port requires a client certificate, and none was given.
     lacks_certificate: bool,
+    /// Whether the server gets a certificate for each endpoint, which a test must not waste.
+    is_on_demand: bool,
     new_client: fn() -> Client,
     open_tunnel: Open,
 }
@@ -76,6 +79,7 @@ impl Checks {
             custom: Domains::default(),
             acme: None,
             lacks_certificate: false,
+            is_on_demand: false,
             new_client: Client::new::<P>,
             open_tunnel: TestTunnel::open::<P>,
         })
@@ -198,6 +202,21 @@ impl Checks {
                 format!("create {record} If it exists, {PROPAGATION}"),
             )),
         }
+    }
+
+    /// Checks that the web server in front of the node forwards its names.
+    pub(super) fn web_server(&mut self) -> Result<Outcome, Problem> {
+        self.obstacles().check_running()?;
+        let Some(front) = WebServer::of(&self.subject).filter(|_| self.behind_proxy().is_none())
+        else {
+            return Ok(Outcome::Skipped("connections go through a proxy".into()));
+        };
+        front.check(&self.origins, (self.new_client)()).map_err(|problem| {
+            // nginx cannot serve a name before the node has its certificate.
+            let all = self.admin.as_mut().map(certificates::fetch).unwrap_or_default();
+            let mut missing = all.iter().filter(|row| self.is_own(row) && row.not_after.is_none());
+            missing.find_map(|row| certificates::problem(row, &self.resolver)).unwrap_or(problem)
+        })
     }
 
     /// Checks that every address of the server accepts connections on every public port.
@@ -411,6 +430,13 @@ impl Checks {
             let cause = self.obstacles().of_request(&origin);
             return Err(Problem::new(what, self.subject.for_operator(fix)).caused_by(cause));
         }
+        if WebServer::of(&self.subject).is_some() {
+            headers.extend(web_server::FORGED);
+            let response = self.get_path(&origin, "/forwarded", &headers);
+            if let Some(Response { body, .. }) = response.ok().filter(|it| it.head.status == 200) {
+                web_server::check_forwarding(&String::from_utf8_lossy(&body), origin.secure)?;
+            }
+        }
         Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
     }
 
@@ -429,6 +455,9 @@ impl Checks {
         let outcome = self.custom.check(&Vec::from_iter(server), &self.resolver)?;
         if self.behind_proxy().is_none() {
             self.check_caa(self.custom.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name))?;
+        }
+        if let Some(front) = WebServer::of(&self.subject) {
+            front.check_certificates(self.custom.hosts.iter().take(LOOKUPS_MAX).cloned())?;
         }
         Ok(outcome)
     }
@@ -497,10 +526,26 @@ impl Checks {
 
     /// Requests the root path of `origin` from its known addresses.
     fn get(&mut self, origin: &Origin, headers: &[(&str, &str)]) -> Result<Response, Error> {
+        let response = self.get_path(origin, "", headers);
+        let is_refused = response.as_ref().is_err_and(web_server::lacks_certificate);
+        if is_refused && origin.name.starts_with("*.") && !self.is_on_demand {
+            self.is_on_demand = true;
+            return self.get_path(origin, "", headers);
+        }
+        response
+    }
+
+    fn get_path(
+        &mut self,
+        origin: &Origin,
+        path: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Response, Error> {
+        self.client.tls.server_name = self.is_on_demand.then(|| web_server::stable_host(origin));
         if !origin.addresses.is_empty() {
             self.client.hosts.insert(origin.host.clone(), origin.addresses.clone());
         }
-        let request = Url::parse(&origin.url()).and_then(|url| {
+        let request = Url::parse(&(origin.url() + path)).and_then(|url| {
             let request = Request::new(Method::GET, url);
             headers.iter().try_fold(request, |request, (name, value)| request.header(name, value))
         });

@@ -13,6 +13,7 @@ mod origin;
 mod probe;
 mod subject;
 mod tunnel;
+mod web_server;
 
 use super::{local_node, option, tls};
 use crate::config::Selection;
@@ -72,10 +73,12 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let subject = Subject::select(matches)?.with_tls(matches)?;
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
+    let is_behind = web_server::WebServer::of(&subject).is_some();
     let mut checks = Checks::new::<P>(subject, resolver)?;
-    let all: [(&str, Check); 8] = [
+    let all: &[(&str, Check)] = &[
         ("Config", Checks::config),
         ("DNS", Checks::dns),
+        (WEB_SERVER, Checks::web_server),
         ("Ports", Checks::ports),
         ("Certificate", Checks::certificate),
         ("Clock", Checks::clock),
@@ -84,10 +87,11 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         // Last, because a customer's domain must not hide a problem of the server.
         ("Domains", Checks::domains),
     ];
+    let all: Vec<_> = all.iter().filter(|(name, _)| is_behind || *name != WEB_SERVER).collect();
     let print = |mark: &str, name: &str, text: &str| {
         log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
     };
-    for (index, (name, check)) in all.into_iter().enumerate() {
+    for (index, (name, check)) in all.iter().enumerate() {
         match check(&mut checks) {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
@@ -112,6 +116,7 @@ fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
+const WEB_SERVER: &str = "Web server";
 const DNS_SERVER: &str = "dns-server";
 
 const HELP: &str = "\

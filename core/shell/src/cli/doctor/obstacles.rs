@@ -7,6 +7,7 @@ use super::dns::{self, Resolver};
 use super::origin::Origin;
 use super::probe::{self, Responder, connect};
 use super::subject::Subject;
+use super::web_server::WebServer;
 use super::{Problem, caa};
 use crate::cli::cert::quoted;
 use crate::cli::local_node::{SYSTEM_DIRECTORY, reachable};
@@ -121,6 +122,7 @@ impl Obstacles<'_> {
         match self.identify(host, at, secure) {
             Responder::Pico | Responder::Unknown => None,
             Responder::Other { evidence, .. } => Some(self.other_program(at, &evidence)),
+            Responder::Proxy(_) if WebServer::of(self.subject).is_some() => None,
             Responder::Proxy(evidence) => Some(Problem::new(
                 format!("a CDN or reverse proxy ({evidence}) answers at {at}"),
                 self.subject.for_operator(&format!(
@@ -241,5 +243,6 @@ const BYPASS_CDN: &str =
     "point the A and AAAA records directly to the server, without a CDN (\"DNS only\")";
 const HAIRPIN: &str =
     "only clients in this network need hairpinning (NAT loopback) enabled in the router";
-const SHARE_HTTPS: &str = "choose another port in proxy.bind-addr and proxy.public-url";
+const SHARE_HTTPS: &str = "choose another port in proxy.bind-addr and proxy.public-url. To run \
+    behind nginx or Caddy, write a new configuration with pico init --web-server";
 const SHARE_HTTP: &str = "remove proxy.redirect-addr and use DNS challenges";
