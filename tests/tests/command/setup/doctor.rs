@@ -25,17 +25,18 @@ pico_sim::once!(
     tunnel_check_uses_the_client_certificate_or_is_skipped,
 );
 
-const A: u16 = 1;
+pub(super) const A: u16 = 1;
 const NS: u16 = 2;
 const CAA: u16 = 257;
-const DOMAIN: (&str, u16, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
-const WILDCARD: (&str, u16, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
-const DELEGATION: (&str, u16, &[u8]) = ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
+pub(super) const DOMAIN: (&str, u16, &[u8]) = ("pico.test", A, &[127, 0, 0, 1]);
+pub(super) const WILDCARD: (&str, u16, &[u8]) = ("*.pico.test", A, &[127, 0, 0, 1]);
+pub(super) const DELEGATION: (&str, u16, &[u8]) =
+    ("_acme-challenge.pico.test", NS, b"\x04pico\x04test\0");
 const UNANSWERED: (&str, u16, &[u8]) = ("_acme-challenge.pico.test", NS, b"");
 
 /// Starts a DNS server with these records: each has a name, a type and data. A record without data
 /// causes SERVFAIL.
-fn dns(records: &[(&'static str, u16, &'static [u8])]) -> SocketAddr {
+pub(super) fn dns(records: &[(&'static str, u16, &'static [u8])]) -> SocketAddr {
     let (socket, records) = (UdpSocket::bind("127.0.0.1:0").unwrap(), records.to_vec());
     let address = socket.local_addr().unwrap();
     thread::spawn(move || {
@@ -68,19 +69,19 @@ fn dns(records: &[(&'static str, u16, &'static [u8])]) -> SocketAddr {
     address
 }
 
-fn doctor(machine: &Machine, dns: SocketAddr) -> Run {
+pub(super) fn doctor(machine: &Machine, dns: SocketAddr) -> Run {
     machine.run(&format!("doctor --dns-server {dns}"))
 }
 
 /// Returns the checks that have this result.
-fn checks<'a>(run: &'a Run, result: &str) -> Vec<&'a str> {
+pub(super) fn checks<'a>(run: &'a Run, result: &str) -> Vec<&'a str> {
     let lines = run.out.lines().filter_map(|line| line.strip_prefix(result));
     lines.filter_map(|line| line.split_whitespace().next()).collect()
 }
 
 /// Asserts that `check` is the only failure, and that the report of it contains `word`.
 #[track_caller]
-fn fails(run: &Run, check: &str, word: &str) {
+pub(super) fn fails(run: &Run, check: &str, word: &str) {
     assert_eq!((checks(run, "FAILED"), run.code), (vec![check], Some(1)), "{run:?}");
     let (_, report) = run.out.split_once("FAILED").unwrap();
     assert!(report.contains(word) && report.lines().count() == 2, "{word}: {report}");

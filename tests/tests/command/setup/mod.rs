@@ -7,6 +7,7 @@ mod init;
 mod invite;
 mod management;
 mod profiles;
+mod web_server;
 
 use pico_sim::e2e::{Process, Runtime, Server, dead_address, listening, reserved_address};
 use std::fs;
