@@ -158,6 +158,13 @@ acme:
             }
         };
         let (records, ports, notes) = (self.records(), self.ports(), self.notes());
+        let at_boot = if self.is_system() {
+            String::new()
+        } else {
+            format!(
+                "\n   To run it now and at every boot instead: sudo pico service install{config}\n"
+            )
+        };
         let status = format!("{sudo}pico status certificates{config}");
         let (connect, last) = match self.web_server {
             WebServer::Nginx => (format!("3. {}\n", nginx::step(self, &status)), 4),
@@ -175,7 +182,7 @@ Wrote {names} to {directory}.
 2. Open the ports {ports}, and start the server:
 
      {start}
-{notes}
+{at_boot}{notes}
 {connect}{last}. Check the setup, and invite a user:
 
      {sudo}pico doctor{config}
