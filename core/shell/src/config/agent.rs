@@ -75,6 +75,8 @@ pub struct Agent {
     /// Whether the connection to the server uses TLS.
     secure: bool,
     tls: ClientTls,
+    /// The CAs of an invite, in DER, which are trusted only for the server.
+    invite_cas: Vec<Vec<u8>>,
     proxy_url: ProxyUrl,
     /// Whether the agent connects to the server directly or through an HTTP proxy.
     pub(crate) proxy: ProxyChoice,
@@ -157,6 +159,7 @@ impl Agent {
         if runnable {
             agent.tcp.check(layers.listeners.len()).into_iter().for_each(|why| errors.add(why));
         }
+        agent.invite_cas.clone_from(&layers.invite_cas);
         agent.check(&mut errors);
         layers.locate(&mut errors);
         errors.finish()?;
@@ -312,6 +315,7 @@ impl Default for Agent {
             profiles: Vec::new(),
             secure: false,
             tls: ClientTls::default(),
+            invite_cas: Vec::new(),
             proxy_url: ProxyUrl::default(),
             proxy: ProxyChoice::default(),
             service_tls: ClientTls::default(),

@@ -75,7 +75,7 @@ impl Forward {
             all.retain(|addr| *addr == first || addr.port() == 0 || !named.contains(addr));
         }
         errors.take(forward.read_token());
-        errors.take_all("tls.", forward.select_transport());
+        errors.take_all("tls.", forward.select_transport(&layers.invite_cas));
         // TLS variables may be meant for other commands, but a flag or a key in the file is not.
         let mut settings = KEYS.settings(&layers);
         let is_explicit = |row: &&Setting| {
@@ -136,10 +136,11 @@ impl Forward {
     }
 
     /// Selects the HTTP proxy and loads the TLS files.
-    fn select_transport(&mut self) -> Result<(), Vec<String>> {
+    fn select_transport(&mut self, invite_cas: &[Vec<u8>]) -> Result<(), Vec<String>> {
         let Server { host, port, .. } = &self.server;
         self.proxy = self.proxy_url.choose((host, *port), self.secure, proxy::variable);
-        let tls = self.secure.then(|| Profile::open(&self.tls, host)).transpose()?;
+        let open = || Profile::open_with_cas(&self.tls, host, invite_cas);
+        let tls = self.secure.then(open).transpose()?;
         self.profile = match &self.proxy {
             ProxyChoice::By(proxy, _) => {
                 let target = format_host_port(host, *port);

@@ -5,7 +5,7 @@ use super::empty::Empty;
 use super::ignored::misnamed_variable;
 use super::key::{Key, Keys};
 use super::listener_item::ListenerItem;
-use super::profile::unused_invite_ca;
+use super::profile::adopt_invite_cas;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
 use crate::parse::suggest::{has_prefix, unknown};
 use crate::parse::yaml::{self, Blank, Entry};
@@ -79,6 +79,8 @@ pub(super) struct Layers {
     pub(super) listeners: Vec<ListenerItem>,
     /// The profile that has supplied the server, if any.
     pub(super) profile: Option<ProfileInUse>,
+    /// The CAs to trust for the server, in DER, if an invite supplies them.
+    pub(super) invite_cas: Vec<Vec<u8>>,
     pub(super) given: BTreeMap<&'static str, Assignment>,
     /// The security settings that were left blank and that no other source sets: the name of the
     /// key or section, and where it is blank.
@@ -202,8 +204,9 @@ impl<S> Keys<S> {
             let unset = self.rows().filter(|key| !layers.given.contains_key(key.name));
             layers.doubtful.extend(unset.filter_map(|key| misnamed_variable(key.name)));
             self.apply_profile(settings, selection, &mut layers, errors);
-            let unused = self.profile_prefix().and_then(|prefix| unused_invite_ca(prefix, &layers));
-            layers.doubtful.extend(unused);
+            if let Some(prefix) = self.profile_prefix() {
+                adopt_invite_cas(prefix, &mut layers);
+            }
         }
         self.warn_about_open_defaults(&mut layers);
         layers

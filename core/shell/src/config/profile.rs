@@ -253,15 +253,27 @@ fn given_invite(prefix: &str, layers: &Layers) -> Option<(String, invite::Fields
     Some((format!("invite in {prefix}{key}"), invite::Fields::find(&text).ok()??))
 }
 
-/// Returns a warning if the given invite has a private CA, and no source has set any CAs.
-pub(super) fn unused_invite_ca(prefix: &str, layers: &Layers) -> Option<String> {
-    let (from, invite::Fields(fields)) = given_invite(prefix, layers)?;
+/// Takes the private CAs from the given invite, unless a source has set other CAs. They are trusted
+/// only for the invite's own URLs, so another URL causes a warning.
+pub(super) fn adopt_invite_cas(prefix: &str, layers: &mut Layers) {
+    let Some((from, fields)) = given_invite(prefix, layers) else { return };
     let key = format!("{prefix}tls.root-cas");
-    (!layers.is_given(&key) && fields.iter().any(|(tag, _)| *tag == invite::ROOT_CA)).then(|| {
-        format!(
-            "the private CA of the {from} is not used; pass the invite to pico login, or set {key}"
-        )
-    })
+    let cas = fields.0.iter().filter(|(tag, _)| *tag == invite::ROOT_CA);
+    let cas: Vec<_> = cas.map(|(_, der)| der.clone()).collect();
+    if cas.is_empty() || layers.is_given(&key) {
+        return;
+    }
+    let url = layers.given.get(&*format!("{prefix}url")).and_then(|given| given.texts.last());
+    let url = url.map(|url| url.trim_end_matches('/'));
+    if url.is_some() && [invite::URL, invite::PROXY_URL].iter().any(|tag| fields.text(*tag) == url)
+    {
+        layers.invite_cas = cas;
+    } else {
+        layers.doubtful.push(format!(
+            "the private CA of the {from} is not used, because the invite is for another URL; \
+             remove {prefix}url, or set {key}"
+        ));
+    }
 }
 
 /// Returns the source and the URLs of the given invite.

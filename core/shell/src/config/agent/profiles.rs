@@ -52,7 +52,9 @@ impl Agent {
     ) -> Result<Arc<ReloadedConfig>, Vec<String>> {
         // Reuse an identical TLS configuration: many services may share the same settings, and the
         // system's list of root CAs is large.
-        let is_same = |config: &ReloadedConfig| config.tls == *tls && config.alias == alias;
+        let is_same = |config: &ReloadedConfig| {
+            config.tls == *tls && config.alias == alias && !config.has_more_cas
+        };
         let config = self.profiles.iter().find_map(|known| match known {
             DialProfile::Tls(known) if is_same(&known.config) => Some(Arc::clone(&known.config)),
             DialProfile::Tls(_) | DialProfile::Connect(_) => None,
@@ -70,7 +72,11 @@ impl Agent {
         let Server { host, port, .. } = self.settings.server.clone();
         self.proxy = self.proxy_url.choose((&host, port), self.secure, proxy::variable);
         let mut open = |profile| errors.take_all("connect.tls.", profile);
-        let tls = self.secure.then(|| self.profile(&self.tls, &host)).and_then(&mut open);
+        let tls = self.secure.then(|| match &self.invite_cas[..] {
+            [] => self.profile(&self.tls, &host),
+            cas => Profile::open_with_cas(&self.tls, &host, cas),
+        });
+        let tls = tls.and_then(&mut open);
         if let Some(profile) = tls.clone() {
             self.settings.wire = self.add(DialProfile::Tls(profile));
         }

@@ -45,6 +45,9 @@ impl Profiles {
 
 fn key(profile: &DialProfile) -> Option<Key> {
     let DialProfile::Tls(profile) = profile else { return None };
+    if profile.config.has_more_cas {
+        return None;
+    }
     let alias = profile.config.alias.as_ref().map(|name| name.to_str().into_owned());
     Some((profile.config.tls.clone(), profile.name.to_str().into_owned(), alias))
 }

@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, fmt};
@@ -46,14 +46,24 @@ pub struct Profile {
 impl Profile {
     /// Creates a profile from an existing rustls configuration and a server name.
     pub fn ready(config: Arc<ClientConfig>, name: ServerName<'static>) -> Self {
-        let config = ReloadedConfig::new(ClientTls::default(), None, Reloaded::fixed(config));
+        let config =
+            ReloadedConfig::new(ClientTls::default(), None, false, Reloaded::fixed(config));
         Self { config, name }
     }
 
     /// Loads the files that `tls` names, for connections to `host`.
     pub(crate) fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
+        Self::open_with_cas(tls, host, &[])
+    }
+
+    /// Like [`open`](Self::open), but trusts the DER certificates `cas` if `tls` names no CA file.
+    pub(crate) fn open_with_cas(
+        tls: &ClientTls,
+        host: &str,
+        cas: &[Vec<u8>],
+    ) -> Result<Self, Vec<String>> {
         let name = tls.name(host).map_err(|why| vec![why])?;
-        Ok(Self { config: ReloadedConfig::open(tls)?, name })
+        Ok(Self { config: ReloadedConfig::load(tls, None, cas.to_vec())?, name })
     }
 
     /// Creates the client side of a new TLS connection.
@@ -75,6 +85,8 @@ pub(crate) struct ReloadedConfig {
     pub(crate) tls: ClientTls,
     /// A name that a certificate may have instead of the name that is sent as SNI.
     pub(crate) alias: Option<ServerName<'static>>,
+    /// Whether it trusts CAs that `tls` does not name, and so must not be used for other hosts.
+    pub(crate) has_more_cas: bool,
     config: Reloaded<Arc<ClientConfig>>,
     /// When the files were last checked for changes, in Unix milliseconds.
     last_checked: AtomicU64,
@@ -92,22 +104,32 @@ impl ReloadedConfig {
         tls: &ClientTls,
         alias: Option<ServerName<'static>>,
     ) -> Result<Arc<Self>, Vec<String>> {
+        Self::load(tls, alias, Vec::new())
+    }
+
+    fn load(
+        tls: &ClientTls,
+        alias: Option<ServerName<'static>>,
+        cas: Vec<Vec<u8>>,
+    ) -> Result<Arc<Self>, Vec<String>> {
         let files = [&tls.root_cas, &tls.cert, &tls.key].into_iter().flatten().cloned();
         let files =
             files.chain(if tls.insecure { Vec::new() } else { system_ca_paths() }).collect();
-        let (own, name) = (tls.clone(), alias.clone());
-        let config = Reloaded::open(files, move || own.open_with_alias(name.clone()))?;
-        Ok(Self::new(tls.clone(), alias, config))
+        let (own, name, has_more_cas) = (tls.clone(), alias.clone(), !cas.is_empty());
+        let config = Reloaded::open(files, move || own.load(name.clone(), &cas))?;
+        Ok(Self::new(tls.clone(), alias, has_more_cas, config))
     }
 
     fn new(
         tls: ClientTls,
         alias: Option<ServerName<'static>>,
+        has_more_cas: bool,
         config: Reloaded<Arc<ClientConfig>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             tls,
             alias,
+            has_more_cas,
             config,
             last_checked: AtomicU64::new(Clock::milliseconds_since_1970()),
         })
@@ -135,12 +157,13 @@ impl ClientTls {
     /// Builds a rustls client configuration, or returns all errors. Each error starts with the name
     /// of its setting without the prefix, such as `root-cas`.
     pub fn open(&self) -> Result<Arc<ClientConfig>, Vec<String>> {
-        self.open_with_alias(None)
+        self.load(None, &[])
     }
 
-    fn open_with_alias(
+    fn load(
         &self,
         alias: Option<ServerName<'static>>,
+        cas: &[Vec<u8>],
     ) -> Result<Arc<ClientConfig>, Vec<String>> {
         let mut wrong = Vec::new();
         let mut take = |key, file: &Option<PathBuf>| {
@@ -154,6 +177,8 @@ impl ClientTls {
         if !wrong.is_empty() {
             return Err(wrong);
         }
+        let certificates: Vec<_> = cas.iter().map(|der| der.clone().into()).collect();
+        let roots = roots.or((!cas.is_empty()).then(|| Pem { certificates, ..Pem::default() }));
         self.build(roots, cert, key.as_ref(), alias).map_err(|why| vec![why])
     }
 
@@ -207,7 +232,8 @@ impl ClientTls {
         let mut roots = RootCertStore::empty();
         // Some system stores contain certificates that cannot be parsed. Skip them.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if let (Some(pem), Some(file)) = (more, &self.root_cas) {
+        if let Some(pem) = more {
+            let file = self.root_cas.as_deref().unwrap_or(Path::new("the invite"));
             if pem.certificates.is_empty() {
                 return Err(file_error(ROOT_CAS, file, pair::NO_CA));
             }
