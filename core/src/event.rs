@@ -123,6 +123,17 @@ pub enum Event {
         /// Why the last check failed.
         failure: HealthFailure,
     },
+    /// A service seems to fail because of its listener's settings. The event is emitted once for
+    /// each listener and setting.
+    #[non_exhaustive]
+    ServiceMismatch {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+        /// What does not suit the service.
+        mismatch: Mismatch,
+    },
     /// An agent has stopped checking a service that would block it for further checks.
     #[non_exhaustive]
     HealthCheckStopped {
@@ -262,6 +273,41 @@ pub enum Event {
         /// The maximum number of unexpired revocations.
         limit: usize,
     },
+}
+
+/// How a listener's settings differ from what its service expects.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Mismatch {
+    /// The service rejects the public name in `Host` or `Origin`.
+    Host,
+    /// The service rejects the public name, and also checks `X-Forwarded-Host`.
+    Origin,
+    /// The service reports that it expects TLS.
+    ExpectsTls,
+    /// The service has never responded, and closes connections as some TLS servers do.
+    ClosesSilently,
+    /// The service does not use TLS.
+    NoTls,
+    /// The service's certificate is self-signed, expired or from an unknown CA.
+    UntrustedCertificate,
+    /// The service's certificate is for another name.
+    CertificateName,
+}
+
+impl Mismatch {
+    /// Returns the code used in logs and JSON output.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Host => "host_rejected",
+            Self::Origin => "origin_rejected",
+            Self::ExpectsTls => "tls_expected",
+            Self::ClosesSilently => "closed_silently",
+            Self::NoTls => "tls_unsupported",
+            Self::UntrustedCertificate => "certificate_untrusted",
+            Self::CertificateName => "certificate_name",
+        }
+    }
 }
 
 /// Who can reach a listener.

@@ -1,5 +1,6 @@
 //! The listeners of an agent, each of which maps an endpoint to a local service.
 
+use super::calls::Findings;
 use super::in_process::InProcess;
 use super::io::Io;
 use super::message::ListenerId;
@@ -114,6 +115,7 @@ pub(super) struct Listener {
     pub(super) retry_for: Duration,
     /// Whether the last attempt to connect to the service failed.
     pub(super) unreachable: bool,
+    pub(super) findings: Findings,
 }
 
 impl Listeners {
@@ -183,6 +185,10 @@ impl Listeners {
 
     pub(super) fn get(&self, key: ListenerKey) -> &Listener {
         self.all.at(key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: ListenerKey) -> &mut Listener {
+        self.all.at_mut(key)
     }
 
     /// Returns the HTTP listener that has this endpoint and service, unless it is being removed.
@@ -266,6 +272,7 @@ impl Listener {
             forwarded_host: options.forwarded_host,
             retry_for: options.retry_for,
             unreachable: false,
+            findings: Findings::default(),
         }
     }
 

@@ -68,6 +68,8 @@ pub struct Options {
     /// Whether an endpoint's agents without a password get no requests while one with a password
     /// serves it. It is enough that one of the two agents sets this.
     pub password_wins: bool,
+    /// Whether to report services that seem to fail because of a listener's settings.
+    pub diagnose_services: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
     /// The ID under which the agent reports its status to the process's admin port, if there is
@@ -98,6 +100,7 @@ impl Options {
             resume_timeout: crate::resume::TIMEOUT,
             log_requests: false,
             log_queries: false,
+            diagnose_services: false,
             report_access: false,
             password_wins: false,
             worker: None,

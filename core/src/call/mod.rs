@@ -16,7 +16,7 @@ mod retry;
 mod trail;
 
 pub(crate) use body::Body;
-pub(crate) use record::{Outcome, Record, path, text, unchecked_path};
+pub(crate) use record::{Outcome, Record, is_open_ended, path, text, unchecked_path};
 pub(crate) use remainder::Remainder;
 
 use crate::head::RequestHead;
@@ -284,12 +284,13 @@ impl Call {
                 self.download.credit(more);
                 return self.deliver(out);
             }
-            Word::Reset(_) => {
+            Word::Reset(reset) => {
                 if let Stage::Live(place) = self.stage {
                     out.push_back(Action::ToCallee(place, word));
                 }
                 self.leave(out);
-                return out.push_back(Action::Over(self.download.is_over()));
+                let is_answered = self.download.is_over() || self.record.is_closed_by(reset.reason);
+                return out.push_back(Action::Over(is_answered));
             }
             // Ignore request and response heads. A caller never sends a response, and its request
             // head was already handled when the call began.

@@ -1,6 +1,6 @@
 //! Per-call data for the access log and metrics.
 
-use crate::head::RequestHead;
+use crate::head::{RequestHead, ResponseHead};
 use crate::note;
 use crate::reason::Reason;
 use crate::routing::Place;
@@ -13,6 +13,7 @@ use http::{Method, StatusCode};
 /// The data collected about one call for the access log and metrics. The string fields are filled
 /// in only if request logging is enabled.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Record {
     /// The request ID, which is sent to the service and the client, and logged.
     pub(crate) id: String,
@@ -48,6 +49,8 @@ pub(crate) struct Record {
     pub(crate) resumes: bool,
     /// Whether the agent has accepted the call as part of a resumable connection.
     pub(crate) is_resumable: bool,
+    /// Whether the service has sent an [open-ended](is_open_ended) HTTP response.
+    pub(super) is_open_ended: bool,
 }
 
 /// The metrics of a finished client request.
@@ -89,13 +92,18 @@ impl Record {
     #[inline]
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
-        if self.is_resumable && reason == crate::resume::MOVED {
+        if self.is_resumable && reason == crate::resume::MOVED || self.is_closed_by(reason) {
             return None;
         }
         let was_served =
             self.status == 101 && (self.bytes_out > 0 || self.resumes) && self.is_tcp();
         (!(was_served && matches!(reason, Reason::Canceled | Reason::ServiceReset)))
             .then_some(reason)
+    }
+
+    /// Returns `true` if `reason` is the ordinary end of an open-ended response.
+    pub(super) fn is_closed_by(&self, reason: Reason) -> bool {
+        self.is_open_ended && reason == Reason::Canceled
     }
 
     /// Records the status code and start time of the final response.
@@ -113,6 +121,7 @@ impl Record {
 
     /// Converts the record of a call that finished at `now` into an access log event.
     pub(crate) fn note(self, now: Instant) -> note::Request {
+        let reason = self.reason.filter(|reason| !self.is_closed_by(*reason));
         note::Request {
             id: self.id,
             endpoint: self.endpoint,
@@ -122,7 +131,7 @@ impl Record {
             path: self.path,
             http2: self.http2,
             status: self.status,
-            reason: self.reason,
+            reason,
             refused_by: self.refused_by,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
@@ -132,6 +141,19 @@ impl Record {
             node: None,
         }
     }
+}
+
+/// Returns `true` for a response that lasts until the client leaves: an upgrade, such as a
+/// WebSocket, or a stream of server-sent events.
+#[inline]
+pub(crate) fn is_open_ended(head: &ResponseHead) -> bool {
+    const EVENTS: &[u8] = b"text/event-stream";
+    let is_events = |value: &[u8]| {
+        matches!(value.get(EVENTS.len()), None | Some(b';' | b' '))
+            && value.get(..EVENTS.len()).is_some_and(|name| name.eq_ignore_ascii_case(EVENTS))
+    };
+    head.status == StatusCode::SWITCHING_PROTOCOLS
+        || head.fields.get("content-type").is_some_and(is_events)
 }
 
 /// Returns the request path without its query string, for logging.

@@ -126,6 +126,7 @@ impl Call {
         self.duplex = for_client && !self.upload.is_over() && rules::accepts_request_body(&head);
         self.due = None;
         self.record.respond(now, head.status);
+        self.record.is_open_ended = !self.record.is_tcp() && super::is_open_ended(&head);
         self.trail.responded = Some(now);
         out.push_back(Action::ToCaller(Word::Response { head, end }));
         if self.is_upgrade_declined() {

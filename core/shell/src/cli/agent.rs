@@ -37,6 +37,7 @@ pub(super) fn run<P: Platform>(
     let logged = access_log.file.is_some() || agent.logs.levels.of(Part::Request) >= Level::Info;
     agent.settings.log_requests &= logged || show != Show::Nothing;
     agent.report_access = true;
+    agent.diagnose_services = true;
     let set_token = PresentedToken::of(&agent).explain();
     let listeners = agent.options().listeners;
     let inspector = inspector::Bound::new(&mut agent, &listeners)?;
@@ -77,6 +78,9 @@ pub(super) fn run<P: Platform>(
     let mut plan = Plan::new(agent, notes)?.with_events(move |event| {
         if let Event::AccessChanged { endpoint, service, access, .. } = &event {
             shown.access(endpoint.as_str(), service, access);
+        }
+        if let Event::ServiceMismatch { endpoint, service, mismatch, .. } = &event {
+            shown.mismatch(endpoint.as_str(), service, *mismatch);
         }
         log::agent_event(&event);
     });

@@ -100,6 +100,8 @@ pub struct Agent {
     pub(crate) report_access: bool,
     /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
     pub(crate) password_wins: bool,
+    /// Whether the agent reports settings that do not suit a service.
+    pub(crate) diagnose_services: bool,
     /// Which listeners serve TCP, and their options.
     tcp: TcpListeners,
     pub(crate) in_process: InProcessServices,
@@ -222,6 +224,7 @@ impl Agent {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
+        options.diagnose_services = self.diagnose_services;
         (options.report_access, options.password_wins) = (self.report_access, self.password_wins);
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
@@ -329,6 +332,7 @@ impl Default for Agent {
             login: None,
             report_access: false,
             password_wins: false,
+            diagnose_services: false,
             access: ServiceAccess::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),

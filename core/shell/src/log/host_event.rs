@@ -146,6 +146,10 @@ pub fn agent_event(event: &Event) {
     } else if let Event::ServiceHealthy { endpoint, service, .. } = event {
         // Log a recovery at the level of the failure, so that a log that has one has both.
         warn!(target: PROCESS, %endpoint, service, "service healthy again");
+    } else if let Event::ServiceMismatch { endpoint, service, mismatch, .. } = event {
+        // The agent's status output includes this event.
+        let (code, hint) = (mismatch.name(), super::mismatch::advice(*mismatch, service));
+        warn!(target: Part::Service.name(), %endpoint, service, code, hint, "service mismatch");
     } else if let Event::HealthCheckStopped { endpoint, service, .. } = event {
         let hint = "MySQL and OpenSSH block hosts that connect without logging in; expose \
             them with a TCP listener and, except on Linux, set its health-check to off";

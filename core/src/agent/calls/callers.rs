@@ -1,6 +1,6 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
-use super::{Call, CallId, Calls, DeferredEnd, Request, access, capture_start, heads};
+use super::{Call, CallId, Calls, DeferredEnd, Examiner, Request, access, capture_start, heads};
 use crate::agent::capture::Direction;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
@@ -85,6 +85,8 @@ impl<'a> Callers<'a> {
         let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
             recorder.begin(capture_start(self.io.now(), listener, &head, route.http2, address), end)
         });
+        let is_examined = self.calls.diagnose_services && !is_tcp && listener.in_process.is_none();
+        let examiner = if is_examined { Examiner::new(&head) } else { Examiner::Off };
         let id = self.calls.insert(Box::new(Call {
             route,
             request: Request::new(head, end, upgrade, client, peer),
@@ -95,6 +97,8 @@ impl<'a> Callers<'a> {
             retry_until: self.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,
+            is_open_ended: false,
+            examiner,
             continued: false,
             defers_end,
             deferred_end: None,
@@ -236,6 +240,11 @@ impl<'a> Callers<'a> {
         {
             recorder.response(tap, self.io.now(), &head, end);
         }
+        if !interim {
+            let listener = self.listeners.get_mut(call.route.listener);
+            call.is_open_ended = listener.tcp.is_none() && call::is_open_ended(&head);
+            call.examiner.response(listener, &head);
+        }
         if let Some(rewrite) = &call.rewrite {
             rewrite.response(&mut head);
         }
@@ -262,6 +271,9 @@ impl<'a> Callers<'a> {
         }
         if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
             recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));
+        }
+        if !call.examiner.is_off() {
+            call.examiner.data(self.io, self.listeners.get_mut(call.route.listener), &bytes);
         }
         self.calls.busy.extend(call.count_body(bytes.len()));
         if end && call.must_defer_end() {
@@ -356,7 +368,9 @@ impl<'a> Callers<'a> {
     pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
         self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
-            self.listeners.get(call.route.listener).report_defect(self.io, defect);
+            let listener = self.listeners.get_mut(call.route.listener);
+            call.examiner.defect(self.io, listener, &defect);
+            listener.report_defect(self.io, defect);
         }
     }
 
@@ -366,6 +380,7 @@ impl<'a> Callers<'a> {
         let Some(call) = self.calls.get_mut(id) else { return };
         let listener = call.route.listener;
         self.listeners.set_unreachable(self.io, listener, fault);
+        call.examiner.unreachable(self.io, self.listeners.get_mut(listener), fault);
         call.route.disconnect();
         // With HTTP/2, a timeout can also concern a service that accepts connections.
         if matches!(fault, Fault::TimedOut | Fault::Unreachable)
@@ -426,6 +441,9 @@ impl<'a> Callers<'a> {
             return true;
         }
         let started = call.request.is_started();
+        if reason == Reason::ConnectionLost && call.response == Response::None {
+            call.examiner.closed(self.io, self.listeners.get_mut(call.route.listener));
+        }
         if call.response < Response::Begun && reason == Reason::WriteTimeout {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
@@ -473,8 +491,10 @@ impl<'a> Callers<'a> {
         detach(self, call.route, reason);
         let has_departed = call.is_resumable && reason == crate::resume::DEPARTED;
         let reason = if has_departed { Reason::Canceled } else { reason };
-        self.calls.conclude(self.io, id, &mut call, Some(reason));
-        self.log(call.record, call.route.listener, Some(reason));
+        let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
+        let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));
+        self.calls.conclude(self.io, id, &mut call, failure);
+        self.log(call.record, call.route.listener, failure);
     }
 
     /// Removes a finished call and emits its access log event.

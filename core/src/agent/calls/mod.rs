@@ -6,12 +6,14 @@
 mod access;
 mod callers;
 mod deferred_end;
+mod diagnosis;
 mod heads;
 mod host_rewrite;
 pub(super) mod replay;
 mod request;
 
 pub(super) use callers::Callers;
+pub(super) use diagnosis::Findings;
 pub(super) use request::Request;
 
 use super::capture::exchange::{Start, copy_request};
@@ -34,6 +36,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use deferred_end::DeferredEnd;
+use diagnosis::Examiner;
 use host_rewrite::HostRewrite;
 
 /// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
@@ -69,10 +72,12 @@ pub(super) struct Calls {
     outcomes: Outcomes,
     log_requests: bool,
     log_queries: bool,
+    diagnose_services: bool,
 }
 
 /// The state of one request that the agent is forwarding to a service.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Call {
     /// The state of the call's connection to the service.
     pub(super) route: Route,
@@ -92,6 +97,9 @@ pub(super) struct Call {
     moved: u64,
     /// How much of the response has been forwarded.
     response: Response,
+    /// Whether the response is open-ended, so that the client normally ends the call by leaving.
+    is_open_ended: bool,
+    examiner: Examiner,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
     continued: bool,
     /// Whether the end of the response must wait for the end of the request.
@@ -121,6 +129,7 @@ impl Calls {
             outcomes: Outcomes::default(),
             log_requests: options.log_requests,
             log_queries: options.log_queries,
+            diagnose_services: options.diagnose_services,
         }
     }
 

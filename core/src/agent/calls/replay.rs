@@ -41,6 +41,8 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             retry_until: cx.io.now() + listener.retry_for,
             moved: 0,
             response: Response::None,
+            is_open_ended: false,
+            examiner: super::Examiner::Off,
             continued: false,
             defers_end: false,
             deferred_end: None,

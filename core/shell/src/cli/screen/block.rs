@@ -30,11 +30,19 @@ pub(super) struct Block {
     pub(super) footer: Option<String>,
     served: u64,
     failed: u64,
-    stopping: bool,
+    phase: Phase,
     /// Whether the agent is paused and refuses requests.
     pub(super) paused: bool,
     /// Whether keyboard input is available to pause and resume the agent.
     keys: bool,
+}
+
+/// How far the agent's shutdown has progressed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Running,
+    Stopping,
+    Stopped,
 }
 
 /// The state of one listener.
@@ -81,8 +89,8 @@ impl Block {
     pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
         let shared = Shared::of(&listed);
         let rows = listed.into_iter().map(Row::connecting).collect();
-        let (stopping, paused, keys) = (false, false, false);
-        Self { rows, shared, clients, footer: None, served: 0, failed: 0, stopping, paused, keys }
+        let (phase, paused, keys) = (Phase::Running, false, false);
+        Self { rows, shared, clients, footer: None, served: 0, failed: 0, phase, paused, keys }
     }
 
     /// Sets whether keyboard input is available.
@@ -159,16 +167,18 @@ impl Block {
                 self.line(note)
             }
             Note::Draining { .. } => {
-                self.stopping = true;
+                self.phase = Phase::Stopping;
                 self.line(note)
             }
             Note::Moving { endpoint, service, node } => {
                 self.leave(endpoint, service, node);
                 self.line(note)
             }
-            Note::ServiceUnreachable { .. } | Note::BadResponse { .. } | Note::Drained { .. } => {
+            Note::Drained { .. } => {
+                self.phase = Phase::Stopped;
                 self.line(note)
             }
+            Note::ServiceUnreachable { .. } | Note::BadResponse { .. } => self.line(note),
             node_only_notes!() => None,
         }
     }
@@ -199,8 +209,9 @@ impl Block {
             0 => String::new(),
             failed => format!(", {failed} failed"),
         };
-        let stopping = if self.stopping { "   stopping" } else { "" };
-        let pause = match (self.paused, self.keys) {
+        let state = match (self.paused, self.keys) {
+            _ if self.phase == Phase::Stopping => "   stopping, press Ctrl-C again to exit now",
+            _ if self.phase == Phase::Stopped => "",
             (true, true) => "   paused, press p to resume",
             (true, false) => "   paused",
             (false, true) => "   press p to pause",
@@ -208,7 +219,7 @@ impl Block {
         };
         let only_tcp = !self.rows.is_empty() && self.rows.iter().all(|row| row.listed.is_tcp());
         let label = if only_tcp { "Closed  " } else { "Requests" };
-        lines.push(format!("{label}   {}{failed}{stopping}{pause}", self.served));
+        lines.push(format!("{label}   {}{failed}{state}", self.served));
         let most = viewport.width.max(10);
         lines
             .iter()
@@ -256,7 +267,7 @@ impl Block {
         };
         let end = reason.map_or_else(size, |reason| describe_reason(reason, most));
         let colour = match status {
-            200..=399 => Style::new().green(),
+            100..=399 => Style::new().green(),
             400..=499 => Style::new().yellow(),
             _ => Style::new().red(),
         };

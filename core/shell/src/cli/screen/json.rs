@@ -47,6 +47,11 @@ pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> 
     stamped(of_listener("access", endpoint, service, fields))
 }
 
+/// Formats the `hint` event, which names a setting that does not suit a service.
+pub(super) fn hint(endpoint: &str, service: &str, code: &str, hint: &str) -> String {
+    stamped(of_listener("hint", endpoint, service, json!({ "code": code, "hint": hint })))
+}
+
 /// Formats the `paused` or `resumed` event.
 pub(super) fn paused(paused: bool) -> String {
     stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))

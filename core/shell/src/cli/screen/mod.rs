@@ -16,7 +16,7 @@ use crate::sys::clock::Clock;
 use live::{Event, Live};
 use outages::Outages;
 use pico_core::Reason;
-use pico_core::event::ListenerAccess;
+use pico_core::event::{ListenerAccess, Mismatch};
 use pico_core::internal::agent::ListenerOptions;
 use pico_core::note::{Note, Request};
 use std::collections::BTreeSet;
@@ -200,6 +200,15 @@ impl Screen {
             }
             Self::Json => log::print(&json::access(endpoint, service, access)),
             Self::Nothing => {}
+        }
+    }
+
+    /// Shows how to correct a listener whose settings do not suit its service.
+    pub(crate) fn mismatch(&self, endpoint: &str, service: &str, mismatch: Mismatch) {
+        let advice = log::mismatch::advice(mismatch, service);
+        self.hint(&format!("Hint       {endpoint} -> {service}: {advice}"));
+        if let Self::Json = self {
+            log::print(&json::hint(endpoint, service, mismatch.name(), &advice));
         }
     }
 

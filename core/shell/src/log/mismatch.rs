@@ -1,0 +1,40 @@
+//! Explains how to correct a listener whose settings do not suit its service.
+
+use pico_core::event::Mismatch;
+
+/// Returns the likely cause of a mismatch and the remedy, as one line. `service` is the service's
+/// name in events, which has a scheme only with TLS.
+pub(crate) fn advice(mismatch: Mismatch, service: &str) -> String {
+    let address = service.strip_prefix("https://").unwrap_or(service);
+    // The name omits the default port of the scheme, which differs for the other scheme.
+    let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
+    let with_port = |port| if has_port { address.into() } else { format!("{address}:{port}") };
+    let (secure, plain): (String, String) = (with_port(80), with_port(443));
+    match mismatch {
+        Mismatch::Host => {
+            "the service rejects the public host name; add --service.host-header rewrite".into()
+        }
+        Mismatch::Origin => {
+            "the service rejects the public host name; add --service.forwarded-host local".into()
+        }
+        Mismatch::ExpectsTls => {
+            format!("the service expects HTTPS; change its address to https://{secure}")
+        }
+        Mismatch::ClosesSilently => format!(
+            "the service closes connections without a response; if it expects HTTPS, change its \
+             address to https://{secure}"
+        ),
+        Mismatch::NoTls => {
+            format!("the service does not use HTTPS; change its address to http://{plain}")
+        }
+        Mismatch::UntrustedCertificate => "the service's certificate is not trusted; add \
+            --service.tls.root-cas FILE, or for development \
+            --service.tls.insecure-skip-verify=true"
+            .into(),
+        Mismatch::CertificateName => "the service's certificate is for another name; add \
+            --service.tls.server-name NAME, or for development \
+            --service.tls.insecure-skip-verify=true"
+            .into(),
+        _ => "check the listener's settings".into(),
+    }
+}

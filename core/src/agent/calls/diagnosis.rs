@@ -1,0 +1,198 @@
+//! Recognizes services that fail because of a listener's settings (`spec/agent.md`).
+//!
+//! Development servers reject unknown host names with an ordinary error response, so only the text
+//! of the body distinguishes such a rejection from the application's own errors.
+
+use crate::agent::io::Io;
+use crate::agent::listeners::Listener;
+use crate::agent::options::ForwardedHost;
+use crate::event::{Event, Mismatch};
+use crate::fault::{Fault, TlsError};
+use crate::head::{RequestHead, ResponseHead};
+use crate::host::Wire;
+use crate::http1::{Cause, Defect};
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use memchr::memmem;
+
+/// Examines the outcome of one call for signs of a [`Mismatch`].
+#[derive(Debug)]
+pub(super) enum Examiner {
+    /// The call is not examined, or no longer.
+    Off,
+    /// The response has not started.
+    Waiting {
+        /// Whether the request is for a development endpoint of Next.js.
+        is_next: bool,
+    },
+    /// The response's status is that of a known rejection.
+    Reading(Box<Search>),
+}
+
+/// A search for the [`SIGNATURES`] in a response body.
+#[derive(Debug)]
+pub(super) struct Search {
+    status: u16,
+    is_next: bool,
+    /// The end of the previous chunks, in case that a signature spans two chunks.
+    tail: Vec<u8>,
+    /// The number of bytes that may still be searched.
+    left: usize,
+}
+
+/// What the calls of one listener have shown so far.
+#[derive(Default, Debug)]
+pub(in crate::agent) struct Findings {
+    /// Whether the service has ever sent anything.
+    has_responded: bool,
+    reported: Vec<Mismatch>,
+}
+
+impl Examiner {
+    pub(super) fn new(head: &RequestHead) -> Self {
+        let target = head.target();
+        Self::Waiting {
+            is_next: target.starts_with(b"/_next/") || target.starts_with(b"/__nextjs"),
+        }
+    }
+
+    pub(super) const fn is_off(&self) -> bool {
+        matches!(self, Self::Off)
+    }
+
+    /// Handles the headers of the final response.
+    pub(super) fn response(&mut self, listener: &mut Listener, head: &ResponseHead) {
+        let Self::Waiting { is_next } = core::mem::replace(self, Self::Off) else { return };
+        listener.findings.has_responded = true;
+        let status = head.status.as_u16();
+        let is_suspect = match status {
+            // Version 4 of webpack-dev-server sends only its message, with this status.
+            200 => head.fields.get("content-length") == Some(b"19"),
+            _ => SIGNATURES.iter().any(|(own, ..)| *own == status),
+        };
+        if is_suspect {
+            let search = Search { status, is_next, tail: Vec::new(), left: SEARCHED_BYTES };
+            *self = Self::Reading(Box::new(search));
+        }
+    }
+
+    /// Handles a chunk of the response body.
+    pub(super) fn data(&mut self, io: &mut Io, listener: &mut Listener, bytes: &[u8]) {
+        let Self::Reading(search) = self else { return };
+        let found = search.feed(bytes);
+        if found.is_some() || search.left == 0 {
+            *self = Self::Off;
+        }
+        if let Some(mismatch) = found {
+            report(io, listener, mismatch);
+        }
+    }
+
+    /// Handles an invalid response.
+    pub(super) fn defect(&self, io: &mut Io, listener: &mut Listener, defect: &Defect) {
+        let Self::Waiting { is_next } = *self else { return };
+        listener.findings.has_responded |= defect.cause != Cause::Silence;
+        if defect.cause != Cause::StatusLine {
+            return;
+        }
+        // An alert record starts with its type, 21, and the major version 3 (RFC 8446, section 5.1).
+        if defect.word.starts_with("\\x15\\x03") {
+            report(io, listener, Mismatch::ExpectsTls);
+        } else if is_next && defect.word == NEXT_REJECTION {
+            // Next.js rejects a WebSocket with the body alone.
+            report(io, listener, Mismatch::Origin);
+        }
+    }
+
+    /// Handles a connection that was closed or reset before the response. Node.js and Python react
+    /// in this way to a request on a TLS port.
+    pub(super) fn closed(&self, io: &mut Io, listener: &mut Listener) {
+        if matches!(self, Self::Waiting { .. }) && !listener.findings.has_responded {
+            report(io, listener, Mismatch::ClosesSilently);
+        }
+    }
+
+    /// Handles a failure to connect.
+    pub(super) fn unreachable(&self, io: &mut Io, listener: &mut Listener, fault: Fault) {
+        let (Self::Waiting { .. }, Fault::Tls(error)) = (self, fault) else { return };
+        let mismatch = match error {
+            TlsError::Clear | TlsError::Broken => Mismatch::NoTls,
+            TlsError::UnknownIssuer | TlsError::BadCertificate | TlsError::Expired => {
+                Mismatch::UntrustedCertificate
+            }
+            TlsError::WrongName => Mismatch::CertificateName,
+            TlsError::Revoked
+            | TlsError::NoCertificate
+            | TlsError::Incompatible
+            | TlsError::Refused(_) => return,
+        };
+        report(io, listener, mismatch);
+    }
+}
+
+impl Search {
+    fn feed(&mut self, bytes: &[u8]) -> Option<Mismatch> {
+        let bytes = bytes.get(..self.left).unwrap_or(bytes);
+        self.left -= bytes.len();
+        self.tail.extend_from_slice(bytes);
+        if self.is_next && self.status == 403 && self.tail == NEXT_REJECTION.as_bytes() {
+            return Some(Mismatch::Origin);
+        }
+        let found = SIGNATURES.iter().find(|(status, text, _)| {
+            *status == self.status && memmem::find(&self.tail, text.as_bytes()).is_some()
+        });
+        self.tail = self.tail.split_off(self.tail.len().saturating_sub(SIGNATURE_MAX_BYTES));
+        found.map(|(.., mismatch)| *mismatch)
+    }
+}
+
+/// Emits an event, unless the listener already has the setting that would correct the mismatch, or
+/// an event for the same setting has been emitted.
+fn report(io: &mut Io, listener: &mut Listener, mismatch: Mismatch) {
+    let is_plain = listener.wire == Wire::Plain;
+    let applies = match mismatch {
+        Mismatch::Host => listener.host.as_ref() != Some(&listener.authority),
+        Mismatch::Origin => listener.forwarded_host == ForwardedHost::Public,
+        Mismatch::ExpectsTls | Mismatch::ClosesSilently => is_plain,
+        Mismatch::NoTls | Mismatch::UntrustedCertificate | Mismatch::CertificateName => !is_plain,
+    };
+    let kind = if mismatch == Mismatch::ClosesSilently { Mismatch::ExpectsTls } else { mismatch };
+    if applies && !listener.findings.reported.contains(&kind) {
+        listener.findings.reported.push(kind);
+        let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+        io.events.push(Event::ServiceMismatch { endpoint, service, mismatch });
+    }
+}
+
+/// The status and a part of the body of each known rejection.
+const SIGNATURES: &[(u16, &str, Mismatch)] = &[
+    // Vite, and so Angular, Astro, Nuxt and SvelteKit.
+    (403, "Blocked request. This host (", Mismatch::Host),
+    // webpack-dev-server, and the MCP SDKs for TypeScript and Python.
+    (200, "Invalid Host header", Mismatch::Host),
+    (403, "Invalid Host header", Mismatch::Host),
+    (421, "Invalid Host header", Mismatch::Host),
+    // Starlette and FastAPI.
+    (400, "Invalid host header", Mismatch::Host),
+    // Django's debug page, and its CSRF protection.
+    (400, "DisallowedHost", Mismatch::Host),
+    (403, "Origin checking failed", Mismatch::Host),
+    // ASP.NET Core and IIS Express.
+    (400, "Bad Request - Invalid Hostname", Mismatch::Host),
+    // Rails and Sinatra also check `X-Forwarded-Host`.
+    (403, "Blocked host", Mismatch::Origin),
+    (403, "Host not permitted", Mismatch::Origin),
+    (422, "HTTP Origin header (", Mismatch::Origin),
+    // nginx, Go, Apache and Tomcat.
+    (400, "plain HTTP request was sent to HTTPS port", Mismatch::ExpectsTls),
+    (400, "sent an HTTP request to an HTTPS server", Mismatch::ExpectsTls),
+    (400, "speaking plain HTTP to an SSL-enabled server", Mismatch::ExpectsTls),
+    (400, "host and port requires TLS", Mismatch::ExpectsTls),
+];
+
+/// The whole body with which Next.js rejects another origin.
+const NEXT_REJECTION: &str = "Unauthorized";
+/// An upper bound on the length of a signature.
+const SIGNATURE_MAX_BYTES: usize = 64;
+/// How much of a body is searched. The error page of Rails starts with several KiB of styles.
+const SEARCHED_BYTES: usize = 32 * 1024;
