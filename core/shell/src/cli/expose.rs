@@ -11,6 +11,7 @@ use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::Listener;
 use std::io::{self, IsTerminal as _};
+use std::time::Duration;
 
 /// How a command line names its endpoint.
 #[derive(Clone, Copy)]
@@ -208,6 +209,10 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
     if show != Show::Nothing && !is_set("log.level") {
         agent.logs.levels.silence(&[Part::Tunnel, Part::Service]);
     }
+    // A browser tab keeps WebSockets and long polls open for as long as the agent would wait.
+    if matches!(form, Form::Short) && io::stdout().is_terminal() && !is_set("grace-period") {
+        agent.settings.grace = TERMINAL_GRACE;
+    }
     if matches!((form, show), (Form::Short, Show::Auto)) && !is_set("connect.url") {
         log::write_stderr("using the server on this machine; to use another, run pico login");
     }
@@ -233,6 +238,9 @@ fn endpoint(
         }
     }
 }
+
+/// The default `grace-period` of `pico http` and `pico tcp` on a terminal.
+const TERMINAL_GRACE: Duration = Duration::from_secs(1);
 
 const HTTP: &str = "http";
 const TCP: &str = "tcp";

@@ -313,7 +313,8 @@ const SHUTDOWN: &[Key<Agent>] = &[Key {
     name: "grace-period",
     value: "DURATION",
     default: "1m",
-    help: "Maximum time for in-flight requests to finish after a shutdown signal",
+    help: "Maximum time for in-flight requests to finish after a shutdown signal. For pico http \
+           and pico tcp on a terminal, the default is 1s",
     set: |a, text| duration(text).map(|found| a.settings.grace = found),
 }];
 
