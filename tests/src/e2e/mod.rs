@@ -222,6 +222,20 @@ pub fn behind_time(line: &str) -> Option<&str> {
     shape.eq("0000-00-00 00:00:00".chars()).then_some(said)
 }
 
+/// Returns the subcommands that a help text lists, except for `help`.
+pub fn listed_commands(help: &str) -> Vec<&str> {
+    let sections = help.split("\n\n").filter_map(|section| section.split_once(":\n"));
+    // Only the top-level help has no such heading, and groups its commands under several others.
+    let is_grouped = help.contains(" <COMMAND>\n") && !help.contains("\nCommands:\n");
+    let lists = sections
+        .filter(|(heading, _)| *heading == "Commands" || is_grouped && *heading != "Examples");
+    // The first column is empty where a long description continues.
+    let rows = lists.flat_map(|(_, rows)| rows.lines());
+    let columns = rows.filter_map(|row| row.strip_prefix("  ")?.split("  ").next());
+    let names = columns.flat_map(|column| column.split(", "));
+    names.filter(|name| name.starts_with(char::is_alphabetic) && *name != "help").collect()
+}
+
 /// Parses a server's output line, and returns the address in it if the line reports that the port
 /// named `port` is listening.
 pub fn listening(line: &str, port: &str) -> Option<SocketAddr> {

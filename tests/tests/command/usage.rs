@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use pico_sim::e2e::{
-    Pair, Runtime, behind_time, hide_profiles, reserved_address, until, until_some,
+    Pair, Runtime, behind_time, hide_profiles, listed_commands, reserved_address, until, until_some,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -19,6 +19,7 @@ pico_sim::on_each_runtime!(
     ports_in_use_print_one_line_each_and_exit_with_2,
     the_version_names_the_runtime_and_help_has_examples,
     short_help_of_every_command_fits_on_one_screen,
+    help_fits_on_one_screen_and_has_every_command_in_one_group,
     short_help_lists_common_flags_and_points_to_long_help,
     long_help_lists_every_key_under_a_topic_heading,
     blocked_log_output_drops_lines_instead_of_stalling_requests,
@@ -194,14 +195,24 @@ fn short_help_of_every_command_fits_on_one_screen(on: &'static Runtime) {
     while let Some(command) = pending.pop() {
         let help = stdout(on, &format!("{command} -h"));
         assert!(help.lines().count() <= 40, "pico{command} -h is too long:\n{help}");
-        let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-        // Continuation lines are indented further, and so yield an empty name.
-        let names = listed.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
-        let names = names.filter(|name| !["", "help"].contains(name));
-        pending.extend(names.map(|name| format!("{command} {name}")));
+        pending.extend(listed_commands(&help).iter().map(|name| format!("{command} {name}")));
         checked.push(command);
     }
     assert!(checked.iter().any(|command| command == " config show server"), "{checked:?}");
+}
+
+fn help_fits_on_one_screen_and_has_every_command_in_one_group(on: &'static Runtime) {
+    let help = stdout(on, "--help");
+    assert!(help.lines().count() <= 40 && help.lines().all(|line| line.len() <= 80), "{help}");
+    assert!(!help.contains("Ungrouped:"), "add the command to GROUPS in cli/help.rs:\n{help}");
+    let script = stdout(on, "completions bash");
+    let known =
+        script.lines().filter_map(|line| line.trim().strip_prefix("pico,")?.strip_suffix(')'));
+    let mut known: Vec<_> = known.filter(|name| *name != "help").collect();
+    let mut listed = listed_commands(&help);
+    known.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, known);
 }
 
 fn short_help_lists_common_flags_and_points_to_long_help(on: &'static Runtime) {

@@ -48,10 +48,7 @@ fn commands_and_flags(on: &Runtime, command: &[&str]) -> Vec<String> {
     let lines = help.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
     let flags = lines.filter_map(|line| line.split([' ', '=', '[']).find(|w| w.starts_with("--")));
     let mut found: Vec<String> = flags.map(|flag| format!("flag {name} {flag}")).collect();
-    let section = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let listed = section.map_while(|line| line.strip_prefix("  ")?.split(' ').next());
-    // The continuation of a long description has an empty first word.
-    for subcommand in listed.filter(|word| !["", "help"].contains(word)) {
+    for subcommand in pico_sim::e2e::listed_commands(&help) {
         let command = [command, &[subcommand]].concat();
         found.push(format!("command {}", command.join(" ")));
         found.extend(commands_and_flags(on, &command));

@@ -14,6 +14,7 @@ mod doctor;
 mod endpoint_name;
 mod expose;
 mod forward;
+mod help;
 mod init;
 mod invite;
 mod invite_format;
@@ -21,6 +22,7 @@ mod local_node;
 mod login;
 mod man;
 mod manage;
+mod ngrok;
 mod pause;
 mod public_address;
 mod revoke;
@@ -149,11 +151,10 @@ fn command(runtime: &'static str) -> Command {
         .version(format!("{} ({runtime})", env!("CARGO_PKG_VERSION")))
         .about("A clustered reverse tunnel for HTTP and TCP services behind NAT or a firewall")
         .propagate_version(true)
-        .help_template("{about}\n{usage-heading} {usage}\n\n{all-args}{after-help}")
         .after_long_help(EXAMPLES)
         .styles(Styles::plain())
         .subcommand_required(true)
-        .subcommands(expose::short_commands())
+        .subcommands(expose::short_commands().map(ngrok::accept_aliases))
         .subcommands(login::commands())
         .subcommands([init::command(), invite::command(), doctor::command()])
         .subcommand(
@@ -191,7 +192,7 @@ fn command(runtime: &'static str) -> Command {
     let pico = pico
         .mut_subcommand("server", |server| server.arg(cluster::parent()))
         .subcommand(cluster::command());
-    pico
+    help::group_commands(pico)
 }
 
 /// Moves a command's notes and examples to `--help`, so that `-h` fits on one screen.
@@ -217,7 +218,8 @@ fn usage(error: &clap::Error, pico: &Command) -> Refusal {
     {
         return Refusal(missing_command(error));
     }
-    if let Some(why) = without_secret(error) {
+    let (path, typed) = typed_path(pico);
+    if let Some(why) = without_secret(error).or_else(|| ngrok::explain(error, &path, typed)) {
         return Refusal(why);
     }
     if let Some(ContextValue::String(argument)) = error.get(ContextKind::InvalidArg) {
@@ -309,6 +311,17 @@ fn typed_command<'a>(flag: &str, pico: &'a Command) -> &'a Command {
     words.fold(pico, |command, word| command.find_subcommand(word).unwrap_or(command))
 }
 
+/// Returns the names of the subcommands at the start of the command line, and the last subcommand.
+fn typed_path(pico: &Command) -> (Vec<&str>, &Command) {
+    let (mut path, mut command) = (Vec::new(), pico);
+    for word in std::env::args_os().skip(1) {
+        let Some(next) = command.find_subcommand(word) else { break };
+        path.push(next.get_name());
+        command = next;
+    }
+    (path, command)
+}
+
 /// Returns the error message for a missing command or subcommand.
 fn missing_command(error: &clap::Error) -> String {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand)
@@ -322,6 +335,7 @@ fn missing_command(error: &clap::Error) -> String {
     "expected a command; see pico --help".into()
 }
 
+/// The end of the man page.
 const EXAMPLES: &str = "\
 Examples:
   pico init example.com && pico server --config pico.yaml

@@ -1,0 +1,102 @@
+//! The output of `pico --help`, which groups the commands by task and fits on one screen.
+
+use clap::Command;
+use std::fmt::Write as _;
+
+/// Related commands, and what they do.
+type Row = (&'static [&'static str], &'static str);
+
+/// Replaces the help of the top-level command.
+///
+/// Names in [`GROUPS`] that this build lacks are omitted. Commands without a group are listed under
+/// a heading of their own, which a test rejects.
+pub(super) fn group_commands(pico: Command) -> Command {
+    let mut text = "{about}\n{usage-heading} {usage}\n".to_owned();
+    let grouped = || GROUPS.iter().flat_map(|(_, rows)| *rows).flat_map(|(names, _)| *names);
+    let others: Vec<_> = pico
+        .get_subcommands()
+        .filter(|it| !it.is_hide_set() && !grouped().any(|name| *name == it.get_name()))
+        .collect();
+    if !others.is_empty() {
+        text += "\nUngrouped:\n";
+    }
+    for command in others {
+        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        add_row(&mut text, command.get_name(), &about);
+    }
+    for (heading, rows) in GROUPS {
+        let _ = writeln!(text, "\n{heading}:");
+        for (names, about) in *rows {
+            let names = names.iter().filter(|name| pico.find_subcommand(name).is_some());
+            add_row(&mut text, &names.copied().collect::<Vec<_>>().join(", "), about);
+        }
+    }
+    add_row(&mut text, "-h, --help", "Print help, also for each command");
+    add_row(&mut text, "-V, --version", "Print the version");
+    text += "\nExamples:\n";
+    for (command, about) in EXAMPLES {
+        add_row(&mut text, command, about);
+    }
+    pico.help_template(text)
+}
+
+fn add_row(text: &mut String, names: &str, about: &str) {
+    if !names.is_empty() {
+        let _ = writeln!(text, "  {names:<22}  {about}");
+    }
+}
+
+/// The headings and their rows. A description has at most 54 characters, so that it fits in 80
+/// columns. The flags continue the last group.
+const GROUPS: &[(&str, &[Row])] = &[
+    (
+        "Expose and reach services",
+        &[
+            (&["http"], "Expose a local HTTP service or folder at a public URL"),
+            (&["tcp"], "Expose a local TCP service, such as SSH or a database"),
+            (&["forward"], "Reach a TCP endpoint through a local port"),
+            (&["login", "logout", "profile"], "Choose the server that these commands use"),
+        ],
+    ),
+    (
+        "Run servers and agents",
+        &[
+            (&["init"], "Set up a server with automatic HTTPS"),
+            (&["server"], "Run a server node"),
+            (&["agent"], "Run an agent for one service or several"),
+            (&["service"], "Run a server or an agent at boot"),
+            (&["config", "cert", "keygen"], "Check a configuration; create certificates and keys"),
+        ],
+    ),
+    (
+        "Manage users and access",
+        &[
+            (&["invite", "token"], "Give a user or a program access"),
+            (&["tenant", "credential"], "Manage tenants and their credentials"),
+            (&["rule", "domain"], "Manage access rules and custom domains"),
+            (&["revoke", "disconnect"], "Revoke tokens; close an endpoint's tunnels"),
+            (&["backup", "restore"], "Save and restore the managed objects"),
+        ],
+    ),
+    (
+        "Monitor and troubleshoot",
+        &[
+            (&["status", "usage"], "Show nodes, endpoints, problems and tenants' usage"),
+            (&["doctor", "explain"], "Check a setup; find out why a request failed"),
+        ],
+    ),
+    (
+        "Other",
+        &[
+            (&["demo", "cluster", "bench"], "Try Pico on this machine; measure performance"),
+            (&["completions", "man"], "Generate shell completions and man pages"),
+        ],
+    ),
+];
+
+const EXAMPLES: [(&str, &str); 4] = [
+    ("pico init example.com", "Set up a server, and then run pico server"),
+    ("pico invite alice", "On the server, print an invite for Alice"),
+    ("pico login", "On Alice's machine, paste the invite"),
+    ("pico http 3000", "Expose the service at localhost:3000"),
+];

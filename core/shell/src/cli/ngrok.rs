@@ -1,0 +1,167 @@
+//! Flags and commands that users of ngrok type out of habit (`spec/commands.md`).
+//!
+//! A flag is accepted only if Pico has one with the same meaning. Every other flag is an error that
+//! names the alternative, because ignoring a flag could leave a service unprotected.
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, Command};
+use percent_encoding::percent_decode_str;
+
+/// Makes `pico http` or `pico tcp` accept ngrok's names for its flags, and `file://` URLs.
+pub(super) fn accept_aliases(command: Command) -> Command {
+    let is_http = command.get_name() == "http";
+    command.mut_args(|arg: Arg| {
+        if is_http && arg.is_positional() {
+            return arg.value_parser(folder_of_url);
+        }
+        match ALIASES.iter().find(|(_, own)| arg.get_long() == Some(*own)) {
+            Some((alias, _)) => arg.alias(*alias),
+            None => arg,
+        }
+    })
+}
+
+/// Returns the error message for a flag or subcommand of ngrok that `command` does not have. `path`
+/// has the names of the subcommands that lead to `command`.
+pub(super) fn explain(error: &clap::Error, path: &[&str], command: &Command) -> Option<String> {
+    if error.kind() == ErrorKind::InvalidSubcommand {
+        let ContextValue::String(name) = error.get(ContextKind::InvalidSubcommand)? else {
+            return None;
+        };
+        let typed = [path, &[name.as_str()]].concat().join(" ");
+        let (_, advice) = COMMANDS.iter().find(|(own, _)| *own == typed)?;
+        return Some(format!("unknown command {typed}; {advice}"));
+    }
+    let ContextValue::String(flag) = error.get(ContextKind::InvalidArg)? else { return None };
+    let name = flag.strip_prefix("--").filter(|_| error.kind() == ErrorKind::UnknownArgument)?;
+    let advice = match (path, name) {
+        (["agent", "start"], "all") => "pico agent start always starts all listeners".into(),
+        // `pico agent` has always suggested `--connect.url`.
+        (["agent", _], "url") => return None,
+        (["tcp"] | ["agent", "tcp"], "url" | "remote-addr") => TCP_ADDRESS.into(),
+        (["http"], "url" | "domain" | "hostname") => public_name(flag),
+        (["agent", "http"], "domain" | "hostname" | "subdomain") => {
+            "give the endpoint's name before the service, as in pico agent http shop 3000".into()
+        }
+        (["http" | "tcp"] | ["agent", _], _) => flag_advice(name, command)?,
+        _ => return None,
+    };
+    Some(format!("unknown flag {flag}; {advice}"))
+}
+
+fn flag_advice(name: &str, command: &Command) -> Option<String> {
+    let has = |own: &str| command.get_arguments().any(|arg| arg.get_long() == Some(own));
+    if let Some((_, own)) = ALIASES.iter().find(|(alias, own)| *alias == name && has(own)) {
+        return Some(format!("did you mean --{own}?"));
+    }
+    let fits = |pattern: &&str| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == *pattern,
+    };
+    let (_, advice) = FLAGS.iter().find(|(patterns, _)| patterns.iter().any(fits))?;
+    Some((*advice).into())
+}
+
+/// Explains how to choose the public URL. The example uses the first label of the flag's value.
+fn public_name(flag: &str) -> String {
+    let mut words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    let value = words.find_map(|word| match word.strip_prefix(flag)? {
+        "" => Some(None),
+        rest => rest.strip_prefix('=').map(|value| Some(value.to_owned())),
+    });
+    let value = value.flatten().or_else(|| words.next()).unwrap_or_default();
+    let host = value.split_once("://").map_or(&*value, |(_, rest)| rest);
+    // Repeat only a plain label, because a URL can contain credentials.
+    let is_label = |label: &&str| {
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        (1..=63).contains(&label.len()) && label.bytes().all(is_valid) && !host.contains('@')
+    };
+    let label = host.split_once('.').map(|(label, _)| label).filter(is_label).unwrap_or("NAME");
+    let server = if flag == "--url" { "; to select the server, use --connect.url" } else { "" };
+    format!(
+        "use --name {label} for a URL below the server's domain; for your own domain, also run \
+         pico domain add{server}"
+    )
+}
+
+/// Converts a `file://` URL to a path (RFC 8089). Returns any other address unchanged.
+fn folder_of_url(address: &str) -> Result<String, String> {
+    let Some(path) = address.strip_prefix("file://") else { return Ok(address.into()) };
+    let path = path.strip_prefix("localhost").filter(|it| it.starts_with('/')).unwrap_or(path);
+    // On Windows, a drive letter follows the slash, as in `file:///C:/site`.
+    let drive = path.strip_prefix('/').unwrap_or(path);
+    let drive = Some(drive).filter(|it| cfg!(windows) && it.get(1..2) == Some(":"));
+    if drive.is_none() && !["/", "./", "../"].iter().any(|start| path.starts_with(start)) {
+        return Err("expected an absolute path after file://, or a folder such as ./public".into());
+    }
+    let decoded = percent_decode_str(drive.unwrap_or(path)).decode_utf8();
+    decoded.map(String::from).map_err(|_| "expected a path in UTF-8".into())
+}
+
+/// The flags of ngrok that are accepted, each with Pico's name.
+const ALIASES: &[(&str, &str)] = &[
+    ("authtoken", "connect.token"),
+    ("cidr-allow", "service.access.networks"),
+    ("host-header", "service.host-header"),
+    ("log-format", "log.format"),
+    ("log-level", "log.level"),
+    ("subdomain", "name"),
+    ("upstream-tls-verify-cas", "service.tls.root-cas"),
+];
+
+/// The other flags of ngrok, in which `*` stands for any ending, and the alternatives.
+const FLAGS: &[(&[&str], &str)] = &[
+    (&["auth"], "use --basic-auth USER:PASSWORD"),
+    (&["oauth-allow-email"], "use --allow ann@example.com"),
+    (&["oauth-allow-domain"], "use --allow '*@example.com'"),
+    (
+        &["oauth*", "oidc*"],
+        "use --allow with an email address or '*@example.com'; the server's operator sets the \
+         identity provider",
+    ),
+    (&["cidr-deny"], "Pico has only allowlists; use --service.access.networks"),
+    (&["region"], "Pico has no regions; remove the flag, or select a server with --profile"),
+    (
+        &["log"],
+        "the log goes to standard error; use --log.level, or --json for events on standard \
+         output, or --access-log.file",
+    ),
+    (
+        &["traffic-policy*", "policy-file"],
+        "Pico has no traffic policies; use --basic-auth, --allow, --route or --service.access.*, \
+         or set a rule on the server with pico rule set",
+    ),
+    (&["pooling-enabled"], "remove the flag: agents with the same name always share the requests"),
+    (&["proxy-proto", "upstream-proxy-protocol"], "for TCP, use --service.proxy-protocol v1 or v2"),
+    (&["app-protocol", "upstream-protocol"], "for HTTP/2, use --service.protocol h2"),
+    (
+        &["upstream-tls-verify"],
+        "remove the flag: certificates are verified unless you add \
+         --service.tls.insecure-skip-verify=true",
+    ),
+    (&["scheme", "bind-tls"], "remove the flag: the server's proxy.public-url sets the scheme"),
+    (&["mutual-tls-cas"], "the server verifies client certificates; set its proxy.tls.client-ca"),
+    (
+        &["request-header-*", "response-header-*"],
+        "Pico cannot edit headers, except for Host with --service.host-header",
+    ),
+    (&["circuit-breaker"], "remove the flag: the server ejects a failing replica automatically"),
+    (&["compression", "verify-webhook*"], "Pico leaves this to the service; remove the flag"),
+];
+
+/// The commands of ngrok, and the alternatives.
+const COMMANDS: &[(&str, &str)] = &[
+    ("authtoken", LOG_IN),
+    ("config add-authtoken", LOG_IN),
+    ("config add-connect-url", "run pico login, or pico login --url URL --token-file FILE"),
+    ("config edit", "edit the file that you pass to --config, and test it with pico config check"),
+    ("diagnose", "run pico doctor"),
+    ("start", "run pico agent start --config FILE"),
+    ("tls", "run pico tcp; the server can pass TLS connections through to a TCP endpoint"),
+    ("version", "run pico --version"),
+];
+
+const LOG_IN: &str = "run pico login, and paste the invite from the server's operator";
+
+const TCP_ADDRESS: &str = "clients reach a TCP endpoint by its name with pico forward, or at a \
+    fixed port that the server's operator assigns; to select the server, use --connect.url";
