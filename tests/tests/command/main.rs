@@ -6,10 +6,13 @@ mod cert;
 mod config;
 mod config_acme;
 mod config_tls;
+mod hints;
 #[path = "../wire/kit.rs"]
 mod kit;
+mod ngrok;
 mod screen;
 mod setup;
+mod streams;
 mod token;
 mod unsafe_config;
 mod usage;

@@ -2,7 +2,8 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use pico_sim::e2e::{PATIENCE, Runtime, Server, Service, dead_address};
+use crate::streams::{DOWNLOAD, EVENTS, SWITCHED, open};
+use pico_sim::e2e::{PATIENCE, Process, Runtime, Scripted, Server, Service, dead_address};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::Value;
@@ -16,6 +17,9 @@ use std::thread;
 
 pico_sim::once!(
     live_screen_shows_the_endpoint_status_and_requests,
+    pico_http_on_a_terminal_does_not_wait_for_open_responses,
+    other_agents_finish_their_requests_and_show_how_to_exit,
+    live_screen_shows_a_hint_and_does_not_mark_an_upgrade_as_failed,
     no_color_disables_colors,
     pressing_p_pauses_the_agent_and_exit_restores_the_terminal,
     log_lines_are_not_truncated_on_a_narrow_terminal,
@@ -50,6 +54,76 @@ fn live_screen_shows_the_endpoint_status_and_requests(on: &'static Runtime) {
     for line in after.lines() {
         assert!(console_width(line) <= 30, "{line:?}");
     }
+}
+
+/// Returns a command that exposes `service` as `shop`, and starts with `words`.
+fn expose(on: &Runtime, words: &str, service: &Scripted, server: &Server) -> Command {
+    let arguments = format!(
+        "{words} shop {} --no-inspect --connect.url http://{}",
+        service.address, server.upstream
+    );
+    let mut command = on.command();
+    command.args(arguments.split(' ')).env_remove("NO_COLOR").env("TERM", "xterm");
+    command
+}
+
+fn pico_http_on_a_terminal_does_not_wait_for_open_responses(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let mut screen = Screen::run(expose(on, "http --name", &service, &server));
+    screen.wait_for("online");
+    let open = [SWITCHED, EVENTS, "", DOWNLOAD].map(|head| open(&server, &service, "/", head));
+    // The client of the download does not read.
+    let mut download = open[3][1].writer();
+    thread::spawn(move || while download.write_all(&[0; 8192]).is_ok() {});
+    screen.signal("-INT");
+    screen.wait_for("Stopped    4 requests aborted");
+    assert_eq!(screen.child.wait().unwrap().code(), Some(0));
+}
+
+fn other_agents_finish_their_requests_and_show_how_to_exit(on: &'static Runtime) {
+    let (servers, service) = ([(); 4].map(|()| Server::start(on, &[])), Scripted::start());
+    let interrupt = |words, server| {
+        let mut screen = Screen::run(expose(on, words, &service, server));
+        screen.wait_for("online");
+        let request = open(server, &service, "/", "");
+        screen.signal("-INT");
+        screen.wait_for("Stopping");
+        (screen, request)
+    };
+    let (mut agent, first) = interrupt("agent http", &servers[0]);
+    agent.wait_for("Ctrl-C again");
+    let (mut patient, second) = interrupt("http --grace-period 5m --name", &servers[1]);
+    let mut script = Process::start("pico", &mut expose(on, "http --name", &service, &servers[2]));
+    script.wait_for("the endpoint", |line| line.contains(" online ").then_some(()));
+    let third = open(&servers[2], &service, "/", "");
+    script.signal("INT");
+    script.wait_for("the shutdown", |line| line.contains("Stopping").then_some(()));
+
+    // They all outlast the short grace period of an agent that is interrupted later.
+    let (mut hasty, _aborted) = interrupt("http --name", &servers[3]);
+    hasty.wait_for("Stopped    1 requests aborted");
+    for [mut client, mut connection] in [first, second, third] {
+        connection.send("HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+        assert_eq!(client.response("GET").status, 204);
+    }
+    agent.wait_for("Stopped    0 requests aborted");
+    patient.wait_for("Stopped    0 requests aborted");
+    assert_eq!(script.wait().status.code(), Some(0));
+}
+
+fn live_screen_shows_a_hint_and_does_not_mark_an_upgrade_as_failed(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let mut screen = Screen::run(expose(on, "http --name", &service, &server));
+    screen.wait_for("online");
+    drop(open(&server, &service, "/", SWITCHED));
+    screen.wait_for("\u{1b}[32m101");
+    let rejection = "HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 19\r\n\r\n\
+                     Invalid Host header";
+    let _open = [(); 2].map(|()| open(&server, &service, "/", rejection));
+    screen.wait_for("Requests   3");
+    let text = screen.stop();
+    assert_eq!(text.matches("--service.host-header rewrite").count(), 1, "{text}");
+    assert!(!text.contains("failed"), "{text}");
 }
 
 fn no_color_disables_colors(on: &'static Runtime) {
@@ -243,10 +317,14 @@ impl Screen {
         }
     }
 
+    fn signal(&self, option: &str) {
+        let id = self.child.id().to_string();
+        assert!(Command::new("kill").args([option, &id]).status().unwrap().success());
+    }
+
     /// Sends `SIGTERM` to the agent and returns its complete output.
     fn stop(mut self) -> String {
-        let id = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &id]).status().unwrap().success());
+        self.signal("-TERM");
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
         while let Ok(piece) = self.pieces.recv_timeout(PATIENCE) {
             self.seen.extend(piece);

@@ -1,0 +1,197 @@
+//! Hints about services that fail because of a listener's settings (`spec/agent.md`).
+#![cfg(unix)]
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+
+use crate::kit::Pair;
+use pico_sim::e2e::{Process, Runtime, Scripted, Server};
+use serde_json::Value;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pico_sim::once!(
+    known_rejections_yield_one_hint_and_other_errors_none,
+    hint_is_omitted_if_it_cannot_help,
+    tls_failures_yield_one_hint,
+    hint_is_either_printed_or_logged_and_names_a_flag_that_works,
+    hint_about_a_self_signed_certificate_ends_with_a_flag_that_works,
+);
+
+const VITE: &str = "Blocked request. This host (\"shop.example.com\") is not allowed.";
+
+fn response(status: u16, body: &str) -> String {
+    format!(
+        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+/// Returns a response whose body has one chunk for each piece.
+fn chunked(status: u16, pieces: &[&str]) -> String {
+    let mut text =
+        format!("HTTP/1.1 {status} X\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n");
+    for piece in pieces.iter().chain(&[""]) {
+        write!(text, "{:x}\r\n{piece}\r\n", piece.len()).unwrap();
+    }
+    text
+}
+
+fn file(name: &str, text: &str) -> PathBuf {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("hints-{name}"));
+    fs::write(&file, text).unwrap();
+    file
+}
+
+/// Starts an agent with the endpoints `e0`, `e1` and so on, which have these keys.
+fn start(on: &Runtime, server: &Server, name: &str, listeners: &[String]) -> Process {
+    let mut text = format!("connect.url: http://{}\nlisteners:\n", server.upstream);
+    for (number, keys) in listeners.iter().enumerate() {
+        writeln!(text, "  - {{ endpoint: e{number}, {keys} }}").unwrap();
+    }
+    let file = file(name, &text);
+    let mut agent = on.run(&["agent", "start", "--json", "--config", file.to_str().unwrap()]);
+    for _ in listeners {
+        agent.wait_for_next("an endpoint", |line| line.contains("\"online\"").then_some(()));
+    }
+    agent
+}
+
+/// Sends a request, which the service answers with `answer` before it closes the connection.
+/// Returns the request as the service has received it.
+fn exchange(server: &Server, service: &Scripted, to: (&str, &str), answer: &str) -> String {
+    let mut client = server.client();
+    client.head("GET", to.1, to.0, "");
+    let mut connection = service.accept();
+    let request = connection.next_head().text();
+    connection.send(answer).unwrap();
+    drop(connection);
+    client.response("GET");
+    request
+}
+
+/// Stops an agent, and returns the endpoint and the code of each hint.
+fn hints(agent: Process) -> Vec<String> {
+    agent.terminate();
+    let lines = agent.wait().stdout;
+    let events = lines.iter().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let hints = events.filter(|event| event["event"] == "hint");
+    hints.map(|hint| text(&hint["endpoint"]) + " " + &text(&hint["code"])).collect()
+}
+
+fn known_rejections_yield_one_hint_and_other_errors_none(on: &'static Runtime) {
+    let styles = "p { color: red }\n".repeat(600);
+    let (host, origin, tls) = ("host_rejected", "origin_rejected", "tls_expected");
+    let cases = [
+        ("/", response(403, VITE), host),
+        ("/", chunked(403, &[&VITE[..5], &VITE[5..12], &VITE[12..]]), host),
+        ("/", response(200, "Invalid Host header"), host),
+        ("/", response(403, "Invalid Host header"), host),
+        ("/", response(400, "<title>DisallowedHost\n at /</title>"), host),
+        ("/", response(403, &format!("{styles}<h1>Blocked hosts: a.test</h1>")), origin),
+        ("/_next/static/a.js", response(403, "Unauthorized"), origin),
+        ("/_next/webpack-hmr", "Unauthorized".into(), origin),
+        ("/", response(400, "400 The plain HTTP request was sent to HTTPS port"), tls),
+        ("/", response(400, "Client sent an HTTP request to an HTTPS server.\n"), tls),
+        ("/", response(400, "You're speaking plain HTTP to an SSL-enabled server port."), tls),
+        ("/", "\x15\x03\x03\0\x02\x02\x32".into(), tls),
+        ("/", String::new(), "closed_silently"),
+        ("/admin", response(403, "Unauthorized"), ""),
+        ("/", response(200, VITE), ""),
+        ("/", response(403, &(styles.repeat(4) + VITE)), ""),
+        ("/", "SSH-2.0-OpenSSH\r\n".into(), ""),
+    ];
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let listeners = vec![format!("addr: '{}'", service.address); cases.len()];
+    let agent = start(on, &server, "rejections", &listeners);
+    let mut expected = Vec::new();
+    for (number, (path, answer, code)) in cases.iter().enumerate() {
+        for _ in 0..2 {
+            exchange(&server, &service, (&format!("e{number}"), path), answer);
+        }
+        expected.extend((!code.is_empty()).then(|| format!("e{number} {code}")));
+    }
+    assert_eq!(hints(agent), expected);
+}
+
+fn hint_is_omitted_if_it_cannot_help(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let listeners = ["host-header: rewrite", "forwarded-host: local", "host-header: keep"];
+    let listeners = listeners.map(|keys| format!("addr: '{}', {keys}", service.address));
+    let agent = start(on, &server, "useless", &listeners);
+    for endpoint in ["e0", "e1"] {
+        exchange(&server, &service, (endpoint, "/"), &response(403, VITE));
+        exchange(&server, &service, (endpoint, "/"), &response(403, "Blocked hosts: a.test"));
+    }
+    // A service that has responded without TLS has only crashed.
+    exchange(&server, &service, ("e2", "/"), &response(200, "fine"));
+    exchange(&server, &service, ("e2", "/"), "");
+    assert_eq!(hints(agent), ["e0 origin_rejected"]);
+}
+
+fn tls_failures_yield_one_hint(on: &'static Runtime) {
+    let pair = Pair::self_signed("shop.test");
+    let pem = file("self-signed.pem", &(pair.cert + &pair.key));
+    let server = Server::start(on, &["--admin.tls.cert", pem.to_str().unwrap()]);
+    let plain = Scripted::start();
+    let listeners = [
+        format!("addr: 'https://{}'", plain.address),
+        format!("addr: 'https://{}'", server.admin),
+        format!("addr: 'https://{}', tls.root-cas: '{}'", server.admin, pem.display()),
+        format!("addr: 'https://{}', tls.insecure-skip-verify: true", server.admin),
+    ];
+    let agent = start(on, &server, "tls", &listeners);
+    for _ in 0..2 {
+        let mut client = server.client();
+        client.head("GET", "/", "e0", "");
+        let mut connection = plain.accept();
+        connection.bytes(5);
+        connection.send(response(400, "")).unwrap();
+        assert_eq!(client.response("GET").status, 502);
+        let statuses = ["e1", "e2", "e3"].map(|to| client.call("GET", "/health", to, "").status);
+        assert_eq!(statuses, [502, 502, 200]);
+    }
+    let expected = ["e0 tls_unsupported", "e1 certificate_untrusted", "e2 certificate_name"];
+    assert_eq!(hints(agent), expected);
+}
+
+fn hint_about_a_self_signed_certificate_ends_with_a_flag_that_works(on: &'static Runtime) {
+    let pair = Pair::self_signed("shop.test");
+    let pem = file("development.pem", &(pair.cert + &pair.key));
+    let server = Server::start(on, &["--admin.tls.cert", pem.to_str().unwrap()]);
+    let (url, service) =
+        (format!("http://{}", server.upstream), format!("https://{}", server.admin));
+    let expose = |name, more: &[&str]| {
+        let mut agent =
+            on.run(&[&["http", &service, "--name", name, "--connect.url", &url], more].concat());
+        agent.wait_for("the endpoint", |line| line.contains(" online ").then_some(()));
+        (server.client().call("GET", "/health", name, "").status, agent)
+    };
+    let (status, mut agent) = expose("before", &[]);
+    let flag = agent.wait_for("the hint", |line| {
+        line.rsplit(' ').next().filter(|_| line.contains("Hint ")).map(str::to_owned)
+    });
+    assert_eq!([status, expose("after", &[&flag]).0], [502, 200]);
+}
+
+fn hint_is_either_printed_or_logged_and_names_a_flag_that_works(on: &'static Runtime) {
+    let (server, service) = (Server::start(on, &[]), Scripted::start());
+    let (url, address) = (format!("http://{}", server.upstream), service.address.to_string());
+    let fix = "--service.host-header rewrite";
+    for (name, more, expected) in [
+        ("plain", "", [1, 0]),
+        ("quiet", "--quiet --log.level info", [0, 1]),
+        ("fixed", fix, [0, 0]),
+    ] {
+        let mut arguments = vec!["http", &address, "--name", name, "--connect.url", &url];
+        arguments.extend(more.split_whitespace());
+        let mut agent = on.run(&arguments);
+        agent.wait_for("the endpoint", |line| line.contains("online").then_some(()));
+        let request = exchange(&server, &service, (name, "/"), &response(403, VITE));
+        assert_eq!(request.to_lowercase().contains(&format!("\nhost: {address}")), more == fix);
+        agent.terminate();
+        let ended = agent.wait();
+        let count = |lines: &[String]| lines.iter().filter(|line| line.contains(fix)).count();
+        assert_eq!([count(&ended.stdout), count(&ended.stderr)], expected, "{ended:?}");
+    }
+}
