@@ -22,6 +22,7 @@ pub mod hash;
 pub mod inspector;
 pub mod kernel;
 pub mod laws;
+pub mod login;
 pub mod model;
 pub mod mutants;
 pub mod record;

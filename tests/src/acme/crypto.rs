@@ -21,7 +21,7 @@ pub(super) struct FakeCertificate {
     pub(super) not_after: u64,
 }
 
-pub(super) fn digest<const N: usize>(key: &[u8], data: &[u8]) -> [u8; N] {
+pub(crate) fn digest<const N: usize>(key: &[u8], data: &[u8]) -> [u8; N] {
     let hash = fnv1a(&[key, data].concat()).to_be_bytes();
     core::array::from_fn(|index| hash[index % hash.len()])
 }

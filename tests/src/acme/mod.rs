@@ -6,7 +6,7 @@
 
 mod ca;
 mod cluster;
-mod crypto;
+pub(crate) mod crypto;
 mod faults;
 mod limits;
 mod node;

@@ -30,6 +30,7 @@ mod link_dialing;
 mod link_failures;
 mod link_handshake;
 mod links;
+mod login;
 mod managed_rules;
 mod management;
 mod management_kit;
