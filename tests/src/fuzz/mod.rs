@@ -19,6 +19,7 @@ mod http2_frames;
 mod http2_server;
 mod inspector;
 mod invite;
+mod login;
 mod management;
 mod prefaces;
 mod records;
@@ -36,7 +37,7 @@ use crate::{laws, model};
 pub type Target = fn(&[u8]);
 
 /// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 38] = [
+pub const TARGETS: [(&str, Target); 39] = [
     ("acme", acme),
     ("agent", agent),
     ("bench", bench),
@@ -55,6 +56,7 @@ pub const TARGETS: [(&str, Target); 38] = [
     ("http2_server", http2_server),
     ("inspector", inspector),
     ("invite", invite),
+    ("login", login),
     ("management", management),
     ("node", node),
     ("proxy_protocol", proxy_protocol),
@@ -173,6 +175,11 @@ pub fn node(data: &[u8]) {
 /// Fuzzes the two ends of a resumable TCP connection, with broken calls and arbitrary records.
 pub fn resume(data: &[u8]) {
     resume::run(data);
+}
+
+/// Fuzzes the cookies and the queries of a browser login.
+pub fn login(data: &[u8]) {
+    login::run(data);
 }
 
 /// Fuzzes the search for invites in text.

@@ -307,3 +307,15 @@ fn short_or_missing_secret_yields_no_keys() {
     assert_eq!(Keys::derive([]), None);
     assert_eq!(Keys::derive([SECRET.as_bytes(), b"secret"]), None);
 }
+
+#[test]
+fn damaged_cookies_and_queries_neither_admit_nor_redirect_elsewhere() {
+    let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/login");
+    for name in ["session", "other-site", "no-rule", "callback", "refused", "ticket", "logout"] {
+        let request = std::fs::read(format!("{corpus}/{name}")).unwrap();
+        pico_sim::fuzz::login(&request);
+        for at in (0..request.len()).step_by(7) {
+            pico_sim::fuzz::login(&[&request[..at], &request[at + 1..]].concat());
+        }
+    }
+}
