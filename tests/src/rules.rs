@@ -5,10 +5,11 @@ use crate::draw::Draw as _;
 use core::net::IpAddr;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{self, EndpointRule, EndpointRules, PathPattern, Users};
-use pico_core::internal::passthrough;
 use pico_core::internal::passwords::{PasswordCheck, add_user};
+use pico_core::internal::{authentication, passthrough};
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Seed};
+use std::collections::BTreeMap;
 
 /// One version of an endpoint's rule. The default is the same as having no rule.
 #[derive(Clone, Copy, Default, Debug)]
@@ -201,7 +202,13 @@ pub fn compile(case: &Case, version: u64) -> EndpointRules {
         passed.extend(rule.passthrough.then_some(index));
         rules.push(rule.compile(&name));
     }
-    passthrough::enable(EndpointRules::new(rules, hosts), passed.into_iter().collect())
+    let mut logins = BTreeMap::new();
+    for (rule, keys) in crate::login::rules().filter(|_| case.shape.has_login()) {
+        logins.insert(rules.len(), keys);
+        rules.push(rule);
+    }
+    let rules = authentication::configure(EndpointRules::new(rules, hosts), logins);
+    passthrough::enable(rules, passed.into_iter().collect())
 }
 
 /// Returns an endpoint's custom domain, or else its name below the nodes' domain.

@@ -62,6 +62,7 @@ scenarios! {
     "slow-network": "links have high latency, low bandwidth and bursts of packet loss",
     "half-open": "agent connections stall without closing, in either direction",
     "tenants": "a vendor changes tenants during a partition, a wrong date and a power loss",
+    "login": "browsers log in across nodes during a partition, a wrong date and a power loss",
     "thundering-herd": "the only node crashes, then 50 agents and all clients reconnect at once",
     "large-bodies": "drivers read large bodies in bursts while processes pause and connections fail",
     "overloaded-workers": "saturated workers ask clients and agents to reconnect",

@@ -10,6 +10,7 @@
 mod addresses;
 mod balancer;
 mod body;
+mod browser;
 mod client;
 mod exchange;
 mod heads;
@@ -25,6 +26,7 @@ pub mod wire;
 mod workload;
 
 pub use balancer::{Backend, Balancer, ProxiedConn};
+pub use browser::{Browser, Browsers, PageLoad, Step};
 pub use client::{Client, GIVE_UP};
 pub use operator::{Answer, CLUSTER_PATHS, Operator, Query, Request};
 pub use pace::Pace;

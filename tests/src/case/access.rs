@@ -42,6 +42,13 @@ impl Shape {
         !self.rules_every.0.is_zero()
     }
 
+    /// Returns whether browsers log in. Their public URL and their requests would change what the
+    /// invariants of the other features expect.
+    pub fn has_login(&self) -> bool {
+        let has_others = self.gossip_only || self.tcp || self.acme || self.tenants;
+        self.login && self.operator && !has_others && !self.limits_clients()
+    }
+
     /// Returns whether the proxy port requires the PROXY protocol. Only TCP clients send the header,
     /// and they cannot send it ahead of TLS or through the load balancer.
     pub const fn proxy_port_reads_header(&self) -> bool {

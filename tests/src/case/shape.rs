@@ -87,6 +87,9 @@ pub struct Shape {
     /// Whether a vendor's backend changes tenants and their objects until `heal`. This has no effect
     /// without `operator` and tokens, or in a cluster without `keys`.
     pub tenants: bool,
+    /// Whether browsers log in to endpoints of their own. This has no effect without `operator`, or
+    /// with `tcp`, `acme`, `tenants` or quotas on clients.
+    pub login: bool,
     /// How long the load balancer keeps sending connections to a node that has left.
     pub retires_late: Span,
     /// The minimum interval between new connections of agents to each node or load balancer, from
@@ -168,6 +171,7 @@ impl Default for Shape {
             operator: false,
             cluster_queries: false,
             tenants: false,
+            login: false,
             retires_late: Span::secs(3),
             accept_every: Span::default(),
             drain_delay: Span::secs(5),

@@ -17,6 +17,7 @@ mod handshakes;
 mod history;
 mod isolated;
 mod limited;
+mod logged_in;
 mod managed;
 mod moved;
 mod once;
@@ -174,6 +175,7 @@ pub fn checkers() -> Vec<Box<dyn InvariantChecker>> {
         Box::<replicated::Checker>::default(),
         Box::<history::Checker>::default(),
         Box::<counted::Checker>::default(),
+        Box::<logged_in::Checker>::default(),
     ]
 }
 

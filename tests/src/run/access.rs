@@ -85,6 +85,7 @@ impl Run {
                 .filter(|_| shape.proxy_protocol)
                 .map(|it| it.ip().into())
                 .collect(),
+            public_url: crate::login::public_url().filter(|_| shape.has_login()),
             ..Settings::default()
         }
     }

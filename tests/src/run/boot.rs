@@ -87,6 +87,7 @@ impl Run {
                 if self.case.shape.tenants {
                     machines.push(self.add_operator(process, "vendor", true));
                 }
+                self.start_browsers(process);
                 machines
             }
             Role::Ca => vec![self.add_ca(process, &name)],

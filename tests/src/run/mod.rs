@@ -20,6 +20,7 @@ mod forwarders;
 mod history;
 mod instances;
 mod intruder;
+mod login;
 mod nodes;
 mod resolver;
 mod revocations;
@@ -78,6 +79,8 @@ pub struct Run {
     tls_ports: BTreeMap<Member, Vec<Arc<TlsPort>>>,
     /// The state machines of TCP clients and services, which run beside the HTTP ones.
     tcp_machines: Vec<(Member, MachineId)>,
+    /// The state machine of the browsers, if the case has login.
+    browsers: Option<MachineId>,
     /// The versions of the endpoint rules that each node has had.
     rule_periods: Vec<access::RulePeriod>,
     /// The driver of the ACME client of each control plane.
@@ -143,6 +146,7 @@ impl Run {
             tls_ports: BTreeMap::new(),
             tcp_machines: Vec::new(),
             forwarders: BTreeMap::new(),
+            browsers: None,
             rule_periods: Vec::new(),
             acme_drivers: BTreeMap::new(),
             tokens_due: Instant::ZERO,

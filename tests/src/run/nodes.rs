@@ -32,6 +32,7 @@ impl Run {
         let (verifier, tokens) = self.verifier(process, name);
         // A node of another cluster runs on another machine.
         let storage = if foreign { None } else { self.open_disk(member, process, name) };
+        let options = self.start_login(process, name);
         let shape = &self.case.shape;
         let settings = Arc::new(Settings {
             tokens,
@@ -56,7 +57,7 @@ impl Run {
         let assembly = Assembly {
             workers,
             settings: Arc::clone(&settings),
-            options: Arc::default(),
+            options,
             membership: among,
             storage,
             acme: shape.acme && !foreign,

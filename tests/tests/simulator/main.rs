@@ -14,6 +14,7 @@ mod history;
 mod installation;
 mod kernel;
 mod kit;
+mod login;
 mod production_order;
 mod regressions;
 mod scenarios;

@@ -78,6 +78,8 @@ impl Case {
         tokens::shape(&root, &mut shape, &mut load);
         state::shape(&root, &mut shape);
         traffic::shape(&root, &mut shape, &mut load);
+        shape.login = root.fork("login").roll().chance(1, 2);
+        shape.login = shape.has_login();
         let lossy = swarm.faults > 0;
         let link = link(&mut root.fork("link").roll(), lossy);
         let warm = match (shape.nodes, shape.balancer) {

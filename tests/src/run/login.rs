@@ -1,0 +1,97 @@
+//! Browser login in a run: the browsers, and each node's client of the provider.
+
+use super::Run;
+use super::boot::PORTS;
+use crate::actors::{ActorClock, Browsers, PageLoad};
+use crate::case::Role;
+use crate::draw::Draw as _;
+use crate::kernel::{Place, ProcessId};
+use crate::login;
+use core::net::SocketAddr;
+use core::time::Duration;
+use pico_core::host::{Address, App, Event, Input, Io, Raw};
+use pico_core::id::{ConnId, WorkerId};
+use pico_core::internal::host::Recipient;
+use pico_core::internal::login::{Failure, Redemption};
+use pico_core::internal::server::{Message, Options, ToDriver};
+use pico_core::{Dice, Seed};
+use std::sync::Arc;
+
+/// Redeems codes at a provider that is sometimes unavailable, or slower than the node's timeout.
+struct ProviderClient {
+    io: Io<Self>,
+    dice: Dice,
+    /// All requests. The index of each is also the key of its timer.
+    requests: Vec<Redemption>,
+}
+
+impl App for ProviderClient {
+    type Machine = Raw;
+    type Own = ();
+    type Key = usize;
+    type Letter = Message;
+
+    fn io(&self) -> &Io<Self> {
+        &self.io
+    }
+
+    fn io_mut(&mut self) -> &mut Io<Self> {
+        &mut self.io
+    }
+
+    fn react(&mut self, input: Input<Message>) {
+        let Input::Letter(Message::Driver(ToDriver::RedeemCode(request))) = input else { return };
+        let most = Duration::from_secs(if self.dice.chance(1, 6) { 60 } else { 1 });
+        let done = self.io.clock.now() + self.dice.span(Duration::ZERO, most);
+        self.io.timers.set(self.requests.len(), done);
+        self.requests.push(*request);
+    }
+
+    fn act(&mut self, _: ConnId, _: Event) {}
+
+    fn fire(&mut self, index: usize) {
+        let (request, is_down) = (&self.requests[index], self.dice.chance(1, 10));
+        let result = if is_down { Err(Failure::Unavailable) } else { login::redeem(request) };
+        self.io.actions.push_back(request.reply(result));
+    }
+}
+
+impl Run {
+    /// Returns the browsers' finished requests so far.
+    pub fn page_loads(&self) -> &[PageLoad] {
+        self.browsers.map_or(&[], |machine| self.world.host::<Browsers>(machine).loads())
+    }
+
+    /// Returns a node's options, and starts its client of the provider if the case has login.
+    pub(super) fn start_login(&mut self, process: ProcessId, name: &str) -> Arc<Options> {
+        let mut options = Options::default();
+        if self.case.shape.has_login() {
+            options.login = Some(Arc::new(login::settings()));
+            let place = Place { process, address: Recipient::Login.address() };
+            self.world.add_machine(place, &format!("{name}/login"), |seed: &Seed, _| {
+                ProviderClient {
+                    io: Io::default(),
+                    dice: seed.clone().roll(),
+                    requests: Vec::new(),
+                }
+            });
+        }
+        Arc::new(options)
+    }
+
+    /// Starts the browsers on the operator's host, if the case has login.
+    pub(super) fn start_browsers(&mut self, process: ProcessId) {
+        if !self.case.shape.has_login() {
+            return;
+        }
+        let nodes = self.case.shape.hosts().into_iter().filter(|host| host.role == Role::Node);
+        let nodes = nodes.map(|node| SocketAddr::new(node.ip(), PORTS[0].1)).collect();
+        let (wire, started) = (self.wire(), self.world.now());
+        let lasts = self.case.heal.0 + login::LIFETIME;
+        let place = Place { process, address: Address::Worker(WorkerId(1)) };
+        let machine = self.world.add_machine(place, "browsers", |seed, now| {
+            Browsers::new(ActorClock::new(now, started), seed, (nodes, wire), lasts)
+        });
+        self.browsers = Some(self.enable_tls_client(machine));
+    }
+}
